@@ -33,12 +33,15 @@ class BackgroundTasks:
         task.add_done_callback(self._ended)
         return task
 
+    def cancel(self) -> None:
+        """Cancel all tasks without waiting for their end."""
+        for task in self._running:
+            task.cancel()
+
     async def stop(self) -> None:
         """Cancel all tasks, and wait until they have ended."""
-        running = tuple(self._running)
-        for task in running:
-            task.cancel()
-        await asyncio.gather(*running, return_exceptions=True)
+        self.cancel()
+        await asyncio.gather(*self._running, return_exceptions=True)
 
     def __len__(self) -> int:
         return len(self._running)

@@ -22,6 +22,7 @@ from logging import getLogger
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from app_framework.background import BackgroundTasks
 from app_framework.boot.assembly import Assembly, assemble, method_requirements, property_models
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.environment import Environment
@@ -91,7 +92,7 @@ class ApplicationContext:
         self.is_starting = False
         self.exit_code = 0
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._reserving: asyncio.Task[None] | None = None
+        self._tasks = BackgroundTasks("the application")
         self._beginning: asyncio.Task[None] | None = None
         self._variables: Callable[[], contextvars.Context] = (
             contextvars.Context
@@ -202,7 +203,7 @@ class ApplicationContext:
             raise
         finally:
             self.is_starting = False
-        self._reserving = asyncio.create_task(reserve.keep(), name="reserve of disk space")
+        self._tasks.start(reserve.keep(), "reserve of disk space")
 
     async def stop(self) -> None:
         """Refuse traffic, let current requests finish, then stop and close all components in reverse order."""
@@ -369,9 +370,7 @@ class ApplicationContext:
                 raise
 
     async def _close(self, last_word: str = "", until_s: float = math.inf) -> None:
-        if self._reserving is not None:
-            self._reserving.cancel()
-            self._reserving = None
+        self._tasks.cancel()
         if self._beginning is not None:
             self._beginning.cancel()
             await asyncio.gather(self._beginning, return_exceptions=True)

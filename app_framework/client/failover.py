@@ -10,13 +10,14 @@ import asyncio
 import ssl
 import time
 from collections import Counter
-from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Coroutine, Mapping
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any, Self, TypeAlias, TypeVar
 
 import httpx
 
+from app_framework.background import BackgroundTasks
 from app_framework.client.address import Credentials, header_of, is_same_node, may_follow
 from app_framework.client.errors import AnswerLostError, ProblemError, UnreachableError, problem_error
 from app_framework.client.node_choice import NodeChoice, ReadBalance, is_for_another_node, may_be_done
@@ -134,7 +135,7 @@ class FailoverClient:
         self._choice = NodeChoice(balance=settings.read_balance).with_nodes(*FailoverClient._order(self, self._cached))
         self._read_at_s = 0.0
         self._is_outdated = False
-        self._tasks: set[asyncio.Task[Any]] = set()
+        self._tasks = BackgroundTasks("a client")
         self._reading = asyncio.Lock()
         # Connect to nodes directly. A proxy from the environment could not reach loopback addresses.
         self._http = httpx.AsyncClient(
@@ -373,10 +374,10 @@ class FailoverClient:
                     await self.read_topology()
         elif (self._is_outdated or now_s - self._read_at_s > TOPOLOGY_AGE_S_MAX) and not self._reading.locked():
             self._is_outdated = False
-            self._start(self._refresh())
+            self._tasks.start(self._refresh(), "refresh of the nodes")
         for url in self._choice.due(now_s=now_s):
             self._choice = self._choice.probing(url, now_s=now_s)
-            self._start(self._check(url))
+            self._tasks.start(self._check(url), "check of a node")
 
     async def read_topology(self, timeout_s: float | None = None) -> httpx.Response:
         """Read the topology from any node, and return its answer."""
@@ -462,16 +463,9 @@ class FailoverClient:
     def _may_use(self, url: str) -> bool:
         return any(may_follow(each, url) for each in self.settings.urls)
 
-    def _start(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-
     async def close(self) -> None:
         """Close all connections."""
-        for task in tuple(self._tasks):
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._tasks.stop()
         await self._http.aclose()
 
     def __repr__(self) -> str:

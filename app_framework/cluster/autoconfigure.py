@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
@@ -220,9 +219,10 @@ class ClusterAutoConfiguration:
     ) -> AsyncIterator[NodeCertificate]:
         """The certificate of this node for other nodes."""
         certificate = certificate_of(properties, environment)
-        renewing = asyncio.create_task(certificate.keep_valid(), name="node-certificate")
+        tasks = BackgroundTasks("the node's certificate")
+        tasks.start(certificate.keep_valid(), "renewal")
         yield certificate
-        renewing.cancel()
+        await tasks.stop()
 
     @bean(on_component(NodeCertificate), on_property("cluster.ssl.certificate"))
     def node_certificate_health(self, properties: ClusterProperties) -> CertificateHealth:

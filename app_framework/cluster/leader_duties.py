@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 import secrets
 from collections.abc import Mapping
 from typing import Any
 
+from app_framework.background import wait_briefly
 from app_framework.clock import Clock
 from app_framework.cluster.errors import brief
 from app_framework.cluster.registry import Command, CommandType, Registry, VoteServer
@@ -72,9 +72,7 @@ class LeaderDuties:
                     _logger.exception("the leader's work failed and is tried again")
                     await asyncio.sleep(SETTLED_S)
             pause_s = UNSETTLED_S if self._session.leads and not self._settled else CHECK_S
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(pause_s):
-                    await self._session.leader_event.wait()
+            await wait_briefly(self._session.leader_event, pause_s)
             self._session.leader_event.clear()
 
     async def _once(self) -> None:

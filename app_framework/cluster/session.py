@@ -15,7 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from app_framework.background import BackgroundTasks, begin_again
+from app_framework.background import BackgroundTasks, begin_again, wait_briefly
 from app_framework.clock import Clock
 from app_framework.cluster.backend import ClusterBackend
 from app_framework.cluster.calls import Handler, NodeCalls
@@ -130,9 +130,7 @@ class ClusterSession:
             self._subscriptions.append(await serve_store(self.me.local, messenger, self.me.identity.uid))
         self._follow()
         if isinstance(self.registry_store.store, RemoteConsensusStore):
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(COMPARISON_S):
-                    await self._comparison.done.wait()
+            await wait_briefly(self._comparison.done, COMPARISON_S)
         await self.registry_store.read()
         if self.registry is None:
             await asyncio.to_thread(self.status.remember)

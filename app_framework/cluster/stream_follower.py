@@ -15,6 +15,7 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
+from app_framework.background import wait_briefly
 from app_framework.cluster.errors import NoAnswerError, NoQuorumError
 from app_framework.cluster.jetstream_api import JetStreamApi, RefusedError, Stored
 from app_framework.cluster.store import Change
@@ -112,9 +113,7 @@ class StreamFollower:
                 logger.debug("following stream %s begins again: %s", self._api.stream, error)
             finally:
                 await self._forget(name, subscription)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(pause_s * (0.75 + secrets.randbelow(500) / 1000)):
-                    await self._closed.wait()
+            await wait_briefly(self._closed, pause_s * (0.75 + secrets.randbelow(500) / 1000))
             pause_s = min(2 * pause_s, PAUSE_S[1])
 
     def close(self) -> None:

@@ -9,6 +9,7 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Any
 
+from app_framework.background import BackgroundTasks
 from app_framework.clock import Clock
 from app_framework.cluster.errors import ConflictError
 from app_framework.cluster.lease import Lease
@@ -101,11 +102,12 @@ class ClusterTaskClaim:
         self.interrupted = interrupted
         self._lease = lease
         self._write = write
-        self._renewal = asyncio.create_task(self._renew())
+        self._tasks = BackgroundTasks(f"lease {lease.key!r}")
+        self._tasks.start(self._renew(), "renewal")
 
     async def finish(self, *, failed: bool) -> None:
         """Store the result of the run, and release the lease."""
-        self._renewal.cancel()
+        self._tasks.cancel()
         with suppress(ConflictError, FrameworkError):
             await self._write("failed" if failed else "done")
         await self._lease.release()

@@ -7,12 +7,11 @@ import json
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, ClassVar
 
-from app_framework.background import BackgroundTasks
+from app_framework.background import BackgroundTasks, wait_briefly
 from app_framework.database.changes import Commit
 from app_framework.database.database import Database
 from app_framework.database.errors import DatabaseError
@@ -103,9 +102,7 @@ class TableFeed(ABC):
 
     async def wait(self, timeout_s: float) -> None:
         """Wait until the first copy is in the table, or until the time is over."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(timeout_s):
-                await self._completed.wait()
+        await wait_briefly(self._completed, timeout_s)
 
     def _handle(self, error: Exception, failures: int) -> None:
         """Record a failure. The first ones are expected while a node starts."""

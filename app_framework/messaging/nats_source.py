@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
 import logging
 import secrets
 from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
 
+from app_framework.background import BackgroundTasks
 from app_framework.disk import replace_file
 from app_framework.messaging.connection import NatsConnection, ServerInfo, server_info
 from app_framework.messaging.credentials import NatsCredentials
@@ -37,7 +37,7 @@ class EmbeddedNats:
     port: int = 0  # the port for clients; 0 for a free one, which is then kept
     message_bytes_max: int = 1 << 20  # the maximum size of a message
     _server: NatsServer | None = field(default=None, init=False)
-    _watch: asyncio.Task[None] | None = field(default=None, init=False)
+    _tasks: BackgroundTasks = field(default_factory=lambda: BackgroundTasks("the nats-server"), init=False)
 
     async def start(self, timeout_s: float = 20.0) -> None:
         """Start the server. If another process uses the stored port, a new one is chosen.
@@ -54,15 +54,11 @@ class EmbeddedNats:
                 raise
             _logger.warning("port %d of the nats-server is in use now; another one is chosen", port)
             self._server = await self._started(stored, free_port({port}), timeout_s)
-        watch = keep_running(self._server, timeout_s)
-        self._watch = asyncio.create_task(watch, name=f"watch of nats-server {self.name}")
+        self._tasks.start(keep_running(self._server, timeout_s), "restarts")
 
     async def stop(self) -> None:
         """Stop the server."""
-        if self._watch is not None:
-            self._watch.cancel()
-            with contextlib.suppress(asyncio.CancelledError):
-                await self._watch
+        await self._tasks.stop()
         if self._server is not None:
             await self._server.stop()
 

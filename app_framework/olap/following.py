@@ -13,11 +13,11 @@ import asyncio
 import itertools
 import json
 import logging
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import Any
 
+from app_framework.background import BackgroundTasks
 from app_framework.database.commit_listener import CommitListener, CommitNews
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap.cellset import CellSet
@@ -155,9 +155,15 @@ class _FollowedQuery:
     key: str
     watch: Watch
     inboxes: dict[str, Inbox] = field(default_factory=dict)
-    tasks: set[asyncio.Task[None]] = field(default_factory=set)
+    tasks: BackgroundTasks = field(default_factory=lambda: BackgroundTasks("a continuous query"))
     alarm: asyncio.TimerHandle | None = None
     messages: list[tuple[SendAnswer, asyncio.Task[AnswerMessage]]] = field(default_factory=list)
+
+    def cancel(self) -> None:
+        """Cancel the timer and the tasks of the query."""
+        if self.alarm is not None:
+            self.alarm.cancel()
+        self.tasks.cancel()
 
 
 @dataclass(slots=True, eq=False)
@@ -231,11 +237,12 @@ class ContinuousQueries:
         sources, self._sources = list(self._sources.values()), {}
         for source in sources:
             source.listener.close()
-        tasks = [source.task for source in sources]
-        for followed in [followed for source in sources for followed in source.queries.values()]:
+        queries = [followed for source in sources for followed in source.queries.values()]
+        for followed in queries:
             followed.watch = Watch()  # without followers, later calls of a `Follow` have no effect
-            tasks += _ended(followed)
-        await asyncio.gather(*tasks, return_exceptions=True)
+            followed.cancel()
+        ends = [*(source.task for source in sources), *(followed.tasks.stop() for followed in queries)]
+        await asyncio.gather(*ends, return_exceptions=True)
 
     def _followed_query(self, cube: str, query: CubeQuery, manager: Manager) -> _FollowedQuery:
         if self._loop is None:
@@ -301,7 +308,7 @@ class ContinuousQueries:
 
     def _do(self, followed: _FollowedQuery, effect: Effect) -> None:
         if isinstance(effect, RunQuery):
-            self._begin(followed, self._run(followed, effect))
+            followed.tasks.start(self._run(followed, effect), "answer")
         elif isinstance(effect, SetTimer):
             if followed.alarm is not None:
                 followed.alarm.cancel()
@@ -310,18 +317,13 @@ class ContinuousQueries:
         elif isinstance(effect, Skip):
             self.counts.skipped += 1
         elif isinstance(effect, SendAnswer):
-            self._begin(followed, self._send(followed, effect))
+            followed.tasks.start(self._send(followed, effect), "message")
         else:
             self._deliver(followed, effect.follower, FailureMessage(effect.error, effect.passing))
 
-    def _begin(self, followed: _FollowedQuery, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.create_task(work)
-        followed.tasks.add(task)
-        task.add_done_callback(followed.tasks.discard)
-
     def _forget(self, followed: _FollowedQuery) -> None:
         """Stop the tasks of a query without followers, and close the listener of its cube after the last query."""
-        _ended(followed)
+        followed.cancel()
         source = self._sources.get(followed.cube)
         if source is None or source.queries.get(followed.key) is not followed:
             return
@@ -395,12 +397,3 @@ async def _message_of(effect: SendAnswer) -> AnswerMessage:
     else:
         changes = await asyncio.to_thread(changes_between, effect.before, effect.after)
     return AnswerMessage(effect.after, effect.version, fresh=changes is None, changes=changes)
-
-
-def _ended(followed: _FollowedQuery) -> list[asyncio.Task[None]]:
-    if followed.alarm is not None:
-        followed.alarm.cancel()
-    tasks = list(followed.tasks)
-    for task in tasks:
-        task.cancel()
-    return tasks

@@ -10,6 +10,7 @@ from concurrent.futures import Executor
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
+from app_framework.background import BackgroundTasks
 from app_framework.disk import disk_trouble
 from app_framework.documents.errors import DatabaseWriteError, TooManyWritesError
 from app_framework.tables.file import TableFile
@@ -198,7 +199,8 @@ class TableReplicas(StoredPartitions):
         self._running: asyncio.Future[list[tuple[int, Effect]]] | None = None
         self._waiting: dict[int, asyncio.Future[Outcome]] = {}
         self._requests = itertools.count(1)
-        self._ticking = asyncio.create_task(self._tick(), name=f"partitions of {file.path.stem}")
+        self._tasks = BackgroundTasks(f"table file {file.path.stem}")
+        self._tasks.start(self._tick(), "partitions")
 
     def owns(self, number: int) -> bool:
         """Return whether this node owns a partition, as far as it knows."""
@@ -283,8 +285,7 @@ class TableReplicas(StoredPartitions):
 
     async def close(self) -> None:
         """Stop after the present transaction."""
-        self._ticking.cancel()
-        await asyncio.gather(self._ticking, return_exceptions=True)
+        await self._tasks.stop()
         self._events.clear()
         if self._running is not None:
             await asyncio.wait((self._running,))

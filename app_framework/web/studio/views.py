@@ -8,6 +8,7 @@ from collections.abc import Callable, Container
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from app_framework.background import BackgroundTasks
 from app_framework.boot import Lifecycle
 from app_framework.documents.errors import DatabaseExistsError
 from app_framework.errors import FrameworkError, UserError
@@ -39,18 +40,16 @@ class SharedViews(Lifecycle):
     def __init__(self, find: Callable[[], DocumentDatabases], declared: Container[str] = ()) -> None:
         self._find = find
         self._is_declared = VIEWS_DATABASE in declared
-        self._keeping: asyncio.Task[None] | None = None
+        self._tasks = BackgroundTasks("the shared views")
 
     async def start(self) -> None:
         """Begin to look at the number of copies."""
         if not self._is_declared:
-            self._keeping = asyncio.create_task(self._keep(), name="copies of the shared views")
+            self._tasks.start(self._keep(), "copies")
 
     async def stop(self) -> None:
         """Stop looking."""
-        if self._keeping is not None:
-            self._keeping.cancel()
-            await asyncio.gather(self._keeping, return_exceptions=True)
+        await self._tasks.stop()
 
     async def _keep(self) -> None:
         databases = self._find()
