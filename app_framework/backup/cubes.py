@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from app_framework.backup.repository import Content
+from app_framework.backup.repository import BackupContent
 from app_framework.cluster.records import change_record
 from app_framework.cluster.store import ConsensusStore, Entry
 from app_framework.distribution.required_data_cubes import CubeRecord
@@ -47,7 +47,7 @@ class CubeRegistry:
         entries = await self.store.entries(ROOT)
         return {entry.key: CubeRecord.parse(entry.value) for entry in entries if entry.key.split(".")[2] == "cubes"}
 
-    async def write(self, before: Mapping[str, Any] | None, path: Path) -> Content:
+    async def write(self, before: Mapping[str, Any] | None, path: Path) -> BackupContent:
         """Write a backup into a file, unless nothing has changed.
 
         Args:
@@ -59,9 +59,9 @@ class CubeRegistry:
         text = json.dumps({"cluster": token(self.cluster), "cubes": stored})
         position = {"sha256": hashlib.sha256(text.encode()).hexdigest()}
         if position == before:
-            return Content(position, is_incremental=True, is_empty=True)
+            return BackupContent(position, is_incremental=True, is_empty=True)
         await asyncio.to_thread(path.write_text, text)
-        return Content(position, facts_of(records))
+        return BackupContent(position, facts_of(records))
 
     async def restore(self, path: Path) -> list[str]:
         """Restore the records of a backup, and return notes on what differs from it.

@@ -13,13 +13,13 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from app_framework.backup.repository import Content
+from app_framework.backup.repository import BackupContent
 from app_framework.documents.attachments import PART_BYTES, ArrivingContent, ContentReader, hashes_in
 from app_framework.documents.change_vector import ChangeVector
 from app_framework.documents.database_file import DatabaseFile
 from app_framework.documents.errors import OutdatedReplicaError
 from app_framework.documents.page_lines import page_chunks, read_page
-from app_framework.documents.settings import DatabaseSettings
+from app_framework.documents.settings import DocumentDatabaseSettings
 
 _CHANGES = """
 CREATE TABLE changes(number INTEGER PRIMARY KEY, lines BLOB NOT NULL);  -- a page of changes, see `page_lines`
@@ -28,7 +28,7 @@ CREATE TABLE contents(hash TEXT, number INTEGER, part BLOB NOT NULL, PRIMARY KEY
 _ENTRIES = "CREATE TABLE entries(key TEXT PRIMARY KEY, value BLOB NOT NULL)"
 
 
-def write_documents(file: DatabaseFile, id_: str, position: Mapping[str, Any] | None, path: Path) -> Content:
+def write_documents(file: DatabaseFile, id_: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:
     """Write a backup of a database into a file.
 
     Args:
@@ -57,10 +57,10 @@ def write_documents(file: DatabaseFile, id_: str, position: Mapping[str, Any] | 
             "seen": known,
             "contents": [file.log, *_last_content(copy)],
         }
-        return Content(new_position, _facts(copy))
+        return BackupContent(new_position, _facts(copy))
 
 
-def _write_changes(file: DatabaseFile, position: Mapping[str, Any], seen: ChangeVector, path: Path) -> Content:
+def _write_changes(file: DatabaseFile, position: Mapping[str, Any], seen: ChangeVector, path: Path) -> BackupContent:
     """Write what has changed after a position.
 
     Raises:
@@ -88,12 +88,12 @@ def _write_changes(file: DatabaseFile, position: Mapping[str, Any], seen: Change
             "contents": [file.log, *_last_content(source)] if contents is not None else None,
         }
         is_empty = count == 2 and not copied  # the first and the last line of the page
-        return Content(new_position, _facts(source), is_incremental=True, is_empty=is_empty)
+        return BackupContent(new_position, _facts(source), is_incremental=True, is_empty=is_empty)
 
 
 def add_entries(
-    path: Path, entries: Mapping[str, bytes], content: Content, before: Mapping[str, Any] | None
-) -> Content:
+    path: Path, entries: Mapping[str, bytes], content: BackupContent, before: Mapping[str, Any] | None
+) -> BackupContent:
     """Add what the consensus store has of the database, and return the new description of the content."""
     digest = hashlib.sha256(repr(sorted(entries.items())).encode()).hexdigest()
     with _opened(path) as connection:
@@ -102,7 +102,7 @@ def add_entries(
         connection.executemany("INSERT INTO entries VALUES(?, ?)", entries.items())
         connection.execute("COMMIT")
     is_same = before is not None and before.get("entries") == digest
-    return Content(
+    return BackupContent(
         {**content.position, "entries": digest},
         content.facts,
         is_incremental=content.is_incremental,
@@ -111,7 +111,7 @@ def add_entries(
 
 
 def read_documents(
-    files: Sequence[Path], path: Path, log: str, settings: DatabaseSettings, *, is_durable: bool = True
+    files: Sequence[Path], path: Path, log: str, settings: DocumentDatabaseSettings, *, is_durable: bool = True
 ) -> Mapping[str, bytes]:
     """Make the file of a new replica from backups, and return the entries for the consensus store.
 

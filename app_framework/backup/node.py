@@ -21,7 +21,7 @@ from app_framework.backup.errors import (
     NothingToBackUpError,
     RestoreTargetError,
 )
-from app_framework.backup.repository import Content, Kind
+from app_framework.backup.repository import BackupContent, Kind
 from app_framework.backup.storage import UNFINISHED
 from app_framework.backup.tables import is_free, read_entries, write_entries
 from app_framework.database.database import Database
@@ -135,7 +135,7 @@ class NodeBackups:
 
     # -- writing -------------------------------------------------------------------------------------------------------
 
-    async def write(self, kind: Kind, name: str, position: Mapping[str, Any] | None, path: Path) -> Content:
+    async def write(self, kind: Kind, name: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:
         """Write a backup into a file, and return its description.
 
         Args:
@@ -158,10 +158,10 @@ class NodeBackups:
         branches = {name: branch.version for name, branch in sorted(database.branches.items())}
         state = {"version": database.version, "branches": branches}
         if position == state:
-            return Content(state, is_incremental=True, is_empty=True)
+            return BackupContent(state, is_incremental=True, is_empty=True)
         copy = await database.copy_to(path).wait()
         facts = {"rows": copy.rows, "tables": copy.tables}
-        return Content({"version": copy.version, "branches": copy.branches}, facts)
+        return BackupContent({"version": copy.version, "branches": copy.branches}, facts)
 
     def _database_of(self, node: str) -> Database:
         if self._database is None or node != self.node:
@@ -174,7 +174,7 @@ class NodeBackups:
             raise NothingToBackUpError(f"the cluster has no {name!r}; its distributed cubes are called {CUBES!r}")
         return cubes
 
-    async def _write_documents(self, name: str, position: Mapping[str, Any] | None, path: Path) -> Content:
+    async def _write_documents(self, name: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:
         database = self._databases[name]
         record = database.record
         await database.confirm_with_others()
@@ -194,7 +194,7 @@ class NodeBackups:
         }
         if (table := self._table_of(name)) is not None:
             facts["table"] = table
-        return Content(content.position, facts, is_incremental=content.is_incremental, is_empty=content.is_empty)
+        return BackupContent(content.position, facts, is_incremental=content.is_incremental, is_empty=content.is_empty)
 
     def _table_of(self, database: str) -> dict[str, Any] | None:
         """Return name and settings of the keyed table whose entries are in a document database; None without one."""

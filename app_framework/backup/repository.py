@@ -38,7 +38,7 @@ _ID = re.compile(r"(?P<time>\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3})Z-(?:full|incr
 
 
 @dataclass(frozen=True, slots=True)
-class Content:
+class BackupContent:
     """Description of the content that was written into a file."""
 
     position: Mapping[str, Any]  # what the next incremental backup needs to know, as JSON
@@ -58,8 +58,8 @@ class Backup:
         name: its name.
         id: the name of the directory.
         base: the id of the backup on which this one builds; empty for a full one.
-        position: see `Content`.
-        facts: see `Content`.
+        position: see `BackupContent`.
+        facts: see `BackupContent`.
         size: the size of the file; 0 if nothing has changed since `base`.
         sha256: the hash of the file.
         by: the node or the program that made it.
@@ -238,7 +238,7 @@ class BackupRepository:
         finally:
             shutil.rmtree(folder, ignore_errors=True)
 
-    def finish(self, new: NewBackup, content: Content, *, by: str = "") -> Backup:
+    def finish(self, new: NewBackup, content: BackupContent, *, by: str = "") -> Backup:
         """Make a written file a backup, and return it.
 
         Args:

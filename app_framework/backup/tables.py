@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from app_framework.backup.errors import DamagedBackupError, RestoreTargetError
-from app_framework.backup.repository import Content
+from app_framework.backup.repository import BackupContent
 from app_framework.documents.errors import DatabaseExistsError
 from app_framework.errors import ServiceUnavailableError
 from app_framework.tables.errors import EntryValueError
@@ -30,7 +30,7 @@ _SCHEMA = "CREATE TABLE entries(key TEXT PRIMARY KEY, entry TEXT) WITHOUT ROWID"
 _PUT = "INSERT INTO entries VALUES(?, ?) ON CONFLICT(key) DO UPDATE SET entry = excluded.entry"
 
 
-async def write_entries(tables: KeyedTables, name: str, before: Mapping[str, Any] | None, path: Path) -> Content:
+async def write_entries(tables: KeyedTables, name: str, before: Mapping[str, Any] | None, path: Path) -> BackupContent:
     """Write a backup of a table into a file.
 
     Args:
@@ -60,7 +60,7 @@ async def write_entries(tables: KeyedTables, name: str, before: Mapping[str, Any
                 (changed,) = connection.execute("SELECT count(*) FROM entries").fetchone()
                 counts = {"changed": changed} if is_incremental else {"entries": count}
                 listed = [(number, *astuple(position)) for number, position in sorted(positions.items())]
-                return Content(
+                return BackupContent(
                     {"id": record.id, "positions": listed},
                     {**counts, "settings": asdict(record.settings)},
                     is_incremental=is_incremental,

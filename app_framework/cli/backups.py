@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from app_framework.backup.repository import Backup, BackupRepository, Content, Kind, hash_of
+from app_framework.backup.repository import Backup, BackupContent, BackupRepository, Kind, hash_of
 from app_framework.client.errors import problem_error
 from app_framework.errors import ServiceUnavailableError
 
@@ -63,7 +63,7 @@ def back_up(client: Client, repository: BackupRepository, kind: Kind, name: str,
                     read += len(part)
         if read != found["size"] or hash_of(new.file) != found["sha256"]:
             raise InterruptedTransferError
-        content = Content(
+        content = BackupContent(
             found["position"], found["facts"], is_incremental=found["isIncremental"], is_empty=found["isEmpty"]
         )
         return repository.finish(new, content, by=client.url)

@@ -23,7 +23,7 @@ LISTED_MAX = 200
 
 
 @dataclass(frozen=True, slots=True)
-class Level:
+class LevelDescription:
     """A level as queries can name it.
 
     Args:
@@ -69,7 +69,7 @@ class LevelTypes(dict[str, str]):
         levels: its levels.
     """
 
-    def __init__(self, cube: str = "", levels: Sequence[Level] = ()) -> None:
+    def __init__(self, cube: str = "", levels: Sequence[LevelDescription] = ()) -> None:
         self._cube = cube
         self._full_names = {each.name: str(each.document["full_name"]) for each in levels}
         super().__init__({str(each.document["full_name"]): str(each.document["type"]) for each in levels})
@@ -91,7 +91,7 @@ class LevelTypes(dict[str, str]):
         return [*super().__dir__(), *self._full_names]
 
 
-def levels_of(cube: Document) -> list[Level]:
+def levels_of(cube: Document) -> list[LevelDescription]:
     """Return the levels of a cube, in the order of the model."""
     found = [
         (dimension["name"], hierarchy["name"], level)
@@ -101,7 +101,7 @@ def levels_of(cube: Document) -> list[Level]:
     ]
     uses = Counter(name for parts in found for name in _names(*parts))
     return [
-        Level(
+        LevelDescription(
             next((name for name in _names(*parts) if uses[name] == 1), str(parts[2]["full_name"])),
             parts[0] if parts[0] == parts[1] else f"{parts[0]}.{parts[1]}",
             parts[2],

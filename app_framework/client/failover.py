@@ -21,7 +21,7 @@ from app_framework.background import BackgroundTasks
 from app_framework.client.address import Credentials, header_of, is_same_node, may_follow
 from app_framework.client.errors import AnswerLostError, ProblemError, UnreachableError, problem_error
 from app_framework.client.node_choice import NodeChoice, ReadBalance, is_for_another_node, may_be_done
-from app_framework.client.topology import Topology, TopologyCache
+from app_framework.client.topology import NodeTopology, TopologyCache
 from app_framework.json_text import parse
 
 T = TypeVar("T")
@@ -129,9 +129,9 @@ class FailoverClient:
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        self.known: Topology | None = None
+        self.known: NodeTopology | None = None
         cached = settings.cache.find(*settings.urls, database=settings.database) if settings.failover else None
-        self._cached = cached or Topology(settings.database, 0, ())
+        self._cached = cached or NodeTopology(settings.database, 0, ())
         self._choice = NodeChoice(balance=settings.read_balance).with_nodes(*FailoverClient._order(self, self._cached))
         self._read_at_s = 0.0
         self._is_outdated = False
@@ -390,7 +390,7 @@ class FailoverClient:
 
         return await self.try_nodes(request, read, timeout_s)
 
-    def _topology_in(self, answer: httpx.Response, url: str) -> Topology:
+    def _topology_in(self, answer: httpx.Response, url: str) -> NodeTopology:
         """Return the topology in the answer of a node.
 
         Raises:
@@ -406,8 +406,8 @@ class FailoverClient:
             problem = {"code": NOT_A_NODE, "detail": f"{url} is not the address of a node"}
             raise NodeFailedError.by(problem_error(str(answer.url), answer.status_code, problem)) from None
 
-    def _parsed(self, document: Any, url: str) -> Topology:
-        topology = Topology.of_cluster(document)
+    def _parsed(self, document: Any, url: str) -> NodeTopology:
+        topology = NodeTopology.of_cluster(document)
         if url in self.settings.urls or topology.has(url):
             return topology
         # Keep a URL at which a node answers, because its own one may lead nowhere from here.
@@ -441,7 +441,7 @@ class FailoverClient:
             pass
         return _now_s() - started_s
 
-    def learn(self, topology: Topology) -> None:
+    def learn(self, topology: NodeTopology) -> None:
         """Take over a topology, unless a newer one is known."""
         self._read_at_s = _now_s()
         if self.known is not None and not self._replaces(topology, self.known):
@@ -452,10 +452,10 @@ class FailoverClient:
         if self.settings.failover:
             self.settings.cache.remember(self.known)
 
-    def _replaces(self, topology: Topology, known: Topology) -> bool:
+    def _replaces(self, topology: NodeTopology, known: NodeTopology) -> bool:
         return (topology.name, topology.revision, topology.urls) != (known.name, known.revision, known.urls)
 
-    def _order(self, topology: Topology) -> tuple[tuple[str, ...], int]:
+    def _order(self, topology: NodeTopology) -> tuple[tuple[str, ...], int]:
         """Return the nodes that may get requests, the preferred one first, and the number of complete ones."""
         nodes = distinct((*self.settings.urls, *filter(self._may_use, topology.urls if self.settings.failover else ())))
         return nodes, len(nodes)

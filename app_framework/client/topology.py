@@ -26,7 +26,7 @@ FILE_BYTES_MAX = 256 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Topology:
+class NodeTopology:
     """The nodes of a cluster or of a database, in the order in which clients use them."""
 
     name: str  # the name of the cluster or database; empty for a node without a cluster
@@ -37,7 +37,7 @@ class Topology:
     id: str = ""  # the id of a database. One that is created again under the same name has another id.
 
     @classmethod
-    def of_cluster(cls, view: Mapping[str, Any]) -> Topology:
+    def of_cluster(cls, view: Mapping[str, Any]) -> NodeTopology:
         """Return the topology from the body of `GET /api/cluster`.
 
         Raises:
@@ -49,7 +49,7 @@ class Topology:
         return cls(str(view.get("clusterId") or ""), int(view.get("epoch") or 0), active, inactive)
 
     @classmethod
-    def of_database(cls, document: Mapping[str, Any]) -> Topology:
+    def of_database(cls, document: Mapping[str, Any]) -> NodeTopology:
         """Return the topology from the body of `GET /databases/{db}/topology`.
 
         Raises:
@@ -73,7 +73,7 @@ class Topology:
         """Return whether a URL is that of one of the nodes."""
         return url in self.aliases or any(is_same_node(url, each) for each in self.urls)
 
-    def also_at(self, *urls: str) -> Topology:
+    def also_at(self, *urls: str) -> NodeTopology:
         """Return the topology with these URLs as further aliases, unless it already has them."""
         new = [url for url in dict.fromkeys(urls) if not self.has(url)]
         return replace(self, aliases=(*new, *self.aliases)[:ALIASES_MAX])
@@ -98,7 +98,7 @@ class TopologyCache:
         root = Path(base) if Path(base).is_absolute() else Path.home() / ".cache"
         return cls(root / "app-framework" / folder)
 
-    def find(self, *urls: str, database: str = "") -> Topology | None:
+    def find(self, *urls: str, database: str = "") -> NodeTopology | None:
         """Return the newest topology with a node at one of these URLs, or None.
 
         Args:
@@ -115,7 +115,7 @@ class TopologyCache:
                 return topology
         return None
 
-    def remember(self, topology: Topology) -> None:
+    def remember(self, topology: NodeTopology) -> None:
         """Store a topology atomically. Nothing is stored if the folder cannot be written."""
         if not topology.name or not topology.urls:
             return
@@ -159,7 +159,7 @@ def _file_name(name: str) -> str:
     return re.sub(r"[^A-Za-z0-9_-]", lambda match: f"%{ord(match[0]):x}", name)[:200] + ".json"
 
 
-def _stored(path: Path) -> Topology | None:
+def _stored(path: Path) -> NodeTopology | None:
     """Return the topology in a file, or None if it is damaged, missing, too large or of another user."""
     try:
         stat = path.stat()
@@ -174,6 +174,6 @@ def _stored(path: Path) -> Topology | None:
             for name in ("members", "others", "aliases")
         )
         revision, id_ = int(document["revision"]), str(document.get("id") or "")
-        return Topology(str(document["name"]), revision, members, others, aliases, id_)
+        return NodeTopology(str(document["name"]), revision, members, others, aliases, id_)
     except (OSError, ValueError, TypeError, KeyError, AttributeError, RecursionError, UserError):
         return None

@@ -47,14 +47,14 @@ class AnnouncementReceived:
 
 @dataclass(frozen=True, slots=True)
 class Discovered:
-    """Its contribution was admitted. The fetched contribution may be newer than the announced one."""
+    """The contribution of the data cube was admitted. The fetched one may be newer than the announced one."""
 
     stamp: ContributionVersion
 
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """Its contribution was refused. The one that was admitted before stays in use."""
+    """The contribution of the data cube was refused. The one that was admitted before stays in use."""
 
     stamp: ContributionVersion
     reason: str
@@ -67,7 +67,7 @@ class Retry:
 
 @dataclass(frozen=True, slots=True)
 class FetchFailed:
-    """Its contribution could not be fetched. The next announcement causes another attempt."""
+    """The contribution of the data cube could not be fetched. The next announcement causes another attempt."""
 
 
 @dataclass(frozen=True, slots=True)

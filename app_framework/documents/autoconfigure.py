@@ -466,11 +466,11 @@ class DocumentsAutoConfiguration:
     def check_databases(self, environment: Environment) -> None:
         """Report mistakes in the settings of the declared databases."""
         from app_framework.documents.errors import DatabaseSettingsError
-        from app_framework.documents.settings import DatabaseSettings
+        from app_framework.documents.settings import DocumentDatabaseSettings
 
         for name, declared in environment.bind(DocumentsProperties).databases.items():
             try:
-                DatabaseSettings.of(declared.settings)
+                DocumentDatabaseSettings.of(declared.settings)
             except DatabaseSettingsError as error:
                 raise DatabaseSettingsError(
                     f"documents.databases.{name}.{error.key}", error.advice, error.value

@@ -48,7 +48,7 @@ from app_framework.documents.query_answer import DocumentAnswer
 from app_framework.documents.record import DatabaseRecord
 from app_framework.documents.reports import ReplicaReport
 from app_framework.documents.resolution import own_logs
-from app_framework.documents.settings import DatabaseSettings
+from app_framework.documents.settings import DocumentDatabaseSettings
 from app_framework.documents.versions import Version
 from app_framework.json_text import parse
 from app_framework.storage.free_space import release_space
@@ -446,7 +446,7 @@ class DocumentDatabase:
             for listener in tuple(self._listeners):
                 listener()
 
-    async def use_settings(self, settings: DatabaseSettings) -> None:
+    async def use_settings(self, settings: DocumentDatabaseSettings) -> None:
         """Keep revisions and resolve conflicts as these settings say from now on, also the conflicts that exist."""
         self.file.strategies = settings.strategy
         self.file.revisions_kept = settings.revisions_of

@@ -45,7 +45,7 @@ from app_framework.documents.registry import ENTRIES, RETRY_S, DatabaseRegistry
 from app_framework.documents.replica_service import SENDING
 from app_framework.documents.reports import request_report
 from app_framework.documents.resolver_versions import ResolverVersions
-from app_framework.documents.settings import ConflictResolver, DatabaseSettings
+from app_framework.documents.settings import ConflictResolver, DocumentDatabaseSettings
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.messaging.messenger import Messenger
@@ -54,7 +54,7 @@ from app_framework.storage.deletion import delete_entries, write_new
 WRITERS_MAX = 16
 """The number of databases of a node that write at the same time."""
 RESTORED_ENTRIES = ("documents.transactions", "documents.values", "documents.subscriptions")
-"""Those of `ENTRIES` that a restored database gets. Tasks would send its documents to their former destinations."""
+"""The part of `ENTRIES` that a restored database gets. Tasks would send documents to their former destinations."""
 RESTORING = ".restoring"
 """The ending of the folder of a database that is being restored. What a killed node leaves of it is removed."""
 UNCLEAR_S = 300.0
@@ -394,7 +394,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
 
     # -- followers that are no replicas --------------------------------------------------------------------------------
 
-    def settings(self, name: str) -> DatabaseSettings:
+    def settings(self, name: str) -> DocumentDatabaseSettings:
         """Return the settings of any database of the cluster."""
         return self.versions.settings_of(self.record(name).settings, is_stored=True)
 

@@ -79,7 +79,7 @@ class LocalReplicas:
         self.all: dict[str, DocumentDatabase] = {}
         """The replicas by the name of their database, also those that are being removed."""
         self.served: dict[str, DocumentDatabase] = {}
-        """Those that serve clients."""
+        """The replicas that serve clients."""
         self.links: dict[str, dict[str, Link]] = {}
         """The links of each replica, by the node that they follow."""
         self._node = nodes.name

@@ -127,7 +127,7 @@ class NoneOf:
 
 
 @dataclass(frozen=True, slots=True)
-class Between:
+class InRange:
     """Holds for values between two bounds of the same type. Both are included, and None is no bound."""
 
     low: Scalar
@@ -135,13 +135,13 @@ class Between:
 
 
 @dataclass(frozen=True, slots=True)
-class StartsWith:
+class HasPrefix:
     """Holds for texts with a prefix."""
 
     prefix: str
 
 
-Test = OneOf | NoneOf | Between | StartsWith
+Test = OneOf | NoneOf | InRange | HasPrefix
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +153,7 @@ class FieldCondition:
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class FieldOrder:
     """One field by which documents are ordered. Documents without it come last in both directions."""
 
     field: FieldPath
@@ -170,7 +170,7 @@ class DocumentQuery:
     any: tuple[tuple[FieldCondition, ...], ...] = ()
     search: str | None = None  # words that must be in the texts of the document; None for no search
     # The order; documents that are equal in it, and all without one, are ordered by their ids.
-    order: tuple[Order, ...] = ()
+    order: tuple[FieldOrder, ...] = ()
     fields: tuple[FieldPath, ...] = ()  # the fields that the answer has; empty for whole documents
     limit: int = LIMIT  # the largest number of documents
     offset: int = 0  # the number of documents that are left out at the beginning
@@ -357,13 +357,13 @@ def _test(place: str, value: object, field: FieldPath) -> Test:
         prefix = value["prefix"]
         if field.text == LAST_MODIFIED or not isinstance(prefix, str) or not _is_unicode(prefix):
             raise DocumentQueryError(f"{place}.prefix", "a prefix is a text, and fields with times have none")
-        return StartsWith(prefix)
+        return HasPrefix(prefix)
     if keys and keys <= {"from", "to"}:
         low, high = (_scalar(f"{place}.{key}", value.get(key), field) for key in ("from", "to"))
         kinds = {kind_of(bound) for bound in (low, high) if bound is not None}
         if len(kinds) != 1 or kinds & {"bool"}:
             raise DocumentQueryError(place, "a range has `from`, `to` or both, and they are two numbers or two texts")
-        return Between(low, high)
+        return InRange(low, high)
     raise DocumentQueryError(place, "a condition has exactly one of not, prefix, and from with to")
 
 
@@ -412,14 +412,14 @@ def _milliseconds(place: str, value: object) -> int:
     return round((time if time.tzinfo else time.replace(tzinfo=UTC)).timestamp() * 1000)
 
 
-def _order(place: str, value: object) -> Order:
+def _order(place: str, value: object) -> FieldOrder:
     """Return the order of a name, of a name after a hyphen, or of ``{"by": name, "descending": true}``."""
     if isinstance(value, Mapping) and set(value) <= {"by", "descending"} and "by" in value:
         is_descending = value.get("descending", False)
         if isinstance(is_descending, bool):
-            return Order(_plain_path(place, value["by"]), is_descending)
+            return FieldOrder(_plain_path(place, value["by"]), is_descending)
     elif isinstance(value, str) and value:
-        return Order(_plain_path(place, value.removeprefix("-")), value.startswith("-"))
+        return FieldOrder(_plain_path(place, value.removeprefix("-")), value.startswith("-"))
     raise DocumentQueryError(place, 'an order is a name, "-" and a name, or {"by": name, "descending": true}')
 
 

@@ -20,11 +20,11 @@ from app_framework.documents.errors import DocumentQueryError
 from app_framework.documents.index_file import IDS, Index, IndexView
 from app_framework.documents.query import (
     ID,
-    Between,
     DocumentQuery,
+    HasPrefix,
+    InRange,
     NoneOf,
     OneOf,
-    StartsWith,
     Test,
     kind_of,
 )
@@ -174,11 +174,11 @@ def _id_ranges(query: DocumentQuery, parameters: Parameters, column: str) -> lis
 
 def _id_range(test: Test, parameters: Parameters, column: str) -> str:
     bind = parameters.bind
-    if isinstance(test, StartsWith) and (after := _after_prefix(test.prefix)):
+    if isinstance(test, HasPrefix) and (after := _after_prefix(test.prefix)):
         return f"{column} >= {bind(test.prefix)} AND {column} < {bind(after)}"
     if isinstance(test, OneOf) and all(isinstance(each, str) for each in test.members):
         return f"{column} IN (SELECT value FROM json_each({bind(write(test.members))}))"
-    if isinstance(test, Between) and isinstance(test.low, str):
+    if isinstance(test, InRange) and isinstance(test.low, str):
         return f"{column} >= {bind(test.low)}"
     return "1"
 
@@ -285,10 +285,10 @@ def _entries(test: Test, parameters: Parameters) -> str:
     An index has numbers and truth values as floating-point numbers. SQLite orders them before texts.
     """
     bind = parameters.bind
-    if isinstance(test, StartsWith):
+    if isinstance(test, HasPrefix):
         after = _after_prefix(test.prefix)
         return f"value >= {bind(test.prefix)} AND value < {bind(after) if after else _AFTER_TEXTS}"
-    if isinstance(test, Between):
+    if isinstance(test, InRange):
         is_text = "text" in (kind_of(test.low), kind_of(test.high))
         if is_text:
             last = f"value <= {bind(test.high)}" if test.high is not None else f"value < {_AFTER_TEXTS}"

@@ -21,14 +21,14 @@ from app_framework.documents.query import (
     ID,
     LAST_MODIFIED,
     METADATA,
-    Between,
     DocumentQuery,
     FieldCondition,
     FieldPath,
+    HasPrefix,
+    InRange,
     NoneOf,
     OneOf,
     Scalar,
-    StartsWith,
     Test,
 )
 from app_framework.json_text import write
@@ -182,10 +182,10 @@ def _element(each: str) -> Value:
 
 
 def _test(value: Value, test: Test, parameters: Parameters) -> str:
-    if isinstance(test, StartsWith):
+    if isinstance(test, HasPrefix):
         prefix = parameters.bind(test.prefix)
         return f"{value.kind} = 'text' AND substr({value.content}, 1, {len(test.prefix)}) = {prefix}"
-    if isinstance(test, Between):
+    if isinstance(test, InRange):
         bounds = [(">=", test.low), ("<=", test.high)]
         return " AND ".join(_compare(value, sign, bound, parameters) for sign, bound in bounds if bound is not None)
     assert isinstance(test, OneOf)

@@ -17,7 +17,7 @@ from types import CellType, CodeType, ModuleType
 from typing import Any
 
 from app_framework.documents.errors import DifferentResolversError
-from app_framework.documents.settings import ConflictResolver, DatabaseSettings
+from app_framework.documents.settings import ConflictResolver, DocumentDatabaseSettings
 from app_framework.json_text import write
 
 _EMPTY = CellType()
@@ -44,13 +44,13 @@ class ResolverVersions:
             node: {each.name: each.version or code_version(each.function) for each in resolvers}
         }
 
-    def settings_of(self, settings: Mapping[str, Any], *, is_stored: bool = False) -> DatabaseSettings:
+    def settings_of(self, settings: Mapping[str, Any], *, is_stored: bool = False) -> DocumentDatabaseSettings:
         """Return settings with the functions of this node; see `DatabaseSettings.of`.
 
         Raises:
             DatabaseSettingsError: a setting has a mistake.
         """
-        return DatabaseSettings.of(settings, self.resolvers, is_stored=is_stored)
+        return DocumentDatabaseSettings.of(settings, self.resolvers, is_stored=is_stored)
 
     @property
     def own(self) -> Mapping[str, str]:

@@ -46,7 +46,7 @@ class ConflictResolver:
 
 
 @dataclass(frozen=True, slots=True)
-class DatabaseSettings:
+class DocumentDatabaseSettings:
     """The settings of a database."""
 
     # The strategy by collection. None leaves conflicts to people.
@@ -70,7 +70,7 @@ class DatabaseSettings:
         resolvers: Mapping[str, ConflictResolver] | None = None,
         *,
         is_stored: bool = False,
-    ) -> DatabaseSettings:
+    ) -> DocumentDatabaseSettings:
         """Return the settings of a mapping, as it stands in YAML and in the record of a database.
 
         Args:

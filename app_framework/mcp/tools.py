@@ -15,7 +15,7 @@ from app_framework.errors import near_matches
 from app_framework.mcp.arguments import checked, tool
 from app_framework.olap import CubeQuery, Manager
 from app_framework.olap.change_explanation import ChangeQuestion, explain_change
-from app_framework.web.access import Access
+from app_framework.web.access import AccessCheck
 from app_framework.web.studio.perspective_layout import named_levels
 from app_framework.web.studio.section import widest_first
 
@@ -96,7 +96,7 @@ class CubeTools:
         link: returns the address of a cube's pivot table; None without the Studio.
     """
 
-    def __init__(self, manager: Manager, access: Access, link: Callable[[str], str] | None = None) -> None:
+    def __init__(self, manager: Manager, access: AccessCheck, link: Callable[[str], str] | None = None) -> None:
         self._manager = manager
         self._access = access
         self._link = link

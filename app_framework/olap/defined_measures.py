@@ -43,7 +43,7 @@ A short text could fill the memory with them.
 
 
 JOINING = frozenset({"||", "concat", "concat_ws"})
-"""Those whose result is no longer than the texts in it. An expression over levels cannot use its own result again."""
+"""Functions that only join texts. An expression over levels cannot use its own result, so the length is bounded."""
 
 
 @dataclass(eq=False, repr=False)

@@ -22,7 +22,7 @@ def _known_address(value: str) -> str:
     return value
 
 
-class DatabaseProperties(ConfigProperties):
+class ConnectionProperties(ConfigProperties):
     """One relational database."""
 
     url: Annotated[str, AfterValidator(_known_address)] | None = Field(
@@ -54,10 +54,10 @@ class DatabaseProperties(ConfigProperties):
     )
 
 
-class SqlProperties(DatabaseProperties, prefix=SECTION):
+class SqlProperties(ConnectionProperties, prefix=SECTION):
     """Relational databases of the application."""
 
-    databases: dict[str, DatabaseProperties] = Field(
+    databases: dict[str, ConnectionProperties] = Field(
         default_factory=dict,
         description="Further databases by name. `crm: AsyncSession` receives the session of the database `crm`.",
     )
@@ -80,7 +80,7 @@ class SqlProperties(DatabaseProperties, prefix=SECTION):
         return self
 
     @property
-    def by_name(self) -> dict[str, DatabaseProperties]:
+    def by_name(self) -> dict[str, ConnectionProperties]:
         """All databases by name, the main one first."""
         return ({MAIN: self} if self.url is not None else {}) | self.databases
 

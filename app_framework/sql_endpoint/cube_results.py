@@ -29,7 +29,7 @@ from app_framework.sql_endpoint.filters import parts_of
 from app_framework.sql_endpoint.level_aggregates import ARGUMENT, ROWS, write_aggregates
 from app_framework.sql_endpoint.parameter_types import parameter_types
 from app_framework.sql_endpoint.syntax_tree import Node, column, name_of, nodes
-from app_framework.web.access import Access
+from app_framework.web.access import AccessCheck
 
 T = TypeVar("T")
 DIVISION_BY_ZERO = "22012"
@@ -79,7 +79,9 @@ class CubeResults:
         settings: the settings of the connection.
     """
 
-    def __init__(self, manager: Manager, access: Access, cursor: CatalogCursor, settings: Mapping[str, str]) -> None:
+    def __init__(
+        self, manager: Manager, access: AccessCheck, cursor: CatalogCursor, settings: Mapping[str, str]
+    ) -> None:
         self._manager = manager
         self._access = access
         self._cursor = cursor

@@ -20,7 +20,7 @@ from app_framework.sql_endpoint.result_types import with_oids
 from app_framework.sql_endpoint.select_translator import SelectTranslator
 from app_framework.sql_endpoint.syntax_tree import Node, name_of, nodes, place_of
 from app_framework.sql_endpoint.tables import CubeTable
-from app_framework.web.access import Access
+from app_framework.web.access import AccessCheck
 
 STATEMENTS_MAX = 100
 """The most statements that a connection keeps. Tools repeat theirs, and reading one takes as long as a small query."""
@@ -47,7 +47,7 @@ class CubeStatements:
     """
 
     def __init__(
-        self, manager: Manager, access: Access, user: str = "", *, catalog: SqlCatalog, database: str = "cubes"
+        self, manager: Manager, access: AccessCheck, user: str = "", *, catalog: SqlCatalog, database: str = "cubes"
     ) -> None:
         self._manager = manager
         self._access = access

@@ -20,7 +20,7 @@ from app_framework.sql_endpoint.cube_statements import CubeStatements
 from app_framework.sql_endpoint.errors import WRONG_PASSWORD, SqlError
 from app_framework.sql_endpoint.startup import Startup
 from app_framework.sql_endpoint.statement import StatementReader
-from app_framework.web.access import Access
+from app_framework.web.access import AccessCheck
 from app_framework.web.request_middleware import MiddlewareSettings
 
 METHOD = "SQL"
@@ -70,7 +70,7 @@ class CubeLogin:
             authorization = Authorization(self._authenticator, self._rules)
             principal = await _authenticated(authorization, startup.user, password, source)
         name = principal.name if principal else ""
-        access = Access(self._rules, principal, partial(self._audit.read, name, source, METHOD, ""))
+        access = AccessCheck(self._rules, principal, partial(self._audit.read, name, source, METHOD, ""))
         return CubeStatements(
             self._manager.get().seen_by(principal),
             access,

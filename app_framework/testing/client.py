@@ -37,7 +37,7 @@ class Client(httpx.Client):
         token: str | None = None,
         **options: Any,
     ) -> None:
-        super().__init__(transport=_ThreadTransport(context), auth=_auth(auth, token), **_defaults(options))
+        super().__init__(transport=_LoopTransport(context), auth=_auth(auth, token), **_defaults(options))
 
 
 class AsyncClient(httpx.AsyncClient):
@@ -73,7 +73,7 @@ class BearerAuth(httpx.Auth):
         yield request
 
 
-class _ThreadTransport(httpx.BaseTransport):
+class _LoopTransport(httpx.BaseTransport):
     """Sends each request on the application's event loop, and waits for the whole answer."""
 
     def __init__(self, context: ApplicationContext) -> None:

@@ -331,10 +331,10 @@ def _row_differences(found: CubeResult, expected: CubeResult) -> Iterator[str]:
         yield f"order: row {first} is {_where(found, places[first])} | {_where(found, others[first])}"
 
 
-_Place = tuple[int, tuple[object, ...]]
+_CellKey = tuple[int, tuple[object, ...]]
 
 
-def _placed(result: CubeResult) -> list[tuple[_Place, tuple[object, ...]]]:
+def _placed(result: CubeResult) -> list[tuple[_CellKey, tuple[object, ...]]]:
     levels = len(result.levels)
     return [
         ((bits, tuple(_hashable(member) for member in row[:levels])), row[levels:])
@@ -347,7 +347,7 @@ def _hashable(member: object) -> object:
     return "NaN" if member != member else member
 
 
-def _where(result: CubeResult, place: _Place) -> str:
+def _where(result: CubeResult, place: _CellKey) -> str:
     bits, members = place
     parts = [
         f"{name}={'(all)' if bits >> at & 1 else repr(member)}"

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 LogRead = Callable[[AuditedRead], None]
 
 
-class Access:
+class AccessCheck:
     """Checks whether the sender of one request may also use other addresses of this node.
 
     The request's own path was checked before its handler ran. A cube in the body of a batch or in a list has an address
@@ -133,7 +133,7 @@ class Access:
         return self._meets(self._rules.needs("GET", path), "GET", path)
 
     def __repr__(self) -> str:
-        return f"<Access of {self._principal.name if self._principal else 'nobody'}>"
+        return f"<AccessCheck of {self._principal.name if self._principal else 'nobody'}>"
 
 
 def _filters(query: CubeQuery) -> Iterable[str]:
@@ -141,7 +141,7 @@ def _filters(query: CubeQuery) -> Iterable[str]:
     return dict.fromkeys(name for filters in (query.where, *query.any) for name in filters)
 
 
-def access_of(connection: HTTPConnection) -> Access:
+def access_of(connection: HTTPConnection) -> AccessCheck:
     """Return what the sender of a request may use."""
     context: RequestContext = connection.scope[REQUEST_CONTEXT]
     log: LogRead = context.reads.append
@@ -149,7 +149,7 @@ def access_of(connection: HTTPConnection) -> Access:
         who, source = context.principal, connection.client
         audit: Audit = connection.app.state.audit
         log = partial(audit.read, who.name if who else "", source.host if source else "", WEBSOCKET, _path(connection))
-    return Access(connection.app.state.access_rules, context.principal, log)
+    return AccessCheck(connection.app.state.access_rules, context.principal, log)
 
 
 def _path(connection: HTTPConnection) -> str:

@@ -159,7 +159,7 @@ class DatabaseForwarder:
 
         request = outgoing.request
         patience_s = None if outgoing.is_safe and is_last else outgoing.patience_s
-        body = _Body(outgoing)
+        body = _ForwardedBody(outgoing)
         url, client = self._client(url)
         sent = client.build_request(
             request.method,
@@ -235,7 +235,7 @@ def may_forward(request: Request) -> bool:
     return request.headers.get("x-no-forward", "0").strip().lower() in ("", "0", "false")
 
 
-class _Body:
+class _ForwardedBody:
     """A body that is sent while it arrives, and records whether that has begun."""
 
     def __init__(self, outgoing: OutgoingRequest) -> None:

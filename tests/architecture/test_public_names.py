@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib
 import inspect
 import re
+from collections import defaultdict
 from types import ModuleType
 
 import pytest
@@ -12,6 +13,9 @@ import pytest
 from tests.architecture.source_tree import PACKAGE, modules
 
 CODE = re.compile(r"    \S|>>> |@\w|[\w, ]+ = |(from|import|(async )?(def|with)|class) \S.*[:\w]$")
+CLASS = re.compile(r"^class (\w+)", re.MULTILINE)
+API_DESCRIPTION = ("web.openapi", "web.routes.", "web.schemas")
+"""The modules whose classes give their names to the schemas of the API description."""
 
 DOCUMENTED = [
     module.name
@@ -47,6 +51,24 @@ def test_every_package_lists_its_public_names() -> None:
     packages = {module.package for module in modules() if module.local_name.count(".") and not module.connects_to_boot}
     quiet = {"cli"}
     assert {f"{PACKAGE}.{package}" for package in packages - quiet} <= set(DOCUMENTED)
+
+
+def test_an_internal_class_has_a_name_of_its_own() -> None:
+    """Only names that users rely on may repeat: public ones, errors, and those of the API description."""
+    exported = [
+        getattr(package, name) for package in map(importlib.import_module, DOCUMENTED) for name in package.__all__
+    ]
+    public = {(each.__module__, each.__name__) for each in exported if inspect.isclass(each)}
+    homes = defaultdict(list)
+    for module in modules():
+        for name in CLASS.findall(module.path.read_text(encoding="utf-8")):
+            if name.startswith("_") or not module.local_name.startswith(API_DESCRIPTION):
+                homes[name].append(module.name)
+    assert {
+        name: found
+        for name, found in homes.items()
+        if len(found) > 1 and not name.endswith("Error") and any((each, name) not in public for each in found)
+    } == {}
 
 
 def is_explained(value: object) -> bool:

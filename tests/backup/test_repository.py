@@ -15,7 +15,7 @@ import pytest
 
 from app_framework.backup import Backup, BackupRepository, open_storage, storage
 from app_framework.backup.errors import DamagedBackupError, UnknownBackupError
-from app_framework.backup.repository import Content
+from app_framework.backup.repository import BackupContent
 from app_framework.backup.storage import UNFINISHED_KEPT_S
 from app_framework.database.files import remote
 from tests.acceptance.trouble import free_port
@@ -70,7 +70,7 @@ def write(repository: BackupRepository, day: float, text: str, *, incremental: b
     now = START + timedelta(days=day)
     with repository.writing("databases", "Spade", incremental=incremental, now=now) as new:
         new.file.write_text(text)
-        return repository.finish(new, Content({"day": day}, {"documents": 1}, is_incremental=incremental))
+        return repository.finish(new, BackupContent({"day": day}, {"documents": 1}, is_incremental=incremental))
 
 
 def test_a_file_that_is_too_large_for_an_object_has_several(

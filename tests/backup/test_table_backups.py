@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from app_framework.backup.node import NodeBackups
-from app_framework.backup.repository import FILES, Content
+from app_framework.backup.repository import FILES, BackupContent
 from app_framework.backup.tables import RESTORING
 from app_framework.database import Database, Insert, Table
 from app_framework.database.database_copy import read_copy
@@ -164,7 +164,7 @@ def test_an_unchanged_analytic_database_is_not_copied_again(tmp_path: Path) -> N
             with Database.open(tables=[Table("t", columns={"x": "bigint"})], copies=folder) as database:
                 backups = NodeBackups(folder, nodes.databases["a"], None, database)
 
-                async def backup(before: Content | None) -> Content:
+                async def backup(before: BackupContent | None) -> BackupContent:
                     with backups.spool(0) as spool:
                         position = before.position if before else None
                         return await backups.write("nodes", "a", position, spool / FILES["nodes"])

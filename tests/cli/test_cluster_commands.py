@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from app_framework.cli.cluster_text import health_code
-from app_framework.client.topology import Topology, TopologyCache
+from app_framework.client.topology import NodeTopology, TopologyCache
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.cli.conftest import Af
@@ -192,7 +192,7 @@ def test_the_shell_shows_what_the_node_and_the_client_show(af: Af, url: str, clu
 
 def test_the_shell_goes_on_with_another_node_and_says_so(af: Af, url: str, tmp_path: Path) -> None:
     """A node that was remembered answers for the one that is gone."""
-    TopologyCache.of_user().remember(Topology("Cluster", 1, (NOBODY, url)))
+    TopologyCache.of_user().remember(NodeTopology("Cluster", 1, (NOBODY, url)))
     done = af("shell", "--url", NOBODY, "-c", "federated nodes")
     assert done.exit_code == 0
     assert done.stderr == f"{NOBODY} does not answer; talking to {url}\n"

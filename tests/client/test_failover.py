@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from app_framework.client import AnswerLostError, ProblemError, UnreachableError
 from app_framework.client.failover import HOPS_MAX, FailoverClient, Request, Settings
-from app_framework.client.topology import Topology, TopologyCache
+from app_framework.client.topology import NodeTopology, TopologyCache
 from app_framework.testing.virtual_time import run_virtually
 from tests.examples import examples
 
@@ -157,7 +157,7 @@ def test_a_remembered_address_is_kept_if_its_node_calls_itself_otherwise(tmp_pat
 
     async def work() -> tuple[str, ...]:
         cache = TopologyCache(tmp_path)
-        cache.remember(Topology("Cluster", 1, (A, B)))
+        cache.remember(NodeTopology("Cluster", 1, (A, B)))
         client = FailoverClient(Settings((A,), cache, transport=httpx.MockTransport(answer)))
         await client.read_topology()
         await client.close()

@@ -17,7 +17,7 @@ from websockets.sync.server import ServerConnection, serve
 
 from app_framework.boot import ApplicationContext
 from app_framework.client import Client, ProblemError, UnavailableProblemError, UnreachableError, connect
-from app_framework.client.topology import Topology, TopologyCache
+from app_framework.client.topology import NodeTopology, TopologyCache
 from app_framework.messaging.server import free_port
 from app_framework.testing import ContextRunner
 from tests.web.test_cube_streams import AUTO, MODEL, post, sell
@@ -143,7 +143,7 @@ def test_a_node_that_cannot_answer_now_is_passed_over(
         unready = f"http://127.0.0.1:{starting.socket.getsockname()[1]}"
         with Client(unready) as client, pytest.raises(UnavailableProblemError):
             client.cubes["till"].follow(["sold"])
-        TopologyCache.of_user().remember(Topology("Cluster", 1, (unready, node.addresses["http"])))
+        TopologyCache.of_user().remember(NodeTopology("Cluster", 1, (unready, node.addresses["http"])))
         with Client(unready) as client, client.cubes["till"].follow(["sold"]) as follow:
             assert len(next(follow).rows) == 1
         starting.shutdown()

@@ -11,9 +11,9 @@ import httpx
 import pytest
 
 from app_framework.client import Client, UnreachableError
-from app_framework.client.topology import Topology, TopologyCache
+from app_framework.client.topology import NodeTopology, TopologyCache
 
-KNOWN = Topology("Cluster", 7, ("http://a:1", "http://b:2"))
+KNOWN = NodeTopology("Cluster", 7, ("http://a:1", "http://b:2"))
 
 
 def test_a_cluster_is_found_again_by_any_of_its_nodes(tmp_path: Path) -> None:
@@ -26,7 +26,7 @@ def test_a_cluster_is_found_again_by_any_of_its_nodes(tmp_path: Path) -> None:
 def test_the_newest_view_counts(tmp_path: Path) -> None:
     cache = TopologyCache(tmp_path)
     cache.remember(KNOWN)
-    newer = Topology("Cluster", 8, ("http://b:2",))
+    newer = NodeTopology("Cluster", 8, ("http://b:2",))
     cache.remember(newer)
     assert (cache.find("http://b:2"), cache.find("http://a:1")) == (newer, None)
 
@@ -45,7 +45,7 @@ def test_a_damaged_file_is_not_believed_and_is_replaced(tmp_path: Path, text: st
 def test_only_its_user_can_read_it(tmp_path: Path) -> None:
     """And a cluster's name cannot lead out of the folder."""
     cache = TopologyCache(tmp_path / "clusters")
-    cache.remember(Topology("../Clüster/1", 1, ("http://a:1",)))
+    cache.remember(NodeTopology("../Clüster/1", 1, ("http://a:1",)))
     (file,) = (tmp_path / "clusters").iterdir()
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     assert file.name == "%2e%2e%2fCl%fcster%2f1.json"
@@ -69,13 +69,13 @@ def test_a_view_becomes_a_topology_with_the_leader_first() -> None:
             {"url": "http://c:3", "role": "LEADER", "status": "ACTIVE"},
         ],
     }
-    assert Topology.of_cluster(view) == Topology("Cluster", 3, ("http://c:3", "http://b:2"), ("http://a:1",))
+    assert NodeTopology.of_cluster(view) == NodeTopology("Cluster", 3, ("http://c:3", "http://b:2"), ("http://a:1",))
 
 
 def test_the_address_of_another_cluster_is_not_taken_over(tmp_path: Path) -> None:
     """A port may belong to another cluster today. Names of the former one do not lead there."""
     cache = TopologyCache(tmp_path)
-    cache.remember(Topology("Old", 1, ("http://127.0.0.1:8080",), aliases=("http://old.example:8080",)))
+    cache.remember(NodeTopology("Old", 1, ("http://127.0.0.1:8080",), aliases=("http://old.example:8080",)))
 
     def answer(_: httpx.Request) -> httpx.Response:
         nodes = [{"url": "http://127.0.0.1:8080", "status": "ACTIVE", "role": "LEADER"}]
@@ -91,12 +91,12 @@ def test_the_address_of_another_cluster_is_not_taken_over(tmp_path: Path) -> Non
 def test_the_file_of_an_earlier_release_is_read(tmp_path: Path) -> None:
     known = {"cluster_id": "Cluster", "epoch": 7, "urls": ["http://a:1", "http://b:2"], "aliases": ["http://c:1"]}
     (tmp_path / "Cluster.json").write_text(json.dumps(known))
-    assert TopologyCache(tmp_path).find("http://c:1") == Topology("Cluster", 7, KNOWN.urls, aliases=("http://c:1",))
+    assert TopologyCache(tmp_path).find("http://c:1") == NodeTopology("Cluster", 7, KNOWN.urls, aliases=("http://c:1",))
 
 
 def test_a_file_of_another_user_is_not_merged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     cache = TopologyCache(tmp_path)
-    cache.remember(Topology("Cluster", 7, KNOWN.urls, aliases=("http://forged.example",)))
+    cache.remember(NodeTopology("Cluster", 7, KNOWN.urls, aliases=("http://forged.example",)))
     user = os.getuid()
     monkeypatch.setattr(os, "getuid", lambda: user + 1)
     cache.remember(KNOWN)

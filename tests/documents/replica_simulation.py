@@ -17,7 +17,7 @@ from app_framework.documents import nodes
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.database_file import Change, Page
 from app_framework.documents.document import change_of
-from app_framework.documents.settings import DatabaseSettings
+from app_framework.documents.settings import DocumentDatabaseSettings
 from app_framework.errors import FrameworkError
 from app_framework.json_text import write
 from tests.documents.replicas import Replicas, numbers_in, stored_documents
@@ -26,7 +26,7 @@ STEPS = 80
 KEYS = "prst"
 """The documents to which clients add numbers. The document ``p`` exists from the beginning."""
 LATE_MAX = 6
-SETTINGS = DatabaseSettings.of({"conflicts": {"default": {"union": "ids"}}})
+SETTINGS = DocumentDatabaseSettings.of({"conflicts": {"default": {"union": "ids"}}})
 
 
 class ReplicaSimulation:

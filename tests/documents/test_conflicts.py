@@ -18,7 +18,7 @@ from app_framework.documents.database_file import LOSERS_KEPT, Change
 from app_framework.documents.document import change_of
 from app_framework.documents.errors import DatabaseSettingsError
 from app_framework.documents.query import DocumentQuery
-from app_framework.documents.settings import ConflictResolver, DatabaseSettings
+from app_framework.documents.settings import ConflictResolver, DocumentDatabaseSettings
 from app_framework.documents.subscription import ReadDocuments
 from app_framework.documents.subscription_reader import read_batch
 from tests.documents.replicas import Replicas
@@ -28,7 +28,7 @@ class Pair:
     """Two replicas of one database that exchange their changes only when a test says so."""
 
     def __init__(self, folder: Path, conflicts: Mapping[str, Any], **resolvers: Any) -> None:
-        settings = DatabaseSettings.of(
+        settings = DocumentDatabaseSettings.of(
             {"conflicts": conflicts, "revisions": {"Users": 10}},
             {name: ConflictResolver(name, function) for name, function in resolvers.items()},
         )
@@ -186,7 +186,7 @@ def test_a_deletion_that_wins_a_conflict_is_open_again_without_the_strategy(tmp_
     nodes.exchange()
     assert nodes.seen("users/1") == [None, None]
     assert nodes.a.file.conflicted(limit=9, is_open=True) == []
-    nodes.replicas.wait(nodes.a.use_settings(DatabaseSettings()))
+    nodes.replicas.wait(nodes.a.use_settings(DocumentDatabaseSettings()))
     assert nodes.seen("users/1") == ["conflict", None]
     assert nodes.a.file.conflicted(limit=9, is_open=True) == ["users/1"]
 
@@ -232,7 +232,7 @@ def test_a_failing_function_leaves_the_conflict_open_and_says_why(tmp_path: Path
     nodes.exchange()
     assert nodes.seen("carts/1") == ["conflict", "conflict"]
     assert "IndexError" in nodes.a.file.read("carts/1").resolution.reason
-    working = DatabaseSettings.of({"conflicts": {"Carts": "latest"}})
+    working = DocumentDatabaseSettings.of({"conflicts": {"Carts": "latest"}})
     for node in (nodes.a, nodes.b):
         node.file.strategies = working.strategy
         with node.file.transaction():
@@ -341,8 +341,8 @@ def test_elements_of_a_union_without_the_field_that_identifies_them_all_stay(tmp
 def test_a_strategy_that_cannot_work_is_refused_and_a_stored_one_is_still_read(strategy: Mapping[str, str]) -> None:
     settings = {"conflicts": {"Carts": strategy}}
     with pytest.raises(DatabaseSettingsError, match=r"conflicts\.Carts: .* is not valid: write the (name|tag) of a"):
-        DatabaseSettings.of(settings)
-    assert DatabaseSettings.of(settings, is_stored=True).strategy("Carts")
+        DocumentDatabaseSettings.of(settings)
+    assert DocumentDatabaseSettings.of(settings, is_stored=True).strategy("Carts")
 
 
 def test_an_edit_against_a_deletion_is_a_conflict(tmp_path: Path, stack: ExitStack) -> None:

@@ -17,7 +17,7 @@ from app_framework.olap import Cube, CubeDefinition, CubeQuery, Manager, QueryEr
 from app_framework.sql_endpoint import SqlError
 from app_framework.sql_endpoint.catalog import SqlCatalog
 from app_framework.sql_endpoint.cube_statements import CubeStatements
-from app_framework.web.access import Access
+from app_framework.web.access import AccessCheck
 from tests.examples import sample
 from tests.olap.test_measure_pairs import AGGREGATIONS, COLUMNS, DIMENSIONS, TARGETS, WORDS, Question, draw, sales, same
 
@@ -40,7 +40,7 @@ class Ways:
             "sales", base="sales", dimensions=DIMENSIONS, measures=MEASURES, aggregates="none"
         )
         self.manager = Manager([CubeCatalog("all", [Cube.of(definition, database)])])
-        access = Access(None, None)
+        access = AccessCheck(None, None)
         self._tools = CubeTools(self.manager, access)
         self._catalog = SqlCatalog()
         self._statements = CubeStatements(self.manager, access, catalog=self._catalog)

@@ -22,7 +22,7 @@ from app_framework.sql_endpoint import SqlError
 from app_framework.sql_endpoint.catalog import SqlCatalog
 from app_framework.sql_endpoint.cube_statements import CubeStatements
 from app_framework.testing import DistributionTestHelper
-from app_framework.web.access import Access
+from app_framework.web.access import AccessCheck
 from tests.examples import sample
 
 COLUMNS = {"origin": "varchar", "dest": "varchar", "day": "date", "delay": "bigint", "plane": "varchar"}
@@ -63,7 +63,7 @@ class Tables:
         self.catalog = SqlCatalog()
         self.cube = Cube.of(definition, database)
         manager = Manager([CubeCatalog("all", [self.cube])])
-        self.statements = CubeStatements(manager, Access(None, None), catalog=self.catalog)
+        self.statements = CubeStatements(manager, AccessCheck(None, None), catalog=self.catalog)
         self._raw = duckdb.connect(config={"integer_division": True})
         self._raw.execute("SET default_null_order = 'nulls_last_on_asc_first_on_desc'")
         self._raw.register("flights", pa.Table.from_pylist(rows))
@@ -243,7 +243,9 @@ def over_two_nodes(tables: Tables, _spare_engines: EnginePool) -> Iterator[Calla
             model: dict[str, Any] = {"dimensions": DIMENSIONS, "measures": IN_MODEL, "columns": {"flights": COLUMNS}}
             distribution.data_node(node, {"flights": rows}, derive=False, **model)
         world = distribution.query_node("nyc", {"app": ["origin"]})
-        reader = CubeStatements(Manager([CubeCatalog("all", [world.cube])]), Access(None, None), catalog=tables.catalog)
+        reader = CubeStatements(
+            Manager([CubeCatalog("all", [world.cube])]), AccessCheck(None, None), catalog=tables.catalog
+        )
 
         async def answered(statement: str) -> pa.Table:
             return await (await reader.read(statement)).run()

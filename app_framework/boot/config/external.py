@@ -146,7 +146,7 @@ def properties(values: Mapping[str, object], below: ConfigValue, canonical: Cano
     return External(PropertySource(origin.source, _tree(settings, origin, canonical)), tuple(unknown))
 
 
-def _setting(place: Place, text: str, origin: Origin, canonical: Canonical) -> Iterator[Setting]:
+def _setting(place: ShapedPath, text: str, origin: Origin, canonical: Canonical) -> Iterator[Setting]:
     path, shape = place
     try:
         value = text_value(text, shape, origin)
@@ -243,11 +243,11 @@ _DEPTH_MAX = 10
 _PARTS_MAX = 20  # the number of interpretations doubles with every part that may be a key of a map
 _SHORTCUT = "app"
 
-Place = tuple[KeyPath, Shape]
+ShapedPath = tuple[KeyPath, Shape]
 """An exact path, and the shape at that path."""
 
 
-def variable_place(name: str, shape: Shape, below: ConfigValue, text: str = "{}") -> Place | None:
+def variable_place(name: str, shape: Shape, below: ConfigValue, text: str = "{}") -> ShapedPath | None:
     """Return the place that a variable sets: as a full path, or else within the section ``app``.
 
     Args:
@@ -268,7 +268,9 @@ def variable_place(name: str, shape: Shape, below: ConfigValue, text: str = "{}"
     return found
 
 
-def _variable_places(tokens: tuple[str, ...], shape: Shape, below: ConfigValue | None, whole: bool) -> Iterator[Place]:
+def _variable_places(
+    tokens: tuple[str, ...], shape: Shape, below: ConfigValue | None, whole: bool
+) -> Iterator[ShapedPath]:
     """Yield every interpretation of the tokens within the shape, the longest names first."""
     if not tokens:
         yield (), shape
@@ -293,7 +295,7 @@ def _spelled(tokens: tuple[str, ...], names: Mapping[str, Sequence[str]]) -> Ite
                 yield count, name
 
 
-def key_place(key: str, shape: Shape, below: ConfigValue, text: str = "{}") -> Place | None:
+def key_place(key: str, shape: Shape, below: ConfigValue, text: str = "{}") -> ShapedPath | None:
     """Return the place that a dotted key sets, or None if the models have no such place."""
     parts = segments(key)
     return next(_key_places(parts, shape, below, _is_whole(text)), None) if len(parts) <= _PARTS_MAX else None
@@ -305,7 +307,7 @@ def find_path(key: str, shape: Shape, below: ConfigValue) -> KeyPath | None:
     return place[0] if place else None
 
 
-def _key_places(parts: tuple[str, ...], shape: Shape, below: ConfigValue | None, whole: bool) -> Iterator[Place]:
+def _key_places(parts: tuple[str, ...], shape: Shape, below: ConfigValue | None, whole: bool) -> Iterator[ShapedPath]:
     """Yield every interpretation of the parts of a dotted key. Keys of maps may contain dots themselves."""
     if not parts:
         yield (), shape
@@ -336,7 +338,7 @@ def _is_whole(text: str) -> bool:
     return text.lstrip().startswith(("{", "${"))
 
 
-def _below(step: str | int, places: Iterable[Place]) -> Iterator[Place]:
+def _below(step: str | int, places: Iterable[ShapedPath]) -> Iterator[ShapedPath]:
     for path, shape in places:
         yield (step, *path), shape
 

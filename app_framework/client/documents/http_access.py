@@ -26,7 +26,7 @@ from app_framework.client.failover import (
     distinct,
     problem_of,
 )
-from app_framework.client.topology import Topology
+from app_framework.client.topology import NodeTopology
 from app_framework.json_text import parse, write
 
 BUSY_S = 1.0
@@ -186,20 +186,20 @@ class HttpAccess(FailoverClient):
         tried = [(url, failure.reason) for url, failure in failures.items()]
         return next(missing, AllNodesDownError(self.settings.database, tried))
 
-    def _topology_in(self, answer: httpx.Response, url: str) -> Topology:
+    def _topology_in(self, answer: httpx.Response, url: str) -> NodeTopology:
         topology = super()._topology_in(answer, url)
         # A given node is right about the database even if it was deleted and created again.
         if url not in self.settings.urls and topology.id != (self.known or self._cached).id:
             raise NodeFailedError("another database of the same name is there now")
         return topology
 
-    def _parsed(self, document: Any, url: str) -> Topology:
-        return Topology.of_database(document)
+    def _parsed(self, document: Any, url: str) -> NodeTopology:
+        return NodeTopology.of_database(document)
 
-    def _replaces(self, topology: Topology, known: Topology) -> bool:
+    def _replaces(self, topology: NodeTopology, known: NodeTopology) -> bool:
         return topology.id != known.id or topology.revision > known.revision
 
-    def _order(self, topology: Topology) -> tuple[tuple[str, ...], int]:
+    def _order(self, topology: NodeTopology) -> tuple[tuple[str, ...], int]:
         """Return the members first. The given nodes forward requests, if the others cannot be reached from here."""
         nodes = distinct((*filter(self._may_use, topology.urls), *self.settings.urls))
         return nodes, sum(url in topology.members for url in nodes) or len(nodes)

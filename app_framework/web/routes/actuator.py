@@ -11,7 +11,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from app_framework.boot import Endpoint, EndpointRegistry, EndpointRequest, EndpointResponse
-from app_framework.web.access import Access, access_of, principal_of
+from app_framework.web.access import AccessCheck, access_of, principal_of
 from app_framework.web.encoding import dumps, loads, read_json
 
 if TYPE_CHECKING:
@@ -126,7 +126,7 @@ def _roles(request: Request) -> frozenset[str] | None:
     return principal.roles if principal else None
 
 
-def _allowed(answer: EndpointResponse, access: Access) -> EndpointResponse:
+def _allowed(answer: EndpointResponse, access: AccessCheck) -> EndpointResponse:
     """Remove the cubes that the sender of the request may not see from the list `cubes` of an answer."""
     body: dict[str, object] = answer.body if isinstance(answer.body, dict) else {}
     cubes = body.get("cubes")

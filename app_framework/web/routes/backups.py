@@ -20,7 +20,7 @@ from starlette.responses import Response, StreamingResponse
 
 from app_framework.backup.errors import NodeWithoutBackupsError, NothingToBackUpError
 from app_framework.backup.node import NodeBackups
-from app_framework.backup.repository import FILES, Content, Kind, hash_of
+from app_framework.backup.repository import FILES, BackupContent, Kind, hash_of
 from app_framework.documents.errors import DatabaseExistsError
 from app_framework.errors import FrameworkError, UserError
 from app_framework.web.autowired import Autowired
@@ -149,7 +149,7 @@ async def restore(kind: Restorable, name: str, request: Request, backups: Backup
     """
     if not await backups.is_free(kind, name):  # before everything is sent in vain
         raise DatabaseExistsError(name)
-    body = _Body(request)
+    body = _BackupBody(request)
     head = BackupHead.read(await body.line())
     with ExitStack() as stack:
         folder = stack.enter_context(backups.spool(2 * sum(each.size for each in head.files)))
@@ -178,7 +178,7 @@ async def _back_up(backups: NodeBackups, kind: Kind, name: str, body: BackupRequ
         return await _respond(work(), stack, path)
 
 
-def _described(content: Content, path: Path) -> dict[str, Any]:
+def _described(content: BackupContent, path: Path) -> dict[str, Any]:
     path.touch()  # there is no file if nothing has changed
     return {
         "position": content.position,
@@ -229,7 +229,7 @@ async def _answer(task: asyncio.Task[dict[str, Any]], path: Path | None, stack: 
         await asyncio.to_thread(stack.close)
 
 
-class _Body:
+class _BackupBody:
     """The body of a request: a line of JSON, and then files."""
 
     def __init__(self, request: Request) -> None:

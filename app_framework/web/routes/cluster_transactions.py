@@ -40,20 +40,20 @@ Index = Annotated[int, Query(ge=0, description="The index of the present value; 
 _CODES = ("CONCURRENCY", "NO_QUORUM", "UNAVAILABLE")
 
 
-class _Body(RequestBody):
+class _TransactionBody(RequestBody):
     """Base of bodies whose values are stored. Their numbers keep their digits."""
 
     parse = staticmethod(parse)
     bytes_max = 2 * TRANSACTION_SIZE_MAX
 
 
-class ExchangedValue(_Body):
+class ExchangedValue(_TransactionBody):
     """A compare-exchange value to write."""
 
     value: Any = Field(description="Any JSON.", examples=[1])
 
 
-class ValueChange(_Body):
+class ValueChange(_TransactionBody):
     """A value to compare, and to write or to delete."""
 
     key: str
@@ -62,7 +62,7 @@ class ValueChange(_Body):
     delete: bool = Field(False, description="Whether to delete the value.")
 
 
-class ClusterTransaction(_Body):
+class ClusterTransaction(_TransactionBody):
     """Documents that are written only if values are as expected."""
 
     compare_exchange: list[ValueChange] = Field([], examples=[[{"key": "names/ada", "index": 0, "value": "users/1"}]])

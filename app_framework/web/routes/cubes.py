@@ -24,7 +24,7 @@ from app_framework.olap.errors import INVALID_REQUEST, QueryProblem, TooManyQues
 from app_framework.security import Principal, Role
 from app_framework.security.audit import AuditedRead
 from app_framework.web import query_address
-from app_framework.web.access import Access, access_of
+from app_framework.web.access import AccessCheck, access_of
 from app_framework.web.answer_cache import AnswerCache, EncodedAnswer, ParsedQuery, QueryCache
 from app_framework.web.autowired import Autowired, Resolver
 from app_framework.web.disconnect import PulledResponse, while_client_stays, while_connected
@@ -446,7 +446,7 @@ def _headers(cells: CellSet | CellStream) -> dict[str, str]:
     return {**headers, "X-Missing": missing} if 0 < len(missing) <= MISSING_CHARS_MAX else headers
 
 
-def _visible(document: dict[str, Any], access: Access) -> Mapping[str, object]:
+def _visible(document: dict[str, Any], access: AccessCheck) -> Mapping[str, object]:
     """Remove the cubes that the sender of the request may not see."""
 
     def cubes(catalog: Mapping[str, Any]) -> list[Mapping[str, object]]:
@@ -465,7 +465,7 @@ def _json(body: object, headers: Mapping[str, str] | None = None) -> Response:
     return Response(dumps(body), media_type=JSON, headers=headers)
 
 
-async def answer_batch(manager: Manager, document: object, access: Access, *, as_texts: bool = False) -> Response:
+async def answer_batch(manager: Manager, document: object, access: AccessCheck, *, as_texts: bool = False) -> Response:
     """Return the answers to a list of queries.
 
     Args:
@@ -500,7 +500,7 @@ async def answer_batch(manager: Manager, document: object, access: Access, *, as
 
 
 def _read(
-    manager: Manager, document: object, access: Access
+    manager: Manager, document: object, access: AccessCheck
 ) -> tuple[tuple[str, CubeQuery] | Exception, AuditedRead | None]:
     """Return one query with its read for the audit log, or its error."""
     if not isinstance(document, dict):

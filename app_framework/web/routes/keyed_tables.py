@@ -84,7 +84,7 @@ Moment = Annotated[
 Value = Annotated[Any, Field(description="Any JSON.", examples=["hello"])]
 
 
-class _Body(RequestBody):
+class _TableBody(RequestBody):
     """Base of the bodies below `/tables`. Numbers in values keep their digits."""
 
     parse = staticmethod(loads_exact)
@@ -92,7 +92,7 @@ class _Body(RequestBody):
     place_format = ".{}"
 
 
-class Table(_Body):
+class Table(_TableBody):
     """A keyed table. Its entries are divided among the nodes of the cluster by key."""
 
     name: str = Field(description="1 to 63 letters, digits, `-` and `_`.", examples=["prices"])
@@ -115,7 +115,7 @@ class Table(_Body):
     conflicts: Any = Field("manual", description="The strategy for conflicts, as in a document database.")
 
 
-class _Options(_Body):
+class _Options(_TableBody):
     """The settings of a value."""
 
     encoding: Literal["base64"] | None = Field(None, description="For bytes, whose value is a text in base64.")
@@ -161,7 +161,7 @@ class Operation(_Options):
     expected: Any = Field(None, description="Needed by `cas`. `remove` with it only removes an entry with this value.")
 
 
-class Operations(_Body):
+class Operations(_TableBody):
     """Operations on keys of one partition."""
 
     operations: list[Operation] = Field(min_length=1, max_length=OPERATIONS_MAX)
@@ -177,14 +177,14 @@ class Operations(_Body):
         return self
 
 
-class Tuple(_Body):
+class Tuple(_TableBody):
     """A tuple for a stream."""
 
     name: EntryKey
     value: Value = Field(None, description="Only for `UpdateStream`.")
 
 
-class Restore(_Body):
+class Restore(_TableBody):
     """The resolution of conflicts: either with the values of one node, or with a strategy."""
 
     from_: str = Field("", alias="from", description="The node whose values win.")

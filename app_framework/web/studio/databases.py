@@ -35,7 +35,7 @@ from app_framework.documents.listing import list_documents
 from app_framework.documents.ongoing_task import OngoingTasks
 from app_framework.documents.record import DatabaseRecord
 from app_framework.documents.versions import Version
-from app_framework.web.access import Access, access_of
+from app_framework.web.access import AccessCheck, access_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.database_forwarder import FORWARDED_BY
 from app_framework.web.encoding import json_text
@@ -424,7 +424,7 @@ def _is_active(nodes: dict[str, Any], name: str) -> bool:
     return name not in nodes or nodes[name].status == "ACTIVE"
 
 
-def visible(databases: DocumentDatabases, access: Access) -> Iterator[DatabaseRecord]:
+def visible(databases: DocumentDatabases, access: AccessCheck) -> Iterator[DatabaseRecord]:
     """Yield the databases that the reader may see, by name."""
     for record in sorted(databases.records.values(), key=lambda record: record.name):
         if not record.is_deleted and access.allows("GET", f"/databases/{record.name}"):

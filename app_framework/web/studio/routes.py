@@ -16,7 +16,7 @@ from app_framework.boot import ApplicationContext, Status
 from app_framework.boot.management.availability import ReadinessState
 from app_framework.boot.management.health_service import HealthService
 from app_framework.security.sessions import Sessions
-from app_framework.web.access import Access, access_of, principal_of
+from app_framework.web.access import AccessCheck, access_of, principal_of
 from app_framework.web.pages import json_page, render
 from app_framework.web.studio.section import StudioPage, StudioSection
 
@@ -84,7 +84,7 @@ def docs_router(context: ApplicationContext) -> APIRouter:
     return router
 
 
-def _accessible(section: Mapping[str, Any], access: Access) -> Mapping[str, object]:
+def _accessible(section: Mapping[str, Any], access: AccessCheck) -> Mapping[str, object]:
     """Return the JSON of a section without the links that the reader may not open."""
     items = section.get("items")
     if not isinstance(items, list):

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.olap import Manager
     from app_framework.security import Principal
-    from app_framework.web.access import Access
+    from app_framework.web.access import AccessCheck
 
 CUBES_PAGE = "/studio/cubes"
 VIEWS_PAGE = "/studio/views"
@@ -282,7 +282,7 @@ def _count(number: int, noun: str) -> str:
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
 
 
-def widest_first(manager: Manager, access: Access | None = None) -> list[str]:
+def widest_first(manager: Manager, access: AccessCheck | None = None) -> list[str]:
     """Return the names of the cubes, query cubes first because most users want the data of all nodes.
 
     Args:
