@@ -24,7 +24,7 @@ from typing import Any, cast
 
 from app_framework.olap.definition import CubeDefinition, MeasureDefinition
 from app_framework.verify.aggregations import AGGREGATIONS, NotVerifiedError
-from app_framework.verify.calendar import NaivePeriod
+from app_framework.verify.calendar import NaivePeriod, start_of
 from app_framework.verify.cell import Cell, LevelMember
 from app_framework.verify.conditions import NaiveCondition, alternatives_of, conditions_of, written
 from app_framework.verify.naive_model import NaiveLevel, NaiveModel
@@ -193,7 +193,7 @@ class NaiveStatement:
         computed = {column: sql for column, sql in model.computed.items() if column in dated}
         kept = f" EXCLUDE ({', '.join(computed)})" if computed else ""
         again = "".join(f", {sql} AS {column}" for column, sql in computed.items())
-        place = f"ROW({', '.join(each.column for each in model.path(level) if each.date == day)})"
+        place = start_of(level, Cell({each: LevelMember(each.column) for each in model.path(level)}))
         end, sign = ("max", "<=") if by.is_later else ("min", ">=")
         column = model.columns[day].type
         kind = "DATE" if column is not None and column.family == "date" else "TIMESTAMP"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from datetime import date
 from pathlib import Path
 
 import pytest
@@ -25,6 +26,23 @@ def test_right_answers_are_equal(shop: Cube, questions: int) -> None:
 @pytest.mark.parametrize("questions", sample(1, [15, 150]))
 def test_answers_in_other_time_zones_are_equal(calls: CubeTester, questions: int) -> None:
     assert verify(calls, questions_max=questions).answers > 2 / 3 * questions
+
+
+@pytest.mark.parametrize(
+    "levels", [["month", "date"], ["weekday", "date"], ["year", "month", "day"], ["month", "year", "day"]], ids=str
+)
+@pytest.mark.parametrize(("by", "count"), [("P1M", 2), ("-P1M", 3)])
+def test_rows_that_count_later_end_with_the_last_day_in_time(levels: list[str], by: str, count: int) -> None:
+    """January comes after December, also in a hierarchy that orders its days in another way."""
+    days = [date(2023, 11, 30), date(2023, 12, 1), date(2023, 12, 31), date(2024, 1, 5), date(2024, 1, 6)]
+    with CubeTester.of(
+        {"sales": [{"sold": day} for day in days]},
+        derive=False,
+        dimensions={"Time": {"date": "sold", "levels": levels}},
+        measures={"sales": {"count": "*"}, "moved": {"date_shift": "sales", "level": levels[-1], "by": by}},
+    ) as tester:
+        assert tester.query(["moved"]).rows == [(count,)]
+        assert verify(tester, questions_max=4).answers
 
 
 @pytest.mark.parametrize("name", [*MISTAKES, *OF_DATES])
