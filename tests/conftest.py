@@ -8,7 +8,7 @@ import inspect
 import os
 import signal
 import sys
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -87,6 +87,14 @@ def pytest_collection() -> Generator[None, object, object]:
         atexit.register(gc.unfreeze)
         gc.set_threshold(50_000)
         gc.enable()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _collected_garbage() -> Iterator[None]:
+    """Collect the garbage of each file, and never look at the rest again. It grows to millions of objects."""
+    yield
+    gc.collect()
+    gc.freeze()
 
 
 class DocstringExamples:
