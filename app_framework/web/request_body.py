@@ -57,6 +57,14 @@ async def parsed(body: bytes, parse: Callable[[bytes], T]) -> T:
     return parse(body) if len(body) <= PARSED_AT_ONCE_BYTES else await asyncio.to_thread(parse, body)
 
 
+class FieldError(ValueError):
+    """Raised by a validator with its own sentence. The answer names the checked place, or `field` below it."""
+
+    def __init__(self, reason: str, field: str = "") -> None:
+        super().__init__(reason)
+        self.field = field
+
+
 class RequestBody(BaseModel):
     """Base of bodies. An empty body stands for an empty object, and unknown fields are refused.
 
@@ -148,9 +156,13 @@ def _mistakes(error: ValidationError, document: object, model: type[RequestBody]
         if path in seen:  # each alternative of a union has its own errors
             continue
         seen.add(path)
+        if isinstance(own := each.get("ctx", {}).get("error"), FieldError) and own.field:
+            path = (*path, own.field)
         field = "".join(model.place_format.format(step) if isinstance(step, int) else f".{step}" for step in path)
         field = field.removeprefix(".") or "body"
         match each["type"]:
+            case "value_error" if isinstance(own, FieldError):
+                yield InvalidBodyError(str(own), field=field)
             case "extra_forbidden":
                 _, _, parent = _place(each["loc"][:-1], document, schema)
                 near = near_matches(str(path[-1]), parent.get("properties", ()))
@@ -162,6 +174,10 @@ def _mistakes(error: ValidationError, document: object, model: type[RequestBody]
                     yield InvalidBodyError(f"{field!r} is missing; it is {expected(node, schema)}{about}", field=field)
             case "string_too_long":
                 yield InvalidBodyError(f"{field!r} has at most {node['maxLength']:,} characters", field=field)
+            case "too_long":
+                yield InvalidBodyError(
+                    f"{field} is {expected(node, schema)}, and has {len(each['input']):,}", field=field
+                )
             case _:
                 shown = dumps(value).decode("utf-8", "replace")
                 shown = shown if len(shown) <= VALUE_CHARS_MAX else f"{shown[:VALUE_CHARS_MAX]}…"

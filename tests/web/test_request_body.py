@@ -32,7 +32,7 @@ class Order(RequestBody):
 
     bytes_max = 10_000
 
-    lines: list[Line] = Field(min_length=1, description="What is ordered.")
+    lines: list[Line] = Field(min_length=1, max_length=1_000, description="What is ordered.")
     delivery: Literal["post", "courier"] | Annotated[int, Field(ge=0, le=9)] = "post"
     keep_for: Seconds | None = None
     notes: dict[str, str] = Field({}, description="Notes by name.")
@@ -75,10 +75,11 @@ DELIVERY, TIME = "post, courier or an integer from 0 to 9", "a time such as 500m
 @pytest.mark.parametrize(
     ("body", "mistakes"),
     [
-        ({}, {"lines": "'lines' is missing; it is a list of 1 or more objects: what is ordered"}),
+        ({}, {"lines": "'lines' is missing; it is a list of 1 to 1,000 objects: what is ordered"}),
         ({"lnes": [TEA]}, {"lnes": "there is no field 'lnes'"}),
         ([], {"body": "the body is an object with lines, delivery, keepFor, notes, gift"}),
-        ({"lines": []}, {"lines": "lines is a list of 1 or more objects, and not []"}),
+        ({"lines": []}, {"lines": "lines is a list of 1 to 1,000 objects, and not []"}),
+        ({"lines": [{}] * 1_001}, {"lines": "lines is a list of 1 to 1,000 objects, and has 1,001"}),
         ({"lines": [{"article": ""}]}, {"lines[0].article": f'lines[0].article is {ARTICLE}, and not ""'}),
         ({"lines": [{"article": "a" * 21}]}, {"lines[0].article": "'lines[0].article' has at most 20 characters"}),
         (

@@ -195,6 +195,14 @@ def test_a_declared_table_is_not_deleted_and_the_answer_says_where_it_is_declare
         ("operations", {"operations": [{"do": "burn", "key": "a"}]}, "operations.0.do"),
         ("operations", {"operations": [{"do": "put", "key": "a"}]}, "operations.0.value"),
         ("operations", {"operations": [{"do": "add", "key": "a", "value": "1"}]}, "operations.0.value"),
+        ("operations", {"operations": [{"do": "get", "key": "a"}, {"do": "get", "key": ""}]}, "operations.1.key"),
+        (
+            "operations",
+            {"operations": [{"do": "put", "key": "a", "value": "?", "encoding": "base64"}]},
+            "operations.0.value",
+        ),
+        ("entries/k", {"value": "?", "encoding": "base64"}, "value"),
+        ("streams/read", {"name": ""}, "name"),
     ],
 )
 def test_a_mistake_is_named_with_its_field(client: Client, path: str, body: dict[str, Any], field: str) -> None:

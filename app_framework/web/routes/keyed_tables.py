@@ -34,7 +34,7 @@ from app_framework.web.encoding import dumps, loads_exact, read_body
 from app_framework.web.errors import InvalidBodyError
 from app_framework.web.openapi import BINARY, answers
 from app_framework.web.problems import Mistake, Problem
-from app_framework.web.request_body import BodyReader, JsonBody, RequestBody, Seconds
+from app_framework.web.request_body import BodyReader, FieldError, JsonBody, RequestBody, Seconds
 from app_framework.web.routes.document_requests import DeletedName, json_response
 
 BODY_BYTES_MAX = 2 << 20
@@ -61,7 +61,7 @@ CONDITIONS = ("If-Match", "If-None-Match", "If-Unmodified-Since", "X-Wait-Replic
 
 def _checked_key(key: str) -> str:
     if mistake := mistake_in_key(key):
-        raise InvalidBodyError(mistake, field="key")
+        raise FieldError(mistake)
     return key
 
 
@@ -129,7 +129,7 @@ class _Options(_TableBody):
             try:
                 b64decode(getattr(self, "value", None), validate=True)  # type: ignore[arg-type]  # refuses other types
             except (Base64Error, TypeError, ValueError):
-                raise InvalidBodyError("encoding is base64, but value is not valid base64", field="value") from None
+                raise FieldError("encoding is base64, but value is not valid base64", "value") from None
         return self
 
     def operation(self, **fields: Any) -> dict[str, Any]:
@@ -160,21 +160,20 @@ class Operation(_Options):
     )
     expected: Any = Field(None, description="Needed by `cas`. `remove` with it only removes an entry with this value.")
 
+    @model_validator(mode="after")
+    def _check_values(self) -> Self:
+        for name in NEEDS.get(self.do, ()):
+            if name not in self.model_fields_set:
+                raise FieldError(f"{name} is missing", name)
+        if self.do == "add" and (not isinstance(self.value, int) or isinstance(self.value, bool)):
+            raise FieldError("value is an integer", "value")
+        return self
+
 
 class Operations(_TableBody):
     """Operations on keys of one partition."""
 
     operations: list[Operation] = Field(min_length=1, max_length=OPERATIONS_MAX)
-
-    @model_validator(mode="after")
-    def _check_values(self) -> Self:
-        for place, each in enumerate(self.operations):
-            for name in NEEDS.get(each.do, ()):
-                if name not in each.model_fields_set:
-                    raise InvalidBodyError(f"{name} is missing", field=f"operations.{place}.{name}")
-            if each.do == "add" and (not isinstance(each.value, int) or isinstance(each.value, bool)):
-                raise InvalidBodyError("value is an integer", field=f"operations.{place}.value")
-        return self
 
 
 class Tuple(_TableBody):
@@ -520,7 +519,8 @@ async def _answer(
 ) -> Response:
     """Run one operation, and return the entry. Without `may_read`, the answer has only what the operation wrote."""
     key = operation["key"]
-    _checked_key(key)
+    if mistake := mistake_in_key(key):
+        raise InvalidBodyError(mistake, field="key")
     if takes_copy:
         found = await tables.read_copy(table, key)
     else:
