@@ -6,6 +6,7 @@ def test_answers_are_those_of_the_rows(manager: Manager) -> None:
 
 from __future__ import annotations
 
+import warnings
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, cast
 
@@ -66,11 +67,13 @@ def verify(
         questions_max: the most questions; None for as many as the time allows.
 
     Raises:
-        WrongAnswerError: an answer differs.
+        WrongAnswerError: an answer differs. If no answer could be compared, there is a warning.
     """
     report = verified(
         waiting(cube) if isinstance(cube, Asking) else cube, seed=seed, seconds=seconds, questions_max=questions_max
     )
     if report.difference is not None:
         raise WrongAnswerError(report)
+    if not report.answers:
+        warnings.warn(f"no answer was compared. {report}", stacklevel=2)
     return report

@@ -31,6 +31,8 @@ AGGREGATIONS: Mapping[str, str] = {
     "last": "arg_max({0}, ROW({1}, {0})) FILTER ({0} IS NOT NULL AND {1} IS NOT NULL)",
 }
 """The aggregations, with their argument in place of ``{0}``, and ``by`` or ``q`` in place of ``{1}``."""
+OF_NUMBERS = frozenset({"avg", "median", "quantile", "variance", "stddev", "product"})
+"""The aggregations whose function in DuckDB does not take booleans as numbers."""
 
 
 def aggregated(name: object) -> str:

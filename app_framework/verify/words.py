@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
 from app_framework.verify import along_time
-from app_framework.verify.aggregations import AGGREGATIONS, NotVerifiedError, aggregated
+from app_framework.verify.aggregations import AGGREGATIONS, OF_NUMBERS, NotVerifiedError, aggregated
 from app_framework.verify.cell import Cell
 from app_framework.verify.conditions import alternatives_of, conditions_of, written
 from app_framework.verify.naive_model import NaiveLevel
@@ -29,6 +29,9 @@ def aggregation(statement: NaiveStatement, measure: MeasureDefinition, cell: Cel
     if measure.argument == "*":
         return f"SELECT count(*) {statement.rows(cell)}"
     given = [statement.model.expression(measure.argument)]
+    column = statement.model.columns.get(given[0])
+    if measure.kind in OF_NUMBERS and not (column and column.type and column.type.numeric):
+        given[0] = f"coalesce({given[0]}, NULL::INTEGER)"  # true counts as 1, and numbers keep their digits
     if "by" in measure.options:
         given.append(statement.model.expression(str(measure.options["by"])))
     if "q" in measure.options:

@@ -12,6 +12,7 @@ import sample_app
 from app_framework.olap import Cube
 from app_framework.testing import CubeTester, WrongAnswerError, verify
 from app_framework.verify import verification
+from app_framework.verify.aggregations import AGGREGATIONS
 from tests.examples import sample
 from tests.verify.mistakes import MISTAKES, OF_DATES
 
@@ -43,6 +44,27 @@ def test_rows_that_count_later_end_with_the_last_day_in_time(levels: list[str], 
     ) as tester:
         assert tester.query(["moved"]).rows == [(count,)]
         assert verify(tester, questions_max=4).answers
+
+
+@pytest.mark.parametrize("kind", AGGREGATIONS)
+def test_each_aggregation_is_verified_over_all_that_counts_as_numbers(kind: str) -> None:
+    rows = [{"shop": "ab"[i % 2], "late": i % 3 == 0, "units": i} for i in range(9)]
+    options = {"quantile": {"q": 0.5}, "first": {"by": "units"}, "last": {"by": "units"}}.get(kind, {})
+    arguments = {"sum_product": [["units", "units"]], "square_sum": ["units"]}.get(kind, ["units", "late", "units > 3"])
+    measures = {f"m{number}": {kind: argument, **options} for number, argument in enumerate(arguments)}
+    with CubeTester.of({"sales": rows}, derive=False, dimensions={"Shop": ["shop"]}, measures=measures) as tester:
+        report = verify(tester, questions_max=len(measures) + 1)
+    assert (report.answers > 0, report.not_checked) == (True, {})
+
+
+def test_a_verification_that_compares_nothing_warns() -> None:
+    rows = [{"shop": "a", "gains": [1.0, 2.0]}]
+    measures = {"gains": {"sum": "gains"}}
+    with (
+        CubeTester.of({"sales": rows}, derive=False, dimensions={"Shop": ["shop"]}, measures=measures) as tester,
+        pytest.warns(UserWarning, match="no answer was compared"),
+    ):
+        verify(tester, questions_max=3)
 
 
 @pytest.mark.parametrize("name", [*MISTAKES, *OF_DATES])
