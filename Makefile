@@ -9,8 +9,9 @@ BIN := .venv/bin
 unexport PYTHONDONTWRITEBYTECODE
 
 # A stamp is named after what was installed and where, so changing the lock or a pyproject.toml installs
-# again: the libraries in about half a minute, our own editable distributions in a few seconds.
-LIBRARIES := .venv/.libraries-$(shell (pwd; cat requirements.lock) | cksum | tr ' ' '-')
+# what has changed. Only a folder that has moved needs a new environment.
+VENV := .venv/.folder-$(shell pwd | cksum | tr ' ' '-')
+LIBRARIES := .venv/.libraries-$(shell cksum < requirements.lock | tr ' ' '-')
 PEERS := .venv/.peers-$(shell cat benchmarks/requirements.lock requirements.lock | cksum | tr ' ' '-')
 READY := .venv/.ready-$(shell cat requirements.lock pyproject.toml starters/*/pyproject.toml | cksum | tr ' ' '-')
 
@@ -80,15 +81,19 @@ $(READY): $(LIBRARIES)
 	@rm -f .venv/.ready-*
 	@touch $@
 
-$(LIBRARIES):
+$(LIBRARIES): $(VENV)
+	@echo "installing the libraries of requirements.lock that .venv lacks" >&2
+	@rm -f .venv/.libraries-*
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check \
+		--require-hashes --only-binary :all: -r requirements.lock
+	@touch $@
+
+$(VENV):
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \
 		echo "app-framework needs Python 3.11 or newer, and $(PYTHON) is $$($(PYTHON) --version 2>&1)." >&2; \
 		echo "Name a newer one: make PYTHON=python3.12 <target>" >&2; exit 1; }
 	@$(PYTHON) -m venv --clear .venv || { \
 		echo "$(PYTHON) cannot make a virtual environment; on Debian and Ubuntu: apt-get install python3-venv" >&2; exit 1; }
-	@echo "installing the libraries of requirements.lock into .venv (once, about half a minute)" >&2
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check \
-		--require-hashes --only-binary :all: -r requirements.lock
 	@touch $@
 
 # What the engine is compared with. Where it cannot be installed the lines about it say so, and the others are measured.
