@@ -31,10 +31,12 @@ class FormatTraits:
     settings: frozenset[str] = frozenset()  # the file settings that have an effect
     is_text: bool = False  # whether files may be compressed
     is_columnar: bool = False  # whether files are read as they are, because they have types of their own
-    # `module:function` that yields the rows as objects. It receives the path, the settings, a name for messages
-    # and the known columns. The values are those of JSON, with a `JsonNumber` for each fraction, and texts in ISO 8601
-    # for dates. A column with numbers and other texts becomes text, with the digits of the file.
+    # `module:function` that yields the rows as objects, or raises `FileRefusedError`. It receives the path, the
+    # settings, a name for messages and the known columns. The values are those of JSON, with a `JsonNumber` for each
+    # fraction, and texts in ISO 8601 for dates. They decide the types of the columns, not a schema in the file.
     objects: str = ""
+    # `module:function` that returns the size of a file without its own compression, so that bodies keep their limit.
+    unpacked_size: str = ""
     marks: tuple[bytes, ...] = ()  # the first bytes of files, if they always have the same
 
 
@@ -77,6 +79,7 @@ FORMATS: Mapping[FileFormat, FormatTraits] = MappingProxyType(
             source="xlsx",
             source_files="Spreadsheets, also of OpenDocument",
             settings=_OF_TEXTS | _OF_ROWS | {"sheet", "range"},
+            unpacked_size="app_framework.database.files.workbook_archive:unpacked_size",
             marks=(b"PK\x03\x04", b"\xd0\xcf\x11\xe0"),
         ),
         "arrow": FormatTraits(

@@ -6,6 +6,7 @@ import asyncio
 import pathlib
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from pkgutil import resolve_name
 from tempfile import SpooledTemporaryFile, TemporaryDirectory
 from typing import IO, Annotated, Any, Literal, NotRequired
 
@@ -133,11 +134,9 @@ async def insert_rows(
                 file = await stack.enter_async_context(body_file(request, properties.max_body_size))
                 if row_format == "csv" and not file.stat().st_size:
                     raise InvalidBodyError("the body has no header; the first line of CSV names the columns")
-                if row_format == "xlsx":
-                    from app_framework.database.files.workbook_archive import unpacked_size  # not needed before
-
-                    if await asyncio.to_thread(unpacked_size, file) > unpacked_max:
-                        raise BodyTooLargeError(unpacked_max, "server.max-unpacked-size")
+                size_of = FORMATS[row_format].unpacked_size
+                if size_of and await asyncio.to_thread(resolve_name(size_of), file) > unpacked_max:
+                    raise BodyTooLargeError(unpacked_max, "server.max-unpacked-size")
                 settings = FileSettings(encoding=charset(headers.get("content-type", "")))
                 reading = database.read_file(file, row_format, table, settings)
                 insert = await asyncio.to_thread(stack.enter_context, reading)
