@@ -53,7 +53,7 @@ class Subscription(Protocol):
     """A subscription to a subject."""
 
     async def unsubscribe(self) -> None:
-        """End the subscription. The handler finishes its current message."""
+        """End the subscription. The handler still gets the messages that have arrived."""
 
 
 class Bus(Protocol):
@@ -120,7 +120,11 @@ class Bus(Protocol):
         """Call `listener` with every event of the connection."""
 
     async def drain(self, timeout_s: float = 5.0) -> None:
-        """End all subscriptions, handle the waiting messages, send what is buffered, and close."""
+        """End all subscriptions, handle the waiting messages, send what is buffered, and close.
+
+        Raises:
+            DeadlineExceededError: that takes longer than `timeout_s`.
+        """
 
     async def close(self) -> None:
         """Close the connection at once."""

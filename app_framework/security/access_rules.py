@@ -186,6 +186,8 @@ _CONTENT = {"databases": "docs", "tables": "entries"}
 _READ = frozenset({"GET"})
 _READ_BY_POST = frozenset({"subscriptions", "conflicts", "operations", "streams", "cas", "restore"})
 """The steps of the paths at which a POST request returns documents or entries, and may also write them."""
+_ONLY_READ_BY_POST = frozenset({"query"})
+"""The paths below a database or table at which a POST request only reads."""
 VIEWS_DATABASE = "Studio"
 """The document database with the named views of the Studio, whose filters contain members of all cubes."""
 _CONTENT_DEPTH = len(["", "databases", "*", "docs", "**"]) - 1
@@ -339,7 +341,7 @@ class AccessRules:
             step, _, item = (within["rest"] or "").partition("/")
             if step == _CONTENT[within["kind"]] and item:
                 return needs
-            methods = _READ if method in READS or within["rest"] == "query" else _WRITES
+            methods = _READ if method in READS or within["rest"] in _ONLY_READ_BY_POST else _WRITES
             if step in _READ_BY_POST:
                 methods = _READ | methods
             return _stricter(needs, self._content(within["kind"], within["name"], methods))
