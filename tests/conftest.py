@@ -43,7 +43,7 @@ of_httpx: httpx.Timeout = inspect.signature(httpx.Client).parameters["timeout"].
 of_httpx.connect = of_httpx.read = of_httpx.write = of_httpx.pool = 60.0
 
 # Each client of httpx would load the certificates of all authorities, which takes longer than most tests.
-transports.create_ssl_context = cache(httpx.create_ssl_context)  # type: ignore[attr-defined]
+httpx.create_ssl_context = transports.create_ssl_context = cache(httpx.create_ssl_context)  # type: ignore[attr-defined]
 
 # Every start of an application hashes its plain passwords, which takes 40 ms each.
 security.QUICK = Cost(2, 8, 1)
