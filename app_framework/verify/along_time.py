@@ -112,9 +112,8 @@ def date_shift(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell
     cell = looking(statement, measure, cell, path, past=by.is_later, future=not by.is_later)
     start = start_of(level, cell)
     earlier = by.before(start)
-    members = {
-        each: LevelMember(part_of(each, earlier), is_value=False) for each in cell.members if each.date == level.date
-    }
+    dated = [each for each in cell.members if each.date == level.date]
+    members = {each: LevelMember(part_of(each, earlier), is_value=False) for each in dated}
     there = replace(cell.at(members), members={**cell.members, **members})
     some = f"{start} IS NOT NULL AND {statement.exists(there, measure.argument)}"
     return f"SELECT {statement.value(measure.argument, there)}\nWHERE {some}"

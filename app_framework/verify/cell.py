@@ -29,9 +29,7 @@ class LevelMember:
 class Cell:
     """The members that a cell shows, and the conditions that its rows also pass."""
 
-    members: Mapping[
-        NaiveLevel, LevelMember
-    ]  # the member of each level that the cell shows, in the order of the question
+    members: Mapping[NaiveLevel, LevelMember]  # the member of each shown level, in the order of the question
     filters: tuple[NaiveCondition, ...] = ()  # the filters of the question
     fixed: tuple[NaiveCondition, ...] = ()  # the conditions of `filter`, `at` and windows around the measure
     rows: str = ROWS  # the table with the rows

@@ -20,10 +20,9 @@ from app_framework.documents.subscriptions import BATCH, QUERY_KEYS, SILENCE_S, 
 from app_framework.json_text import write
 from app_framework.web.autowired import Autowired
 from app_framework.web.disconnect import while_connected
-from app_framework.web.errors import InvalidBodyError
 from app_framework.web.openapi import about, answers
 from app_framework.web.replica_routes import DatabaseRoute, ReplicaRoute
-from app_framework.web.request_body import JsonBody, RequestBody, Seconds
+from app_framework.web.request_body import FieldError, JsonBody, RequestBody, Seconds
 from app_framework.web.routes.document_requests import (
     DeletedName,
     Document,
@@ -94,7 +93,7 @@ class BatchRequest(_Worker):
     @classmethod
     def _check_wait(cls, wait_s: float) -> float:
         if wait_s > WAIT_MAX_S:
-            raise InvalidBodyError(f"wait is at most {WAIT_MAX_S:g}s; repeat the request to wait longer", field="wait")
+            raise FieldError(f"wait is at most {WAIT_MAX_S:g}s; repeat the request to wait longer")
         return wait_s
 
 
