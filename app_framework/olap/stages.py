@@ -427,7 +427,11 @@ class StageWriter:
             return cells, {}
         own, first, last = write_places()
         values = {name: quote(_part(0, name)) for name in names}
-        placed = self._read(self._table("placed", with_places(cells, own, values.values())))
+        placing = with_places(cells, own, values.values())
+        if functions is not None and any(self._states[rows, name].answer == COUNTED_BITS for name in names):
+            # Several statements read the places, and each would number the cells in another order.
+            placing = f"SELECT * FROM {functions.cells(*self._so_far(placing))}"
+        placed = self._read(self._table("placed", placing))
         around = self._table("around", places_around(self._read(placed), first, last))
         same = [
             f"c.{name} IS NOT DISTINCT FROM p.{name}"

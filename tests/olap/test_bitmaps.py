@@ -162,6 +162,15 @@ def test_windows_of_any_length_are_counted_in_bitmaps(database: Database, window
         assert in_bitmaps(cube, database).query_sync(query).rows == cube.query_sync(query).rows
 
 
+def test_the_cells_of_a_window_are_numbered_by_one_statement(database: Database) -> None:
+    """Threads deliver cells in any order. Numbered twice, one total in twenty had the count of another cell."""
+    fill(database, [{"g": "a", "h": 1, "big": 1}, {"g": "b", "h": 2, "big": 2}])
+    measures = {"big": {"count_distinct": "big"}, "near": {"cumulative": "big", "level": "h", "window": [-2, 0]}}
+    cube = Cube.of(CubeDefinition.of("c", base="t", dimensions={"g": ["g"], "h": ["h"]}, measures=measures), database)
+    sql = str(explained(in_bitmaps(cube, database), CubeQuery(measures=["near"], levels=["g", "h"]))["sql"])
+    assert (sql.count("#sizes"), sql.count("row_number() OVER ()")) == (1, 1)
+
+
 def test_a_small_table_is_counted_as_ever(database: Database) -> None:
     fill(database, [{"small": 1}])
     assert "bitstring" not in str(explained(Cube.of(CUBE, database), CubeQuery(measures=["small"]))["sql"])
