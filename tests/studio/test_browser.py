@@ -750,7 +750,7 @@ def test_the_names_of_a_chart_are_complete_in_a_small_window(chromium: Browser, 
     with window(chromium, viewport={"width": 390, "height": 844}) as page:
         Pivot(page, url).open(rows=["month"], values=["amount~previous:month", "revenue"], chart="line")
         chart = page.get_by_test_id("chart")
-        assert chart.locator(".axis").all_text_contents() == [name, "revenue", "month"]
+        expect(chart.locator(".axis")).to_have_text([name, "revenue", "month"])
         assert " ".join(chart.locator(".title").all_text_contents()) == f"{name}, revenue by month"
 
 
