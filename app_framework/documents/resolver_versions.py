@@ -45,7 +45,7 @@ class ResolverVersions:
         }
 
     def settings_of(self, settings: Mapping[str, Any], *, is_stored: bool = False) -> DocumentDatabaseSettings:
-        """Return settings with the functions of this node; see `DatabaseSettings.of`.
+        """Return settings with the functions of this node; see `DocumentDatabaseSettings.of`.
 
         Raises:
             DatabaseSettingsError: a setting has a mistake.

@@ -1,6 +1,6 @@
 """Settings that all replicas of a database share: how conflicts are resolved, how many revisions are kept, and indexes.
 
->>> settings = DatabaseSettings.of({"conflicts": {"Carts": {"union": "Items"}}, "revisions": {"Accounts": 10}})
+>>> settings = DocumentDatabaseSettings.of({"conflicts": {"Carts": {"union": "Items"}}, "revisions": {"Accounts": 10}})
 >>> settings.strategy("Users") is None, settings.revisions_of("Accounts")
 (True, 10)
 """

@@ -82,10 +82,9 @@ def test_a_backup_that_was_interrupted_by_the_death_of_its_node_is_made_by_anoth
             dying = ClusterTaskClaims(nodes.store_for("a"), lambda: "a", LoopClock())
             claim = await dying.claim("backup.databases.Spade", following[0])
             assert claim is not None
-            renewal = claim._renewal
             await asyncio.sleep((following[0] - LoopClock().now()).total_seconds() + 1)
             assert made(tmp_path) == []
-            renewal.cancel()  # the node is dead
+            claim._tasks.cancel()  # the node is dead
             await asyncio.sleep(30)
             (backup,) = made(tmp_path)
             assert backup.by == "b"
@@ -104,7 +103,7 @@ def test_the_death_of_a_node_after_its_backup_does_not_delay_the_next_one(tmp_pa
             claim = await dying.claim("backup.databases.Spade", following[0] - PERIOD)
             assert claim is not None
             await claim._write("done")
-            claim._renewal.cancel()  # it dies before it releases its lease
+            claim._tasks.cancel()  # it dies before it releases its lease
             await asyncio.sleep((following[0] - LoopClock().now()).total_seconds() + 30)
             (backup,) = made(tmp_path)
             assert backup.by == "b"

@@ -43,7 +43,7 @@ def test_a_run_that_was_interrupted_is_taken_over() -> None:
         claim = await a.claim("till.close", DUE)
         assert claim is not None
         assert await b.take_over("till.close") is None
-        claim._renewal.cancel()  # the node is dead
+        claim._tasks.cancel()  # the node is dead
         for _ in range(10):
             await asyncio.sleep(5)
             if repeated := await b.take_over("till.close"):
@@ -111,7 +111,7 @@ def test_one_node_runs_a_task_at_each_time_also_after_the_death_of_the_last_one(
         due = Schedule(cron="0 * * * *").after(shop.clock.now())
         claim = await shop.claims["a"].claim("till.close", due - timedelta(hours=1))
         assert claim is not None
-        claim._renewal.cancel()  # the node is dead
+        claim._tasks.cancel()  # the node is dead
         await shop.start("b")
         await shop.sleep_until(due + timedelta(minutes=1))
         assert shop.runs == ["b"]
@@ -153,7 +153,7 @@ def test_a_node_that_repeats_an_interrupted_run_does_not_begin_the_next_one_besi
         schedule = Schedule(cron="0 * * * *")
         claim = await ClusterTaskClaims(store, lambda: "a", clock).claim("till.close", clock.now())
         assert claim is not None
-        claim._renewal.cancel()  # the node is dead
+        claim._tasks.cancel()  # the node is dead
         mark = ScheduledMark(schedule, timedelta(), once_per_cluster=True, retry=True)
         task = ScheduledTask("till.close", mark, close)
         await Scheduler(lambda: [task], clock, events, claims=ClusterTaskClaims(store, lambda: "b", clock)).start()
