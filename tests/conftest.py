@@ -7,12 +7,13 @@ import gc
 import inspect
 import os
 import signal
+import ssl
 import sys
 from collections.abc import Generator, Iterator
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import httpx
 import pytest
@@ -42,8 +43,15 @@ settings.load_profile("suite")
 of_httpx: httpx.Timeout = inspect.signature(httpx.Client).parameters["timeout"].default
 of_httpx.connect = of_httpx.read = of_httpx.write = of_httpx.pool = 60.0
 
-# Each client of httpx would load the certificates of all authorities, which takes longer than most tests.
-httpx.create_ssl_context = transports.create_ssl_context = cache(httpx.create_ssl_context)  # type: ignore[attr-defined]
+
+def shared_ssl_context(**options: Any) -> ssl.SSLContext:
+    """Each client of httpx would load the certificates of all authorities, which takes longer than most tests."""
+    return (new_ssl_context if os.environ.get("SSL_CERT_FILE") != USUAL_AUTHORITIES else kept_ssl_context)(**options)
+
+
+USUAL_AUTHORITIES = os.environ.get("SSL_CERT_FILE")
+new_ssl_context, kept_ssl_context = httpx.create_ssl_context, cache(httpx.create_ssl_context)
+httpx.create_ssl_context = transports.create_ssl_context = shared_ssl_context  # type: ignore[attr-defined, assignment]
 
 # Every start of an application hashes its plain passwords, which takes 40 ms each.
 security.QUICK = Cost(2, 8, 1)
