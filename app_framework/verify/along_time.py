@@ -192,7 +192,8 @@ def on_last_day(
     """
     if not cell.is_constant:
         raise NotVerifiedError("the last day of many cells at once")
-    path = statement.model.path(level)
+    shown = {*cell.members, *kept, level}  # a date has its place in time without the levels above it
+    path = [each for each in statement.model.path(level) if level.part or not level.date or each in shown]
     slicing = {each.first for each in statement.model.slicing.values()}
 
     def applies(each: NaiveCondition) -> bool:
@@ -219,11 +220,9 @@ def on_last_day(
         "ORDER BY place DESC LIMIT 1",
         f"the last {level.name} of this cell on which {of} has a value",
     )
-    shown = path if level.part or not level.date else {*cell.members, *kept, level}
     members = {
         each: LevelMember(f"struct_extract({last}, {position})", is_value=False)
         for position, each in enumerate(path, start=1)
-        if each in shown
     }
     return cell.without(path).at(members), f"{last} IS NOT NULL"
 

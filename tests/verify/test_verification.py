@@ -46,6 +46,20 @@ def test_rows_that_count_later_end_with_the_last_day_in_time(levels: list[str], 
         assert verify(tester, questions_max=4).answers
 
 
+@pytest.mark.parametrize("above", ["month", "weekday"])
+@pytest.mark.parametrize(("word", "count"), [("cumulative", 4), ("closing", 1)])
+def test_a_total_has_the_value_of_the_last_day_in_time(above: str, word: str, count: int) -> None:
+    days = [date(2023, 12, 31), date(2023, 12, 31), date(2024, 1, 1), date(2024, 1, 2)]
+    with CubeTester.of(
+        {"sales": [{"sold": day} for day in days]},
+        derive=False,
+        dimensions={"Time": {"date": "sold", "levels": [above, "date"]}},
+        measures={"sales": {"count": "*"}, "at_end": {word: "sales", "level": "date"}},
+    ) as tester:
+        assert tester.query(["at_end"]).rows == [(count,)]
+        assert verify(tester, questions_max=4).answers
+
+
 @pytest.mark.parametrize("kind", AGGREGATIONS)
 def test_each_aggregation_is_verified_over_all_that_counts_as_numbers(kind: str) -> None:
     rows = [{"shop": "ab"[i % 2], "late": i % 3 == 0, "units": i} for i in range(9)]
