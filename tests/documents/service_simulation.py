@@ -79,6 +79,8 @@ class Node(SimulatedNode):
         self.clock_error = timedelta(hours=service.varied.choice([0, 0, 1, -1]))
         self.databases: DocumentDatabases | None = None
         self.transactions: ClusterTransactions | None = None
+        self.on_disk: frozenset[int | str] = frozenset()
+        """The content at the last crash. After the next start, it takes a while until the node has opened its file."""
 
     def boot(self) -> DocumentDatabases:
         """Start a process with the databases of the node."""
@@ -307,6 +309,7 @@ class ServiceSimulation:
 
     def _crash(self, node: Node) -> None:
         if node.alive:
+            node.on_disk = self._content(node) or node.on_disk
             node.crash()
 
     def _boot(self, node: Node) -> None:
@@ -368,7 +371,8 @@ class ServiceSimulation:
         if newest is None or not any(replica.file.log in newest.logs.values() for replica in replicas):
             return False
         elsewhere = kept.union(*(self._content(other) for other in self.nodes.values() if other is not node))
-        self.only_on_lost_disk |= self._content(node) - elsewhere - self._users_in_store()
+        self.only_on_lost_disk |= (self._content(node) or node.on_disk) - elsewhere - self._users_in_store()
+        node.on_disk = kept
         return True
 
     def _content(self, node: Node) -> frozenset[int | str]:

@@ -16,9 +16,12 @@ def test_databases_survive_bad_days(tmp_path: Path, seed: int) -> None:
     assert not ServiceSimulation(seed, tmp_path).run()
 
 
-@pytest.mark.parametrize("seed", sample(1, [1088, 1085]))
+@pytest.mark.parametrize("seed", sample(1, [1088, 1085, 2899]))
 def test_databases_survive_days_that_were_once_wrong(tmp_path: Path, seed: int) -> None:
-    """The last living copy was removed, and the new file of a node that had lost its disk was not followed."""
+    """The last living copy was removed, and the new file of a node that had lost its disk was not followed.
+
+    On the third day, a node loses the only copy of some writes before it has opened its file.
+    """
     assert not ServiceSimulation(seed, tmp_path).run()
 
 
