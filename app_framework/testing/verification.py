@@ -57,7 +57,7 @@ def waiting(tested: Asking) -> Queryable:
 def verify(
     cube: Queryable | Asking, *, seed: int = 1, seconds: float = 60.0, questions_max: int | None = None
 ) -> Report:
-    """Compare random answers of a cube with naive statements over its rows.
+    """Compare random answers of a cube with naive statements over its rows. Warn if none could be compared.
 
     Args:
         cube: the cube, or a tester or node that has one. It answers from a copy of some of its rows. A query cube is
@@ -67,7 +67,7 @@ def verify(
         questions_max: the most questions; None for as many as the time allows.
 
     Raises:
-        WrongAnswerError: an answer differs. If no answer could be compared, there is a warning.
+        WrongAnswerError: an answer differs.
     """
     report = verified(
         waiting(cube) if isinstance(cube, Asking) else cube, seed=seed, seconds=seconds, questions_max=questions_max
