@@ -18,8 +18,8 @@ class ClusterNodeProperties(ConfigProperties):
     name: str | None = Field(
         default=None,
         pattern=NODE_NAME,
-        description="Name of the node. It is stored in the data folder and cannot be changed later. Default: "
-        "`app.name`.",
+        description="Name of the node: up to 63 letters, digits, `-` and `_`, beginning with a letter or digit. It is "
+        "stored in the data folder and cannot be changed later. Default: `app.name`.",
     )
     type: Literal["voter", "watcher", "witness"] = Field(
         default="voter",

@@ -32,7 +32,7 @@ class FileProperties(ConfigProperties):
     encoding: str = Field(default="", description="Character encoding, such as `windows-1252`; UTF-8 when not set.")
     delimiter: str = Field(default="", max_length=1, description="Separator between two values in CSV.")
     quote: str = Field(
-        default="", pattern="^(.|none)?$", description="Quotation mark around values in CSV; `none` if there is none."
+        default="", pattern="^(.|none)?$", description="Single character that quotes values in CSV, or `none`."
     )
     escape: str = Field(
         default="", max_length=1, description="Sign before a quotation mark inside a value, if it is not written twice."

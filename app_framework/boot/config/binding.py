@@ -200,9 +200,11 @@ class _Translation:
         near: tuple[str, ...] = ()
         if shape and value and isinstance(value.value, str):
             near = near_matches(value.value, choices(shape))
-        sentence = _sentence(key, self._shown(path, value, first["input"]), self._reason(details, shape))
-        message = self._scrubbed(sentence + self._elsewhere(path))
+        shown, reason = self._shown(path, value, first["input"]), self._reason(details, shape)
         action = f"Set {key} to '{near[0]}'." if near else f"Correct the value of {key}."
+        if first["type"] == "string_pattern_mismatch" and shape and shape.description:  # few people read patterns
+            reason, action = "does not have the right form", f"{action} {shape.description}"
+        message = self._scrubbed(_sentence(key, shown, reason) + self._elsewhere(path))
         return ConfigProblem("bad-value", message, self._origin(path), near, action, key=key)
 
     def _missing(self, path: KeyPath) -> ConfigProblem:

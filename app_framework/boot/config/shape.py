@@ -43,6 +43,7 @@ class Shape:
     open: bool = False  # whether unknown keys are accepted, because their models are not claimed yet
     located: bool = False  # whether text is a path relative to its file
     deprecated: Deprecated | None = None  # the deprecation mark of the field
+    description: str = ""  # that of the field
 
     @cached_property
     def fields(self) -> dict[str, Shape]:
@@ -51,7 +52,7 @@ class Shape:
         for model in self.models:
             for name, info in model.model_fields.items():
                 key = key_of(name, info)
-                shape = shape_of(info.annotation, *info.metadata)
+                shape = replace(shape_of(info.annotation, *info.metadata), description=info.description or "")
                 found[key] = joined(found[key], shape) if key in found else shape
         for key, shape in self.sections.items():
             found[key] = joined(found[key], shape) if key in found else shape
@@ -183,6 +184,7 @@ def joined(one: Shape, other: Shape) -> Shape:
         open=one.open or other.open,
         located=one.located or other.located,
         deprecated=one.deprecated or other.deprecated,
+        description=one.description or other.description,
     )
 
 

@@ -145,6 +145,7 @@ class EverythingProperties(ConfigProperties, prefix="everything"):
     port: int = Field(default=1, gt=0, le=65535)
     even: int = 0
     word: str = Field(default="a", pattern="^[a-z]+$")
+    cell: str | None = Field(default=None, pattern="^[A-Z]+[0-9]+$", description="Column and row of a cell: `B3`.")
 
     @field_validator("even")
     @classmethod
@@ -175,6 +176,7 @@ everything:
   port: 70000
   even: 3
   word: A1
+  cell: 3B
 """
 
 
