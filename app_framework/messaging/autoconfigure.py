@@ -221,8 +221,10 @@ class NatsAutoConfiguration:
         return FailureAnalysis(f"{_sentence(error)}{where}.", _advice(error))
 
     @failure_analyzer
-    def explain_connection(self, error: DisconnectedError, environment: Environment) -> FailureAnalysis:
+    def explain_connection(self, error: DisconnectedError, environment: Environment) -> FailureAnalysis | None:
         """Explain the server's response, and where the credentials are configured."""
+        if error.messenger != "nats":
+            return None
         reason = error.reason or "no server answers"
         if not environment.contains("nats.servers"):
             return FailureAnalysis(

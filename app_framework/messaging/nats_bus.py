@@ -269,15 +269,15 @@ class NatsBus(Bus):
             await asyncio.wait(waited, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
             if not attempt.done():
                 reason = refused.result() if refused.done() else self._last_error or "no server answered"
-                raise DisconnectedError(self.name, f"{', '.join(connection.servers)}: {reason}")
+                raise DisconnectedError(self.protocol, f"{', '.join(connection.servers)}: {reason}")
             attempt.result()
             if self._closed:
-                raise DisconnectedError(self.name, "it was closed meanwhile")
+                raise DisconnectedError(self.protocol, "it was closed meanwhile")
             connected = True
         except self.connection_errors as error:
-            raise DisconnectedError(self.name, str(error)) from error
+            raise DisconnectedError(self.protocol, str(error)) from error
         except ImportError:
-            raise DisconnectedError(self.name, "credentials and nkeys need a package: pip install nkeys") from None
+            raise DisconnectedError(self.protocol, "credentials and nkeys need a package: pip install nkeys") from None
         finally:
             if not connected:
                 await _give_up(client, attempt)

@@ -392,6 +392,16 @@ def test_a_server_that_does_not_answer_is_named_with_its_line() -> None:
     assert failure.action.startswith("Start that server, or correct nats.servers")
 
 
+def test_a_failed_connection_of_another_messenger_is_not_one_of_nats(tmp_path: Path) -> None:
+    @bean
+    def post_office() -> PostOffice:
+        raise DisconnectedError("post", "the counter is closed")
+
+    failure = on_nats(tmp_path).sources(post_office).fails()
+    assert "messenger 'post' is not connected: the counter is closed" in failure.description
+    assert "nats" not in (failure.description + failure.action).lower()
+
+
 def test_wrong_credentials_are_told_at_the_start(tmp_path: Path) -> None:
     async def story() -> None:
         async with stranger(tmp_path) as server:
