@@ -13,6 +13,7 @@ from app_framework.database.columns import fits, misfit
 from app_framework.database.datatype import DataType, exact_types
 from app_framework.database.files.column_types import ColumnTypes
 from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.files.formats import check_format
 from app_framework.database.files.settings import RECOGNISED
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.files.text_file import literal_path
@@ -40,8 +41,10 @@ def parquet_query(cursor: Cursor, files: Sequence[SourceFile], types: Mapping[st
         types: the required types of columns.
 
     Raises:
-        FileRefusedError: a value does not fit its type.
+        FileRefusedError: a file has another format, or a value does not fit its type.
     """
+    for file in files:
+        check_format(file.path, "parquet", file.name)
     rows = _all_rows(cursor, files)
     found = {column.name: column for column in cursor.describe(rows)}
     if names := _possible_names(found):

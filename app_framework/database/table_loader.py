@@ -224,13 +224,13 @@ class TableLoader:
             types = {**held, **types}  # cubes and stored rows depend on the types of the last load
         try:
             with self._progress.of(table.name, files), _fetched(files) as local:
-                filled = self._fill(table, source, types, local)
+                if self._fill(table, source, types, local):
+                    self._ledger.set_load(table.name, now, is_first=self._fresh)
+                    self.changed = True
         except FileRefusedError as error:
             self._refuse_file(table, source, error)
-            return
-        if filled:
-            self._ledger.set_load(table.name, now, is_first=self._fresh)
-            self.changed = True
+        except PermissionError as error:
+            self._refuse_file(table, source, FileRefusedError("this user may not open it", file=str(error.filename)))
 
     def _warn_if_outdated(self, table: Table, source: Source, last: LoadRecord, *, is_same: bool) -> None:
         """Log a warning if a table keeps its rows although a user may expect a new load."""

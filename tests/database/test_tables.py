@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import errno
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from typing import Any
 
 import duckdb
 import pytest
@@ -107,6 +109,20 @@ def test_a_table_without_a_source_starts_empty_with_its_columns() -> None:
     with Database.open(tables=[Table("t", columns={"id": "bigint", "name": "text"})]) as database:
         assert database.query("SELECT count(*) FROM t") == [(0,)]
         assert [str(column.type) for column in database.tables["t"].columns.values()] == ["int64", "string"]
+
+
+@pytest.mark.parametrize("kind", ["csv", "json", "parquet", "xlsx"])
+def test_a_file_of_another_user_is_named(tmp_path: Path, kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    secret, opened = write(tmp_path / f"secret.{kind}", "a"), Path.open
+
+    def refusing(path: Path, *arguments: Any, **options: Any) -> Any:
+        if path == secret:  # tests may run as root, who may read everything
+            raise PermissionError(errno.EACCES, "Permission denied", str(path))
+        return opened(path, *arguments, **options)
+
+    monkeypatch.setattr(Path, "open", refusing)
+    (problem,) = problems(Table("t", Source.of(**{kind: secret})))
+    assert problem.message == f"table 't' cannot be loaded: {secret}: this user may not open it"
 
 
 def test_every_problem_of_the_tables_is_told_at_once(tmp_path: Path) -> None:

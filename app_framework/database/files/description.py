@@ -14,7 +14,7 @@ from app_framework.database.datatype import DataType, UnknownTypeError
 from app_framework.database.duckdb import MEMORY, Engine
 from app_framework.database.files.column_types import ColumnReading
 from app_framework.database.files.file_table import FileReader, FileTable
-from app_framework.database.files.formats import FileFormat, check_format
+from app_framework.database.files.formats import FileFormat
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.rows import Row
@@ -69,7 +69,6 @@ def describe_file(path: Path, written: FileFormat, settings: FileSettings, *, fi
         FileRefusedError: it cannot be read, or is ambiguous.
     """
     if written == "parquet":
-        check_format(path, written, str(path))
         with closing(Engine(MEMORY)) as engine, closing(engine.cursor()) as cursor:
             rows = parquet_query(cursor, [SourceFile(path, str(path))], {}).sql
             columns = [FileColumn(column.name, column.type, "") for column in cursor.describe(rows)]

@@ -122,7 +122,8 @@ def check_format(path: Path, written: FileFormat, file: str) -> None:
         raise FileRefusedError("the file is empty", file=file)
     expected = FORMATS[written].title
     if found is None and start.lstrip()[:1] == b"<":
-        text, advice = "a web page or XML", "Open it in a spreadsheet program and save it as a workbook"
+        saved = "Open it in a spreadsheet program and save it as a workbook"
+        text, advice = "a web page or XML", saved if written == "xlsx" else "Its download may have failed: get it again"
     elif found is None:
         text, advice = "another file", "If it is text, read it as `csv`"
     else:
