@@ -42,11 +42,14 @@ FETCHED_AT_ONCE = 4_096
 PARSED_MAX = 200
 PARSED_CHARS_MAX = 20_000
 """The largest number of statements that are kept parsed, and the longest text of one."""
+CONVERTED_MAX = 1_000
 ROLLBACKS_MAX = 5
 REOPEN_S = 10.0
 """The time to wait until the last results of a lost database are released, so that its file can be opened again."""
 
 _log = logging.getLogger(__name__)
+_converted: dict[tuple[str, str], str] = {}
+"""Recent conversions between SQL and syntax trees. They depend on no database, and cubes share many expressions."""
 
 
 class Engine:
@@ -383,12 +386,20 @@ class Cursor:
 
     def parse(self, sql: str) -> SyntaxTree:
         """Return the syntax tree of a SELECT. If the text is invalid, its `error` is true."""
-        text = self.rows("SELECT json_serialize_sql(?)", [sql])[0][0]
-        return cast("SyntaxTree", json.loads(str(text)))
+        return cast("SyntaxTree", json.loads(self._converted("json_serialize_sql", sql)))
 
     def render(self, tree: SyntaxTree) -> str:
         """Return the text of a syntax tree: the inverse of `parse`."""
-        return str(self.rows("SELECT json_deserialize_sql(?)", [json.dumps(tree)])[0][0])
+        return self._converted("json_deserialize_sql", json.dumps(tree))
+
+    def _converted(self, function: str, text: str) -> str:
+        if (found := _converted.get((function, text))) is None:
+            found = str(self.rows(f"SELECT {function}(?)", [text])[0][0])
+            if len(_converted) >= CONVERTED_MAX:
+                _converted.clear()
+            if len(text) + len(found) <= PARSED_CHARS_MAX:
+                _converted[function, text] = found
+        return found
 
     @contextmanager
     def transaction(self) -> Iterator[None]:
