@@ -18,7 +18,7 @@ from sqlalchemy import Engine, MetaData, create_engine, text
 from sqlalchemy.pool import NullPool
 
 from app_framework.boot import ApplicationContext, Status
-from app_framework.database import Database, row_copy
+from app_framework.database import Database, autoconfigure, row_copy
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.errors import IncompleteTableError
 from app_framework.sql import Migrations, follow, table_feed, unfollow
@@ -37,6 +37,12 @@ runner = ContextRunner(auto=[SqlAutoConfiguration, DatabaseAutoConfiguration])
 @pytest.fixture(autouse=True)
 def _failures_are_repeated_soon(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(table_feed, "RETRY_S", 0.05)
+
+
+@pytest.fixture
+def _no_wait_for_rows(monkeypatch: pytest.MonkeyPatch) -> None:
+    """For tests in which the first copy cannot succeed."""
+    monkeypatch.setattr(autoconfigure, "FIRST_COPY_S", 0)
 
 
 @pytest.fixture
@@ -126,13 +132,14 @@ def test_a_changed_query_fills_the_table_anew(address: str, engine: Engine, tmp_
         assert list(context[Database].tables["orders"].columns) == ["id", "price"]
 
 
+@pytest.mark.usefixtures("_no_wait_for_rows")
 def test_values_that_a_column_cannot_keep_are_refused(address: str, engine: Engine) -> None:
     with copying(address, columns={"price": "decimal(12,1)"}).run() as context:
-        (feed,), (health,) = context[SqlTables].feeds, [context[SqlTablesHealth].health()]
+        (feed,) = context[SqlTables].feeds
         until(lambda: feed.state.trouble)
         assert "'price'" in feed.state.trouble
         assert "1.25" in feed.state.trouble
-        assert health.status == Status.DOWN
+        assert context[SqlTablesHealth].health().status == Status.DOWN
         with pytest.raises(IncompleteTableError, match=r"the rows of `sql` are being copied"):
             context[Database].require_complete(["orders"])
         run(engine, "UPDATE orders SET price = 1.5")
@@ -141,6 +148,7 @@ def test_values_that_a_column_cannot_keep_are_refused(address: str, engine: Engi
         assert rows(context, "SELECT DISTINCT price::VARCHAR FROM orders") == [("1.5",)]
 
 
+@pytest.mark.usefixtures("_no_wait_for_rows")
 def test_only_truth_values_are_read_as_such(sqlite_address: str) -> None:
     """A column of SQLite keeps whatever is written, and SQLAlchemy reads each text as true."""
     engine = create_engine(read_address(sqlite_address))
@@ -165,6 +173,7 @@ def test_numbers_without_fixed_digits_keep_them_all(address: str, engine: Engine
         until(lambda: "1.23456" in context[SqlTables].feeds[0].state.trouble)
 
 
+@pytest.mark.usefixtures("_no_wait_for_rows")
 def test_rows_without_a_key_of_their_own_are_refused(address: str, engine: Engine) -> None:
     with copying(address, "select 7 + 0 * id as id from orders", columns={"id": "bigint"}).run() as context:
         until(lambda: context[SqlTables].feeds[0].state.trouble)
@@ -243,8 +252,9 @@ def test_a_copy_can_be_larger_than_its_memory(postgres_address: str, monkeypatch
         assert rows(context, "SELECT count(*), max(length(note)) FROM orders") == [(16_000, 10_005)]
 
 
+@pytest.mark.usefixtures("_no_wait_for_rows")
 def test_a_node_that_stops_ends_its_query(postgres_address: str) -> None:
-    engine = create_engine(postgres_address)
+    engine = create_engine(postgres_address, isolation_level="AUTOCOMMIT")  # a transaction sees one state of activity
     running = "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'COPY%'"
     with copying(postgres_address, "select 1 as id from pg_sleep(600)").run(), engine.connect() as connection:
         until(lambda: connection.scalar(text(running)))
