@@ -11,7 +11,7 @@ import secrets
 import shutil
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -381,9 +381,13 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
 
     async def remove_node(self, name: str, node: str) -> DatabaseRecord:
         """Remove a node from a database. Its file is deleted when all of its changes are on the others."""
+        # A node that has lost its disk stays a member until it can report the loss, so the others are asked.
+        newest = await self.registry.change(name, lambda record: record)
+        asked = [each for each in newest.logs if each != node and each not in self._nodes.inactive()]
+        with_file = {each for each in asked if await self._known_on(each, newest) is not None}
 
         def removed(record: DatabaseRecord) -> DatabaseRecord:
-            remaining = record.remove(node, inactive=self._nodes.inactive())
+            remaining = record.remove(node, inactive=record.logs.keys() - with_file)
             return replace(remaining, replication_factor=max(1, len(remaining.members)))
 
         return await self.registry.change(name, removed)
@@ -438,11 +442,19 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         for member in database.record.members:
             if self._messenger is None or not member.exists or member.node == self.node:
                 continue
-            try:
-                known.append((await request_report(self._messenger, member.node))[database.record.id].known)
-            except (MessengerError, RemoteError, KeyError):
-                raise DatabaseUnavailableError(database.name, f"its copy on {member.node} does not answer") from None
+            if (found := await self._known_on(member.node, database.record)) is None:
+                raise DatabaseUnavailableError(database.name, f"its copy on {member.node} does not answer")
+            known.append(found)
         return known
+
+    async def _known_on(self, node: str, record: DatabaseRecord) -> ChangeVector | None:
+        """Return the changes that the replica of a node knows; None if the node has no file, or does not answer."""
+        if node == self.node and record.name in self.local.all:
+            return self.local.all[record.name].report().known
+        if node != self.node and self._messenger is not None:
+            with suppress(MessengerError, RemoteError, KeyError):
+                return (await request_report(self._messenger, node))[record.id].known
+        return None
 
     def __repr__(self) -> str:
         return f"<DocumentDatabases of {self.node!r}: {', '.join(self.local.served) or 'none'}>"

@@ -235,6 +235,20 @@ async def test_the_last_living_copy_is_not_removed(nodes: Nodes) -> None:
 
 
 @virtually
+async def test_a_copy_is_only_removed_if_another_node_confirms_its_own(nodes: Nodes) -> None:
+    """The cluster notices late that a node is gone."""
+    async with nodes.node("a") as a:
+        async with nodes.node("b"):
+            await a.create("Spade", nodes=["a", "b"])
+            await until(lambda: all(member.exists for member in a.record("Spade").members))
+        with pytest.raises(DatabaseChangeError, match="answers now; wait for b"):
+            await a.remove_node("Spade", "a")
+        async with nodes.node("b") as b:
+            await until(lambda: "Spade" in b)
+            assert [*(await a.remove_node("Spade", "a")).logs] == ["b"]
+
+
+@virtually
 async def test_a_node_has_a_limited_number_of_databases(nodes: Nodes) -> None:
     """Each one needs memory and open files, so a further one is refused by name."""
     async with nodes.node("a") as a:

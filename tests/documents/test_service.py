@@ -25,9 +25,9 @@ def test_databases_survive_days_that_were_once_wrong(tmp_path: Path, seed: int) 
     assert not ServiceSimulation(seed, tmp_path).run()
 
 
-@pytest.mark.parametrize("seed", sample(2, [1484, 1120, 2, 3, 1050]))
+@pytest.mark.parametrize("seed", sample(2, [1484, 1916, 1120, 2, 3, 1050]))
 def test_databases_survive_disks_that_return_to_earlier_states(tmp_path: Path, seed: int) -> None:
-    """Snapshots are brought back, also while all nodes are off."""
+    """Snapshots are brought back, also while all nodes are off. On day 1916, a node is removed beside a lost disk."""
     assert not ServiceSimulation(seed, tmp_path, snapshots=True).run()
 
 
