@@ -597,6 +597,8 @@ AGGREGATIONS = Aggregations(
     )
 )  # fmt: skip
 
+ADDITIVE = frozenset(name for name, each in AGGREGATIONS.items() if each.parts in (("sum",), ("count",)))
+"""The aggregations whose result over several cells is the sum of their results."""
 COUNTS = ("count", "count_distinct", "approx_count_distinct")
 """The aggregations whose result over no rows is 0."""
 

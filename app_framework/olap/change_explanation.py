@@ -11,13 +11,12 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from app_framework.olap.aggregation import ADDITIVE
 from app_framework.olap.cellset import CellSet
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.manager import Manager
 from app_framework.olap.query import DEFINED_MAX
 
-ADDITIVE = frozenset({"count", "sum", "sum_product", "square_sum", "long", "short"})
-"""The aggregations of which the effect of a member is its own change."""
 ESTIMATED = frozenset({"avg", "formula"})
 """The kinds of measures for which the values and rows of the members tell which of them have the largest effects."""
 MEMBERS_MAX = 500, 10_000

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 import sample_app
+from app_framework.olap import AGGREGATIONS as OF_CUBES
 from app_framework.olap import Cube
 from app_framework.testing import CubeTester, WrongAnswerError, verify
 from app_framework.verify import verification
@@ -64,7 +65,8 @@ def test_a_total_has_the_value_of_the_last_day_in_time(above: str, word: str, co
 def test_each_aggregation_is_verified_over_all_that_counts_as_numbers(kind: str) -> None:
     rows = [{"shop": "ab"[i % 2], "late": i % 3 == 0, "units": i} for i in range(9)]
     options = {"quantile": {"q": 0.5}, "first": {"by": "units"}, "last": {"by": "units"}}.get(kind, {})
-    arguments = {"sum_product": [["units", "units"]], "square_sum": ["units"]}.get(kind, ["units", "late", "units > 3"])
+    factors, power = OF_CUBES[kind].factors, OF_CUBES[kind].power  # booleans cannot be multiplied
+    arguments = [["units"] * factors] if factors > 1 else ["units"] if power > 1 else ["units", "late", "units > 3"]
     measures = {f"m{number}": {kind: argument, **options} for number, argument in enumerate(arguments)}
     with CubeTester.of({"sales": rows}, derive=False, dimensions={"Shop": ["shop"]}, measures=measures) as tester:
         report = verify(tester, questions_max=len(measures) + 1)

@@ -15,6 +15,7 @@ from starlette.responses import RedirectResponse, Response, StreamingResponse
 from app_framework.boot import ApplicationContext
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap import Manager
+from app_framework.olap.aggregation import ADDITIVE
 from app_framework.security.access_rules import VIEWS_DATABASE
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired
@@ -187,7 +188,10 @@ def describe_fields(cube: Mapping[str, Any]) -> dict[str, Any]:
             }
             for dimension in cube["dimensions"]
         ],
-        "measures": [{key: measure[key] for key in (*shown, "folder", "kind")} for measure in cube["measures"]],
+        "measures": [
+            {key: measure[key] for key in (*shown, "folder", "kind")} | {"additive": measure["kind"] in ADDITIVE}
+            for measure in cube["measures"]
+        ],
     }
 
 

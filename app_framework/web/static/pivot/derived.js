@@ -13,7 +13,6 @@ const ALONG = {
 const OF_ARRAYS = { lowest: ["mean of lowest 5%", (of) => `array_avg(array_lowest(${of}, 0.05))`] };
 // `flights~from:{"month":1}` is the difference from January, `flights~change:{"month":1}` the same in percent.
 const SPLIT = /^(.+?)~(total|parent|rank|lowest|(previous|running|week|closing|from|change):(.+))$/s;
-const ADDITIVE = new Set(["count", "sum", "sum_product", "square_sum", "long", "short"]);
 const VERSUS = { from: "difference from", change: "% change from" };
 
 // The members with which a value is compared, by level.
@@ -160,7 +159,7 @@ export const measuresOf = ({ rows, columns, values, where = {} }, { fields }) =>
       places.push(depths.map(() => place(name)));
     } else if (found.members) {
       // A sum without rows is 0, a mean without rows is none.
-      const term = (measure) => (ADDITIVE.has(fields.get(found.base).kind) ? `coalesce(${quoted(measure)}, 0)` : quoted(measure));
+      const term = (measure) => (fields.get(found.base).additive ? `coalesce(${quoted(measure)}, 0)` : quoted(measure));
       const before = term(defined(`${value} there`, there(value, found)));
       const base = term(found.base);
       const name = defined(value, { formula: found.kind === "from" ? `${base} - ${before}` : `(${base} - ${before}) / ${before}` });
