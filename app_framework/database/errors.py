@@ -201,7 +201,7 @@ class RowProblem:
         row = f"row {self.row}" if self.row else ""
         column = f"column {self.column!r}" if self.column else ""
         place = ", ".join(part for part in (row, column) if part) or "rows"
-        return with_near(f"{place}: {self.reason}.", self.near)
+        return with_near(f"{place}: {self.reason.rstrip('.')}.", self.near)
 
     def __str__(self) -> str:
         return self.detail

@@ -309,7 +309,7 @@ class Staging:
         if error.kind == "interrupted":
             return error
         reason = error.reason.partition(" Detail: ")[0].replace(f" registered as '{STREAM}'", "")
-        return InvalidRowsError(self._table.name, [RowProblem(0, "", f"the rows cannot be read: {reason.rstrip('.')}")])
+        return InvalidRowsError(self._table.name, [RowProblem(0, "", f"the rows cannot be read: {reason}")])
 
 
 class _RowReader:
