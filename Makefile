@@ -40,7 +40,8 @@ check: $(READY) ## check style, types, import layers and import budgets
 acceptance: $(READY) .make/spark ## run every scenario on real processes (more than an hour)
 	@failed=0; \
 	$(BIN)/python -m pytest tests/acceptance $(ARGS) || failed=1; \
-	$(BIN)/python -m pytest -m acceptance --ignore tests/acceptance -n 2 --dist loadfile $(ARGS) || failed=1; \
+	$(BIN)/python -m pytest -m "acceptance or hypothesis and not soak" --hypothesis-profile acceptance \
+		--ignore tests/acceptance -n 2 --dist loadfile $(ARGS) || failed=1; \
 	exit $$failed
 
 soak: $(READY) ## run the property tests and the soak tests on seeds by the thousand

@@ -36,6 +36,7 @@ pytest_plugins = ["pytester"] if PLUGIN in sys.modules else ["pytester", PLUGIN]
 
 # `make test` tries the same examples every time, `make soak` new ones by the thousand; no test is judged by its speed.
 settings.register_profile("suite", deadline=None, derandomize=True)
+settings.register_profile("acceptance", deadline=None, derandomize=True, max_examples=300)
 settings.register_profile("soak", deadline=None, max_examples=5000, suppress_health_check=list(HealthCheck))
 settings.load_profile("suite")
 

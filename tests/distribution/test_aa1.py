@@ -10,10 +10,10 @@ from hypothesis import HealthCheck, given, settings
 from app_framework.database.engine_pool import EnginePool
 from app_framework.testing import DistributionTestHelper
 from app_framework.testing.strategies import DistributedCase, distributed_cubes
+from tests.examples import examples
 
 CASES = 10_000
 """Questions in `make soak`; here a few."""
-IS_SOAK = (settings.default or settings()).max_examples > 1_000
 
 
 @pytest.fixture(scope="module")
@@ -22,7 +22,7 @@ def engines() -> Iterator[EnginePool]:
         yield spare
 
 
-@settings(max_examples=CASES // 3 if IS_SOAK else 5, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=examples(3, soak=CASES // 3), suppress_health_check=[HealthCheck.too_slow])
 @given(case=distributed_cubes())
 def test_aa1_a_world_equals_its_parts(engines: EnginePool, case: DistributedCase) -> None:
     """Integers and decimals exactly, floating numbers to nine digits; what one refuses the other refuses."""

@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from app_framework.database import Condition, Database, Delete, Insert, ModelError, Table
 from app_framework.olap import CellSet, Cube, CubeDefinition, CubeQuery
 from app_framework.olap.definition import MeasureDefinition
+from tests.examples import examples
 from tests.olap.test_cube_oracle import WORDS, close, maybe
 
 COLUMNS = {
@@ -168,7 +169,7 @@ def cube(database: Database) -> Cube:
     return Cube.of(CUBE, database)
 
 
-@settings(max_examples=25)
+@settings(max_examples=examples(10))
 @given(ROWS, CITIES, covered_questions())
 def test_an_aggregate_and_the_tables_agree(
     database: Database,
@@ -214,7 +215,7 @@ NUMBERS = st.recursive(
 )
 
 
-@settings(max_examples=8)
+@settings(max_examples=examples(4))
 @given(ROWS, st.lists(st.one_of(NUMBERS, conditions(NUMBERS)), min_size=1, max_size=6))
 def test_formulas_over_an_aggregate_and_over_the_tables_agree(
     database: Database, rows: list[dict[str, Any]], formulas: list[str]

@@ -19,6 +19,7 @@ from app_framework.database import Condition, Database, Delete, Insert, InvalidR
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.olap.definition import AggregatesDefinition
 from app_framework.testing.virtual_time import until
+from tests.examples import examples
 from tests.olap import test_calculations_oracle as calculated
 from tests.olap import test_cube_oracle as plain
 from tests.olap import test_level_order as level_order
@@ -40,7 +41,7 @@ COMMITS = st.lists(
 )
 
 
-@settings(max_examples=4)
+@settings(max_examples=examples(3))
 @given(
     FACTS, SHOPS, REGIONS, CITIES, KEPT, COMMITS, st.lists(calculated.questions(), min_size=1, max_size=3), st.data()
 )

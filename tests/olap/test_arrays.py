@@ -32,6 +32,7 @@ from app_framework.olap import (
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
+from tests.examples import examples
 from tests.olap import oracle_calculations as oracle
 from tests.olap.oracle import (
     DifferentLengthsError,
@@ -355,7 +356,7 @@ def scratch() -> Iterator[Database]:
         yield database
 
 
-@settings(max_examples=25)
+@settings(max_examples=examples(10))
 @given(TRADES, st.lists(st.sampled_from(sorted(MEASURES)), min_size=1, max_size=4, unique=True), st.booleans())
 def test_array_measures_and_the_oracle_agree(
     scratch: Database, trades: list[dict[str, Any]], measures: list[str], with_total: bool

@@ -18,6 +18,7 @@ from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.olap.bitmaps import DistinctBitmaps
 from app_framework.olap.plan import QueryPlan
 from app_framework.testing import GoldenFiles
+from tests.examples import examples
 
 COLUMNS = {
     "g": "varchar", "h": "integer", "tiny": "tinyint", "byte": "utinyint", "small": "smallint", "big": "bigint",
@@ -69,7 +70,7 @@ def database() -> Iterator[Database]:
         yield opened
 
 
-@settings(max_examples=15)
+@settings(max_examples=examples(6))
 @given(ROWS, st.lists(QUESTIONS, min_size=1, max_size=4))
 def test_bitmaps_and_sets_count_the_same(
     database: Database, rows: list[dict[str, Any]], asked: list[dict[str, Any]]

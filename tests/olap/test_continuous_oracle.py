@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert
 from app_framework.database.changes import Change
 from app_framework.olap import Cube
+from tests.examples import examples
 from tests.olap.test_continuous_queries import SALES, TABLES, Desk, Reader, asked, following, same
 
 LEVELS = ["item", "city", "size"]
@@ -105,7 +106,7 @@ class Story:
 
 
 @given(seed=st.integers(0, 2**32))
-@settings(max_examples=3)
+@settings(max_examples=examples(3))
 def test_view_and_changes_are_the_newest_answer(seed: int) -> None:
     """Whatever is asked, whoever pauses, wherever rows come and go."""
     limits = DatabaseLimits(versions_kept=3)

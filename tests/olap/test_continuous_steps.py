@@ -28,6 +28,7 @@ from app_framework.olap.continuous import (
     Watch,
     step,
 )
+from tests.examples import examples
 
 READ = frozenset({"sales"})
 
@@ -214,4 +215,4 @@ class World(RuleBasedStateMachine):
 
 
 TestWorld = World.TestCase
-TestWorld.settings = settings(max_examples=40, stateful_step_count=25, deadline=None)
+TestWorld.settings = settings(max_examples=examples(40), stateful_step_count=25, deadline=None)

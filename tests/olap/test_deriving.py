@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from app_framework.database import Database, ModelError, Source, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Manager
+from tests.examples import examples
 from tests.olap.oracle import OracleCube, OracleMeasure, mean, total, values
 from tests.olap.test_cube_oracle import COLUMNS, FACTS, database, same
 from tests.olap.test_olap_autoconfigure import RUNNER
@@ -144,7 +145,7 @@ MEASURES = ["count", "small.sum", "big.avg", "price.sum", "weight.avg"]
 LEVELS = ["shop", "from_city", "word", "flag", "year", "quarter", "month", "day_day", "day"]
 
 
-@settings(max_examples=25)
+@settings(max_examples=examples(10))
 @given(FACTS, st.lists(st.sampled_from(LEVELS), max_size=3, unique=True))
 def test_the_oracle_answers_the_same(facts: list[dict[str, Any]], asked: list[str]) -> None:
     """The derived levels and measures over generated rows."""

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from app_framework.database import Database, Insert, ModelError, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.testing import DistributionTestHelper
+from tests.examples import examples
 from tests.olap.shared_databases import SharedDatabases
 
 COLUMNS = {"sales": {"day": "date", "shop": "varchar", "v": "bigint"}}
@@ -146,7 +147,7 @@ def test_a_page_of_one_year_shows_what_was_before_it(distribution: DistributionT
         ]
 
 
-@settings(max_examples=25)
+@settings(max_examples=examples(10))
 @given(
     st.lists(
         st.fixed_dictionaries({

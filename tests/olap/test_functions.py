@@ -38,6 +38,7 @@ from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import Client, ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web.autoconfigure import WebAutoConfiguration
+from tests.examples import examples
 from tests.olap import oracle_calculations as oracle
 from tests.olap.oracle import total, values
 
@@ -332,7 +333,7 @@ def scratch() -> Iterator[Database]:
         yield database
 
 
-@settings(max_examples=20)
+@settings(max_examples=examples(10))
 @given(
     ROWS,
     st.lists(st.sampled_from(["shop", "day"]), unique=True),

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough
+from tests.examples import examples
 
 NEAR = [2**53, 2**53 + 1, 2**53 + 2, 1234567890123456768, 1234567890123456789, 1234567890123456790, 0, 1, -7, 2**62]
 INTEGERS = st.sampled_from(NEAR)
@@ -52,7 +53,7 @@ def cube_of(database: Database) -> Cube:
     return Cube.of(definition, database)
 
 
-@settings(max_examples=20, deadline=None)
+@settings(max_examples=examples(8), deadline=None)
 @given(st.data(), st.sampled_from(sorted(TYPES)), st.sampled_from(sorted(TYPES)))
 def test_no_row_is_counted_twice_and_none_finds_another_number(data: st.DataObject, source: str, target: str) -> None:
     keys = data.draw(st.lists(st.none() | TYPES[source], max_size=6))

@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from app_framework.database import Database, DatabaseLimits, Insert, InvalidRowsError, ModelError, Table
 from app_framework.database.changes import Condition, Delete
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError, build_cubes, read_model
+from tests.examples import examples
 from tests.olap import oracle_calculations as oracle
 from tests.olap.oracle import total, values
 
@@ -211,7 +212,7 @@ def scratch() -> Iterator[Database]:
         yield database
 
 
-@settings(max_examples=25)
+@settings(max_examples=examples(10))
 @given(SOLD, KNOWN, LEVELS, st.lists(st.sampled_from(sorted(MEASURES)), min_size=1, max_size=4, unique=True))
 def test_lookups_and_the_oracle_agree(
     scratch: Database, sold: list[dict[str, Any]], rates: list[dict[str, Any]], levels: list[str], measures: list[str]

@@ -17,9 +17,8 @@ from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError
 from app_framework.olap.drillthrough import Drillthrough
 from app_framework.olap.readable_cube import ReadableCube
 from app_framework.security.cube_rules import ReadablePart
-from tests.examples import sample
+from tests.examples import examples, sample
 from tests.olap.oracle import filters_of
-from tests.olap.partial.splitting import EXAMPLES
 from tests.olap.test_cube_oracle import (
     CITIES,
     CUBE,
@@ -107,7 +106,7 @@ def test_cells_are_those_of_the_readable_rows(pairs: dict[str, Pair], rule: str,
                 assert all(map(same, one, other)), (word, query, one, other)
 
 
-@settings(max_examples=2 * EXAMPLES)
+@settings(max_examples=examples(6, soak=5000))
 @given(
     FACTS, SHOPS, REGIONS, CITIES, st.lists(FILTERS.filter(bool), min_size=1, max_size=2),
     st.lists(questions(), min_size=1, max_size=4), st.sampled_from(JOINED_LEVELS),

@@ -19,6 +19,7 @@ from app_framework.database.files import json_rows
 from app_framework.olap import row_formats
 from app_framework.olap.row_formats import ROW_FORMATS, RowFormat, RowFormatError, read_rows
 from app_framework.olap.unpacking import UnpackedLimit
+from tests.examples import examples
 
 ROWS = [{"id": 1, "item": "tea"}, {"id": 2, "item": None}]
 TABLE = Table("sales", columns={"id": "int", "item": "text"})
@@ -93,7 +94,7 @@ def read_json(text: bytes, database: Database) -> list[object]:
     return list(rows)
 
 
-@settings(max_examples=25, deadline=None)
+@settings(max_examples=examples(25), deadline=None)
 @given(rows=st.lists(st.dictionaries(st.text(max_size=3), VALUES, max_size=3)), piece=st.integers(1, 9))
 def test_a_list_in_pieces_is_the_list(database: Database, rows: list[dict[str, Any]], piece: int) -> None:
     """However small the pieces are, and whatever stands between the values."""

@@ -13,9 +13,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from app_framework.olap import CubeDefinition, CubeQuery
+from tests.examples import examples
 from tests.olap import oracle_calculations as oracle
 from tests.olap.oracle import OracleMeasure, mean, total, values
-from tests.olap.partial.splitting import EXAMPLES, split_table
+from tests.olap.partial.splitting import split_table
 from tests.olap.test_cube_oracle import same
 
 PLAN, MONEY, SHOP, DAY = ["scenario", "version"], ["currency"], ["region", "shop"], ["month", "day"]
@@ -92,7 +93,7 @@ def questions(draw: st.DrawFn) -> dict[str, Any]:
     }
 
 
-@settings(max_examples=2 * EXAMPLES)
+@settings(max_examples=examples(6, soak=5000))
 @given(FACTS, st.lists(questions(), min_size=1, max_size=8), st.sampled_from(["actual", "plan"]))
 def test_measures_never_combine_members_of_a_slicing_hierarchy(
     facts: list[dict[str, Any]], asked: list[dict[str, Any]], default: str

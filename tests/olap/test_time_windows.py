@@ -18,6 +18,7 @@ from app_framework.olap import Cube, CubeDefinition, CubeQuery, build_cubes, rea
 from app_framework.olap.calendar import TimeWindow
 from app_framework.olap.errors import QueryError
 from app_framework.testing import CubeTester
+from tests.examples import examples
 from tests.olap import oracle_calculations as oracle
 from tests.olap.oracle import mean, total, values
 
@@ -143,7 +144,7 @@ def days(first: int | None, last: int | None) -> Any:
     )
 
 
-@settings(max_examples=25)
+@settings(max_examples=examples(12))
 @given(
     ROWS,
     st.lists(st.sampled_from(["shop", "month", "year"]), unique=True),

@@ -15,6 +15,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.olap.errors import UnknownVersionError
+from tests.examples import examples
 
 KEPT = 4
 TABLES = [
@@ -128,7 +129,7 @@ class VersionsMachine(RuleBasedStateMachine):
 
 
 TestVersions = VersionsMachine.TestCase
-TestVersions.settings = settings(max_examples=12, stateful_step_count=12, deadline=None)
+TestVersions.settings = settings(max_examples=examples(4), stateful_step_count=12, deadline=None)
 
 
 @pytest.fixture

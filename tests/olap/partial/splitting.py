@@ -9,8 +9,6 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import cache, partial
 from typing import Any
 
-from hypothesis import settings
-
 from app_framework.database import Database
 from app_framework.olap import CellSet, Cube, CubeDefinition, CubeQuery
 from app_framework.olap.dimension import Level
@@ -26,9 +24,6 @@ from app_framework.olap.partial import (
 )
 from tests.olap.shared_databases import SharedDatabases
 from tests.olap.test_cube_oracle import database
-
-EXAMPLES = 8 if (settings.default or settings()).max_examples < 1000 else 2500
-"""How many cases are generated: a few in the suite, thousands in the soak."""
 
 Rows = Mapping[str, Sequence[Mapping[str, Any]]]
 Opened = Callable[[Sequence[Mapping[str, Any]]], AbstractContextManager[Database]]

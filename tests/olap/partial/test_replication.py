@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from app_framework.olap.partial import Replication
+from tests.examples import examples
 from tests.olap.partial.polymorphic import Cells, Oracle, Part, world_of
-from tests.olap.partial.splitting import EXAMPLES
 
 SALES = [
     {"product": "tea", "year": 2023, "month": 1, "scenario": "base", "amount": 1},
@@ -137,7 +137,7 @@ def parts(draw: st.DrawFn) -> list[Part]:
     return made
 
 
-@settings(max_examples=EXAMPLES)
+@settings(max_examples=examples(8, soak=2500))
 @given(
     parts(),
     st.sampled_from(["on-slicer", "always", "never"]),

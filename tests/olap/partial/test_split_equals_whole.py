@@ -8,9 +8,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from app_framework.olap import CubeQuery
+from tests.examples import examples
 from tests.olap import test_calculations_oracle as calculations
 from tests.olap import test_cube_oracle as plain
-from tests.olap.partial.splitting import EXAMPLES, split_cube
+from tests.olap.partial.splitting import split_cube
 
 
 @st.composite
@@ -32,7 +33,7 @@ def calculated(draw: st.DrawFn) -> dict[str, Any]:
 QUESTIONS = st.lists(st.one_of(plain.questions(), calculated()), min_size=1, max_size=8)
 
 
-@settings(max_examples=EXAMPLES)
+@settings(max_examples=examples(4, soak=2500))
 @given(splits(), QUESTIONS)
 def test_what_several_nodes_answer_is_what_one_would(
     split: tuple[dict[str, Any], list[int]], asked: list[dict[str, Any]]

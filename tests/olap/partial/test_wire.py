@@ -13,8 +13,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from app_framework.olap import CubeDefinition, CubeQuery, MeasureOverflowError
+from tests.examples import examples
 from tests.olap import test_arrays as arrays
-from tests.olap.partial.splitting import EXAMPLES, SplitCube, split_table
+from tests.olap.partial.splitting import SplitCube, split_table
 
 COLUMNS = {
     "small": "tinyint", "huge": "hugeint", "price": "decimal(20,4)", "weight": "double", "narrow": "float",
@@ -127,7 +128,7 @@ TRADE = st.fixed_dictionaries({
 })  # fmt: skip
 
 
-@settings(max_examples=EXAMPLES)
+@settings(max_examples=examples(4, soak=2500))
 @given(
     st.lists(st.tuples(TRADE, st.integers(0, 2)), max_size=12),
     st.lists(st.sampled_from([*arrays.MEASURES]), min_size=1, max_size=4, unique=True),
