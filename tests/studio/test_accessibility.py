@@ -68,7 +68,8 @@ LARGE = [pytest.param(theme, marks=pytest.mark.acceptance) for theme in ("light"
 
 
 @pytest.fixture(scope="module", params=["phone", *LARGE])
-def page(request: pytest.FixtureRequest, chromium: Browser) -> Iterator[Page]:
+def page(request: pytest.FixtureRequest, chromium: Browser, url: str) -> Iterator[Page]:
+    """It needs `url`, so that the node ends after the window. The last page would try to connect again."""
     size = {"width": 390, "height": 800} if request.param == "phone" else {"width": 1400, "height": 800}
     scheme = "dark" if request.param == "dark" else "light"
     with window(chromium, viewport=size, color_scheme=scheme) as page:
