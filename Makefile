@@ -5,6 +5,8 @@ SHELL := /bin/sh
 PYTHON ?= python3
 ARGS ?=
 BIN := .venv/bin
+USUAL := not acceptance and not soak
+PROCESSES := (browser or processes)
 # Otherwise, every process that a test or the demo starts would compile the source again.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -16,10 +18,10 @@ PEERS := .venv/.peers-$(shell cat benchmarks/requirements.lock requirements.lock
 READY := .venv/.ready-$(shell cat requirements.lock pyproject.toml starters/*/pyproject.toml | cksum | tr ' ' '-')
 
 .DEFAULT_GOAL := help
-.PHONY: help demo run test check acceptance soak peers bench docs lock release clean
+.PHONY: help demo run test test-processes check acceptance soak peers bench docs lock release clean
 
 help: ## show this list
-	@sed -n 's/^\([a-z]*\):.*## \(.*\)/\1\t\2/p' Makefile | awk -F '\t' '{ printf "  make %-12s %s\n", $$1, $$2 }'
+	@sed -n 's/^\([a-z]*\):.*## \(.*\)/\1\t\2/p' Makefile | awk -F '\t' '{ printf "  make %-15s %s\n", $$1, $$2 }'
 
 demo: $(READY) ## start the sample application on real data and print its URLs; Ctrl-C ends everything
 	@exec $(BIN)/python -m sample_app.demo $(ARGS)
@@ -27,8 +29,11 @@ demo: $(READY) ## start the sample application on real data and print its URLs; 
 run: $(READY) ## start one node of the sample application
 	@exec $(BIN)/af run sample_app.main:app $(ARGS)
 
-test: $(READY) ## run the default suite
-	@$(BIN)/python -m pytest -m "not acceptance and not soak" -n 3 --dist loadfile $(ARGS)
+test: $(READY) ## run the default suite; with ARGS, also the selected tests of test-processes
+	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and not $(PROCESSES))" -n 3 --dist loadfile $(ARGS)
+
+test-processes: $(READY) ## run the tests that need a browser, or nodes in processes of their own
+	@$(BIN)/python -m pytest -m "$(USUAL) and $(PROCESSES)" -n 3 --dist loadfile $(ARGS)
 
 check: $(READY) ## check style, types, import layers and import budgets
 	@$(BIN)/ruff check .
@@ -40,7 +45,7 @@ check: $(READY) ## check style, types, import layers and import budgets
 acceptance: $(READY) .make/spark ## run every scenario on real processes (more than an hour)
 	@failed=0; \
 	$(BIN)/python -m pytest tests/acceptance $(ARGS) || failed=1; \
-	$(BIN)/python -m pytest -m "acceptance or hypothesis and not soak" --hypothesis-profile acceptance \
+	$(BIN)/python -m pytest -m "(acceptance or hypothesis or $(PROCESSES)) and not soak" --hypothesis-profile acceptance \
 		--ignore tests/acceptance -n 2 --dist loadfile $(ARGS) || failed=1; \
 	exit $$failed
 

@@ -242,6 +242,7 @@ app = Application(name="slow", sources=[work, router])
 """
 
 
+@pytest.mark.processes
 def test_fa6_sigterm_refuses_readiness_first_and_lets_requests_finish(tmp_path: Path) -> None:
     """The request in flight is answered."""
     tmp_path.joinpath("service.py").write_text(SLOW)

@@ -36,6 +36,7 @@ def document_ids(node: ClusterNode) -> list[str]:
     return sorted(each["key"] for each in rows)
 
 
+@pytest.mark.processes
 def test_ja2_two_processes_and_the_servers_of_a_dead_one(tmp_path: Path) -> None:
     """The family's pass in the default suite: form, kill -9 one, no orphan."""
     with cluster(tmp_path) as nodes:

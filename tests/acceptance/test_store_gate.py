@@ -156,6 +156,7 @@ class Client:
         assert self.revisions.setdefault(value, revision) == revision
 
 
+@pytest.mark.processes
 def test_what_is_seen_around_a_crash_has_an_explanation(tmp_path: Path) -> None:
     """The gate's pass in the default suite: one server is killed."""
     everything_is_explained(kill_one, tmp_path, SHORT_S, SLOW_PACE_S)

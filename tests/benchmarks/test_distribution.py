@@ -53,6 +53,7 @@ def test_a_large_partial_is_one_and_about_as_large_as_it_says() -> None:
     assert PartialAnswer.read(chunks).version == 1
 
 
+@pytest.mark.processes
 def test_both_ways_of_a_large_partial_bring_all_of_it(ground: Ground, monkeypatch: pytest.MonkeyPatch) -> None:
     """Between two processes, over NATS with a direct connection and over bare TCP; less than all is no time."""
     monkeypatch.setattr(streams, "BLOCKS", {1: 1})

@@ -137,6 +137,7 @@ def test_debug_shows_the_traceback_and_the_conditions(tmp_path: Path) -> None:
     assert "Description" in err
 
 
+@pytest.mark.processes
 def test_a_signal_during_the_start_closes_what_was_created(tmp_path: Path) -> None:
     """A component that takes its time is cancelled, and those before it are closed."""
     slow = PROGRAM.replace(
@@ -177,6 +178,7 @@ if __name__ == "__main__":
 """
 
 
+@pytest.mark.processes
 def test_who_says_that_it_has_stopped_has_exited(tmp_path: Path) -> None:
     """What still works after a moment is named and ended, although Python would wait for it for an hour."""
     running = Process(tmp_path, BUSY, "--app.lifecycle.exit-timeout=100ms")
@@ -212,6 +214,7 @@ if __name__ == "__main__":
 """
 
 
+@pytest.mark.processes
 def test_a_stop_ends_in_time_although_a_component_ignores_its_cancellation(tmp_path: Path) -> None:
     """Kubernetes and systemd would kill the process later, and nobody would know the reason."""
     limits = [f"--app.lifecycle.{name}=100ms" for name in ("timeout-per-phase", "stop-timeout", "exit-timeout")]
@@ -223,6 +226,7 @@ def test_a_stop_ends_in_time_although_a_component_ignores_its_cancellation(tmp_p
     assert "the stop took longer than 0.3 s, so the process ends now" in err.splitlines()[-1]
 
 
+@pytest.mark.processes
 def test_a_start_that_failed_says_so_although_a_thread_still_works(tmp_path: Path) -> None:
     """The report does not wait for the thread."""
     failing = BUSY.replace("self.task =", "raise OSError('no disk')\n        self.task =")
@@ -231,6 +235,7 @@ def test_a_start_that_failed_says_so_although_a_thread_still_works(tmp_path: Pat
     assert "no disk" in err.partition("Description:")[2]
 
 
+@pytest.mark.processes
 def test_a_ready_file_without_space_does_not_end_the_application(tmp_path: Path) -> None:
     """Whoever waits for it finds the reason in the log."""
     (tmp_path / "ready.json.partial").symlink_to("/dev/full")

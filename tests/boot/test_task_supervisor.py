@@ -143,6 +143,7 @@ def test_components_start_and_cancel_tasks_themselves() -> None:
     asyncio.run(check())
 
 
+@pytest.mark.processes
 def test_a_task_can_stop_its_node(tmp_path: Path) -> None:
     program = """
 from app_framework import Application, background_task, component

@@ -99,6 +99,7 @@ def test_every_name_is_that_of_the_application(server: Af, folder: Path, name: s
     assert json.loads(shown.stdout)["app.name"]["value"] == name
 
 
+@pytest.mark.processes
 def test_the_project_runs_and_answers(project: Path, environ: Environ) -> None:
     """As its README says: `af run main:app`, then a question to the cube and one to the route."""
     with node(project, environ("server"), "main:app") as (process, facts):
@@ -133,6 +134,7 @@ def test_a_project_has_the_wheels_that_it_installs(server: Af, folder: Path) -> 
     assert sorted(path.name for path in (folder / "shop" / "wheels").iterdir()) == [Path(line).name for line in lines]
 
 
+@pytest.mark.processes
 def test_a_project_with_a_relational_database_runs_and_answers(
     af: Af, folder: Path, installed: Callable[..., Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -180,6 +182,7 @@ def order_tea(url: str, *, has_cube: bool) -> None:
         pytest.param("class", marks=pytest.mark.acceptance),
     ],
 )
+@pytest.mark.processes
 def test_a_new_starter_passes_its_own_tests(af: Af, folder: Path, environ: Environ, name: str) -> None:
     """Also with the name of a library, which its package must not hide, or with a word of Python."""
     done = af("new", "--starter", name)

@@ -35,6 +35,7 @@ def read(url: str) -> Any:
         return json.load(answer)
 
 
+@pytest.mark.processes
 def test_a_file_opens_with_a_first_view(
     folder: Path, environ: Callable[..., dict[str, str]], installed: Callable[..., Path]
 ) -> None:
@@ -181,6 +182,7 @@ def test_the_other_sheets_of_a_workbook_are_named(folder: Path, opened: Callable
     assert "February of year.xlsx; others with --set sheet=NAME: January, March" in " ".join(told.split())
 
 
+@pytest.mark.processes
 def test_an_application_is_replaced_only_on_request(af: Af, folder: Path) -> None:
     (folder / "sales.csv").write_text(SALES)
     (folder / "application.yml").write_text("app: {name: mine}")

@@ -133,6 +133,7 @@ def test_a_change_of_code_replaces_the_application(folder: Path, reloading: Call
     run.interrupt()
 
 
+@pytest.mark.processes
 def test_a_change_of_configuration_replaces_an_application_without_code(
     folder: Path, reloading: Callable[..., Reloading]
 ) -> None:

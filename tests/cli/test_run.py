@@ -42,6 +42,7 @@ def node(
         process.communicate()
 
 
+@pytest.mark.processes
 def test_a_folder_with_one_file_is_an_application(folder: Path, environ: Callable[..., dict[str, str]]) -> None:
     """It answers, Ctrl-C stops it in order, and the ready file is gone (FA1, FA6)."""
     (folder / "application.yml").write_text("app: {name: corner}\nserver: {port: 1}\n")
@@ -89,6 +90,7 @@ def test_a_module_reads_variables_of_an_env_file(af: Af, folder: Path, monkeypat
     assert "*  corner" in done.stdout
 
 
+@pytest.mark.processes
 def test_a_measure_in_python_is_found_beside_the_yaml(folder: Path, environ: Callable[..., dict[str, str]]) -> None:
     """Without a module of an application. The log names the Studio, because it is installed."""
     (folder / "conf").mkdir()

@@ -138,6 +138,7 @@ def test_a_repeated_call_is_known_after_all_servers_were_killed(server: NatsClus
     run(server, use)
 
 
+@pytest.mark.processes
 def test_a_watch_goes_on_over_a_crash(server: NatsCluster) -> None:
     """Nothing is lost, nothing comes twice."""
 
@@ -262,6 +263,7 @@ def test_two_clusters_may_share_servers(server: NatsCluster) -> None:
     run(server, use)
 
 
+@pytest.mark.processes
 def test_a_stream_grows_from_two_copies_to_three(tmp_path_factory: pytest.TempPathFactory) -> None:
     """As the founder's does; it says who has a copy, another one can lead, and more copies than servers are refused."""
     cluster = NatsCluster(tmp_path_factory.mktemp("grow"), 3)

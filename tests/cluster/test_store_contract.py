@@ -440,6 +440,7 @@ def test_a_counter_counts_every_increment(kind: StoreKind) -> None:
     run(kind, use)
 
 
+@pytest.mark.processes
 def test_three_servers_agree(three_servers: NatsCluster) -> None:
     """The whole suite runs on them as acceptance; this much of it always."""
     kind = JetStreamKind(three_servers)

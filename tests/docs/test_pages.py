@@ -54,7 +54,8 @@ def marked(page: Path) -> object:
         or (len(STARTS_PROCESS.findall(text)) > PROCESSES_MAX and page != ROOT / "README.md")
         or page.name in LATER
     )
-    return pytest.param(page, marks=[pytest.mark.acceptance] if takes_long else [])
+    marks = [pytest.mark.processes] if page != ROOT / "README.md" and STARTS_PROCESS.search(text) else []
+    return pytest.param(page, marks=[pytest.mark.acceptance] if takes_long else marks)
 
 
 @pytest.mark.parametrize("page", [*map(marked, pages())], ids=lambda page: page.relative_to(ROOT).as_posix())

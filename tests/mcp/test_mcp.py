@@ -179,6 +179,7 @@ def test_nonsense_is_refused(node: ApplicationContext, body: bytes) -> None:
     assert answer.status_code == 400 or "error" in answer.json()
 
 
+@pytest.mark.processes
 def test_an_assistant_starts_a_program_that_passes_its_messages_on(secured: ApplicationContext) -> None:
     """With the token of its environment. If the node refuses it, the assistant learns why."""
     from mcp import Client, MCPError, StdioServerParameters

@@ -181,6 +181,7 @@ def test_a_server_is_started_again_within_the_configured_time(tmp_path: Path, mo
     asyncio.run(story())
 
 
+@pytest.mark.processes
 def test_a_server_that_ends_again_and_again_is_started_until_it_stays(tmp_path: Path) -> None:
     """A full disk ends it several times within seconds. Health is DOWN meanwhile."""
 
@@ -456,6 +457,7 @@ def test_somebody_elses_server_that_is_too_old_is_refused() -> None:
         asyncio.run(asked(b'INFO {"version":"2.9.10","max_payload":1048576}\r\n'))
 
 
+@pytest.mark.processes
 def test_servers_of_a_company_ask_for_a_certificate(tmp_path: Path) -> None:
     """And have one that an authority of the company has signed."""
     made = Certificates.made(tmp_path)

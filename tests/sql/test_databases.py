@@ -280,6 +280,7 @@ def test_slow_statements_are_logged_without_their_parameters(
 
 
 @pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
+@pytest.mark.processes
 def test_the_application_recovers_when_the_server_returns(own_server: PostgresServer, driver: str) -> None:
     address = own_server.address.replace("postgresql:", f"postgresql+{driver}:")
     with web.sources(Notes, router).properties({"sql.url": address}).run() as context, Client(context) as client:

@@ -417,6 +417,7 @@ def test_a_restored_database_is_compared_as_a_whole(followed: Engine, server: st
         restored.dispose()
 
 
+@pytest.mark.processes
 def test_a_node_works_without_the_server_and_continues_when_it_returns(
     own_server: PostgresServer, tmp_path: Path
 ) -> None:
@@ -461,6 +462,7 @@ with copying(sys.argv[1], **source).properties({"database.path": sys.argv[2]}).r
 
 
 @pytest.mark.parametrize("kills", sample(1, [1, 2]))
+@pytest.mark.processes
 def test_a_killed_node_has_each_row_once(followed: Engine, tmp_path: Path, kills: int) -> None:
     run(followed, "INSERT INTO orders SELECT i, i FROM generate_series(101, 1000) AS i")
     path = str(tmp_path / "rows.db")

@@ -5,6 +5,8 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
+
 PROGRAM = """
 import json, sys
 if sys.argv[1] == "later":
@@ -26,6 +28,7 @@ print(OpenAPI.__pydantic_complete__, Item.__pydantic_complete__, json.dumps(api.
 """
 
 
+@pytest.mark.processes
 def test_validators_are_made_when_the_documentation_is_read() -> None:
     """Models of the application are complete at once, so their mistakes are found at the start."""
     outcomes = [
