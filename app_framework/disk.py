@@ -143,6 +143,19 @@ def disk_trouble(folder: Path, size: int) -> str:
     return ""
 
 
+def size_of(file: Path) -> int:
+    """Return the size of a file, or 0 if it does not exist."""
+    try:
+        return file.stat().st_size
+    except OSError:
+        return 0
+
+
+def nearest_existing(folder: Path) -> Path:
+    """Return the folder, or its nearest parent that exists."""
+    return next(each for each in (folder, *folder.parents) if each.exists())
+
+
 def is_full(error: BaseException) -> bool:
     """Return whether an error of a file or of SQLite says that there is no space."""
     return (

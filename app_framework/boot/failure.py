@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from logging import getLogger
 from pathlib import Path
+from textwrap import indent
 from typing import TYPE_CHECKING, Any
 
 from app_framework.boot.definition import read_hints
@@ -39,7 +40,8 @@ class FailureAnalysis:
 
     def to_text(self) -> str:
         """Return both parts with their headings."""
-        return f"Description:\n\n{_indent(self.description)}\n\nAction:\n\n{_indent(self.action)}\n"
+        description, action = (indent(text.rstrip("\n"), "  ") for text in (self.description, self.action))
+        return f"Description:\n\n{description}\n\nAction:\n\n{action}\n"
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,7 +160,3 @@ def _extras(analyzer: Analyzer, environment: Environment | None) -> Iterable[Any
 
 def _is_ours(filename: str) -> bool:
     return Path(filename).is_relative_to(_FRAMEWORK) or filename.startswith("<frozen")
-
-
-def _indent(text: str) -> str:
-    return "\n".join(f"  {line}" if line else "" for line in text.splitlines())

@@ -23,6 +23,7 @@ from urllib.parse import unquote, urlsplit
 import app_framework
 from app_framework import __version__
 from app_framework.cli.failures import CommandError
+from app_framework.disk import nearest_existing
 from app_framework.installation import ENTRY_POINT_GROUP, FRAMEWORK, install_command, source_of
 from app_framework.machine import file_system
 
@@ -277,7 +278,7 @@ def node_findings(selection: Selection) -> Iterator[Finding]:
         yield from port_findings(context)
     folder = data_folder(context)
     yield writable_finding(folder)
-    yield disk_finding(folder, shutil.disk_usage(_existing(folder)).free)
+    yield disk_finding(folder, shutil.disk_usage(nearest_existing(folder)).free)
     yield from network_disk_findings({"app.data-dir": folder, "database.path": _database_file(context)})
 
 
@@ -316,7 +317,7 @@ def data_folder(context: ApplicationContext) -> Path:
 
 def writable_finding(folder: Path) -> Finding:
     """Check whether this user may write to a folder."""
-    existing = _existing(folder)
+    existing = nearest_existing(folder)
     if not existing.is_dir():
         return fail("app.data-dir", f"{existing} is a file, not a folder", "Choose a folder: --app.data-dir=…")
     if not os.access(existing, os.W_OK | os.X_OK):
@@ -349,11 +350,6 @@ def _database_file(context: ApplicationContext) -> Path | None:
 
     path = context.environment.bind(DatabaseProperties).path
     return path if isinstance(path, Path) else None
-
-
-def _existing(folder: Path) -> Path:
-    """Return the folder, or its nearest parent that exists."""
-    return next(each for each in (folder, *folder.parents) if each.exists())
 
 
 def clock_finding(now_s: float | None = None, written: Path = Path(app_framework.__file__)) -> Finding:

@@ -32,7 +32,7 @@ from app_framework.database.errors import (
 from app_framework.database.rows import ArrowBatch, ArrowStream, ArrowTable, Row
 from app_framework.database.schema import Column
 from app_framework.database.sql import literal, quote
-from app_framework.disk import with_free_space
+from app_framework.disk import size_of, with_free_space
 from app_framework.machine import data_memory_bytes, processors
 
 SyntaxTree = dict[str, object]
@@ -152,7 +152,7 @@ class Engine:
         again. The log is read after a crash, so it should not be very long.
         """
         log = Path(f"{self.path}.wal")
-        size = _size(log) if self.path != MEMORY else 0
+        size = size_of(log) if self.path != MEMORY else 0
         if size < self._log_bytes_left + log_bytes_max or size > shutil.disk_usage(log.parent).free:
             return
         try:
@@ -562,13 +562,6 @@ def _sentence(error: Exception) -> str:
 def _lock_owner(text: str) -> str | None:
     found = re.search(r"lock is held in (?P<program>.+?) \(PID (?P<pid>\d+)\)", text)
     return f"{Path(found['program']).name} (pid {found['pid']})" if found else None
-
-
-def _size(file: Path) -> int:
-    try:
-        return file.stat().st_size
-    except OSError:
-        return 0
 
 
 def _spill_directory() -> str:

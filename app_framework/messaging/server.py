@@ -21,7 +21,7 @@ from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from app_framework.disk import replace_file
+from app_framework.disk import replace_file, size_of
 from app_framework.messaging.connection import NatsConnection
 from app_framework.messaging.errors import NatsServerError
 from app_framework.messaging.server_binary import check_version, server_version
@@ -352,7 +352,7 @@ class ServerFolder:
         for stale in (*self.path.glob("*.ports"), self.errors):
             stale.unlink(missing_ok=True)
         replace_file(self.configuration, configuration.encode(), is_durable=False)
-        self._log_start = _size(self._log)
+        self._log_start = size_of(self._log)
 
     def announces_ports(self, pid: int) -> bool:
         """Return whether the server has written its ports, which means that it accepts clients."""
@@ -360,7 +360,7 @@ class ServerFolder:
 
     def complaint(self) -> str:
         """Return the last error that the server has reported since its start. It is usually empty."""
-        size = _size(self._log)
+        size = size_of(self._log)
         # A smaller log means that the old one was rotated and this is a new one.
         start = max(self._log_start if size >= self._log_start else 0, size - _TAIL_BYTES)
         lines = _LOG_LINE.findall(_read(self._log, start))
@@ -383,13 +383,6 @@ def _taken(lock: int) -> bool:
         except BlockingIOError:
             return False
     return True
-
-
-def _size(path: Path) -> int:
-    try:
-        return path.stat().st_size
-    except OSError:
-        return 0
 
 
 def _read(path: Path, start: int) -> str:

@@ -10,7 +10,7 @@ from app_framework.sql_endpoint import syntax_tree as tree
 from app_framework.sql_endpoint.errors import UNKNOWN_FUNCTION, UNKNOWN_TABLE, UNSUPPORTED, SqlError
 from app_framework.sql_endpoint.functions import PERMITTED, PERMITTED_AS_TABLES
 from app_framework.sql_endpoint.relations import SCHEMAS, relations
-from app_framework.sql_endpoint.syntax_tree import Node, name_of, place_of
+from app_framework.sql_endpoint.syntax_tree import Node, locate, name_of
 
 _EXPRESSIONS = frozenset(
     (
@@ -72,7 +72,7 @@ class NameBinding:
 
     def _bind_expression(self, node: Node) -> None:
         if node["class"] not in _EXPRESSIONS:
-            raise SqlError("This kind of expression is not supported.", UNSUPPORTED, position=_position(node))
+            raise SqlError("This kind of expression is not supported.", UNSUPPORTED, position=locate(node))
         if node["class"] in ("FUNCTION", "WINDOW"):
             self._bind_function(node, PERMITTED)
         elif node["class"] == "CAST" and node["type_expr"].get("postgres") == "text":
@@ -93,15 +93,15 @@ class NameBinding:
                 f"There is no function {'.'.join((*schema, name))!r}.",
                 UNKNOWN_FUNCTION,
                 did_you_mean(near_matches(name, [*permitted, *self._functions])),
-                _position(node),
+                locate(node),
             )
 
     def _bind_source(self, node: Node, visible: frozenset[str]) -> None:
         kind = node["type"]
         if node.get("sample"):
-            raise SqlError("Samples are not supported.", UNSUPPORTED, position=_position(node))
+            raise SqlError("Samples are not supported.", UNSUPPORTED, position=locate(node))
         if kind not in _QUERIES | _SOURCES | _MODIFIERS:
-            raise SqlError("This kind of table is not supported.", UNSUPPORTED, position=_position(node))
+            raise SqlError("This kind of table is not supported.", UNSUPPORTED, position=locate(node))
         if kind == "BASE_TABLE":
             self._bind_table(node, visible)
         elif kind == "TABLE_FUNCTION":
@@ -123,10 +123,5 @@ class NameBinding:
             f"There is no table {'.'.join(written)!r}.",
             UNKNOWN_TABLE,
             did_you_mean(near_matches(written[-1], self._cubes)),
-            _position(node),
+            locate(node),
         )
-
-
-def _position(node: Node) -> int:
-    place = place_of(node)
-    return 0 if place is None else place + 1

@@ -18,7 +18,7 @@ from app_framework.sql_endpoint.filters import parts_of
 from app_framework.sql_endpoint.first_rows import first_rows
 from app_framework.sql_endpoint.group_choice import replace_group_choice
 from app_framework.sql_endpoint.merging import Merger, expanded, is_output, output_names
-from app_framework.sql_endpoint.syntax_tree import Node, arguments_of, column, name_of, nodes, number, place_of
+from app_framework.sql_endpoint.syntax_tree import Node, arguments_of, column, locate, name_of, nodes, number, place_of
 
 OF_LEVELS = ("count", "sum", "avg", "min", "max")
 """The aggregates of expressions over levels."""
@@ -85,7 +85,7 @@ class SelectTranslator:
         elif joined := self._joined(node["from_table"], common):
             text = f"Cube {joined['table_name']!r} is grouped before it is joined."
             hint = "Instead of its name, write a subquery with MEASURE(…) and GROUP BY."
-            raise SqlError(text, UNSUPPORTED, hint, _position(joined))
+            raise SqlError(text, UNSUPPORTED, hint, locate(joined))
 
     def is_aggregate(self, node: Node) -> bool:
         """Return whether an expression is the call of an aggregate function."""
@@ -138,7 +138,7 @@ class _Select:
     def translate(self) -> None:
         node, read = self._node, self._read
         if node["sample"]:
-            raise SqlError("A sample of a cube is not possible.", UNSUPPORTED, position=_position(node["from_table"]))
+            raise SqlError("A sample of a cube is not possible.", UNSUPPORTED, position=locate(node["from_table"]))
         for condition in read.conditions:
             self._refuse_measures(condition, "WHERE", "Use HAVING MEASURE(…) to filter groups by a measure.")
         node["select_list"] = [
@@ -178,7 +178,7 @@ class _Select:
         *path, name = node["column_names"]
         found = self._cube.column(name) if not path or path[-1].casefold() == self._table.casefold() else None
         if found is None:
-            raise self._cube.unknown(".".join(node["column_names"]), _position(node))
+            raise self._cube.unknown(".".join(node["column_names"]), locate(node))
         return {**node, "column_names": [found.name]}
 
     def _outer(self, node: Any, computed: Callable[[Node], Node]) -> Any:
@@ -202,7 +202,7 @@ class _Select:
         for each in _without_subqueries(node):
             name = each["column_names"][-1] if each.get("class") == "COLUMN_REF" else ""
             if name in self._cube.kinds:
-                raise SqlError(f"{name!r} is a measure, which {where} cannot read.", UNSUPPORTED, hint, _position(each))
+                raise SqlError(f"{name!r} is a measure, which {where} cannot read.", UNSUPPORTED, hint, locate(each))
 
     # Groups
 
@@ -212,7 +212,7 @@ class _Select:
         written = node["group_expressions"]
         if len(node["group_sets"]) > 1:
             text = "Several groupings at once (ROLLUP, CUBE, GROUPING SETS) are not possible."
-            raise SqlError(text, UNSUPPORTED, "Combine statements with UNION ALL.", _position(written[0]))
+            raise SqlError(text, UNSUPPORTED, "Combine statements with UNION ALL.", locate(written[0]))
         items = node["select_list"]
         if node["aggregate_handling"] == "FORCE_AGGREGATES":  # GROUP BY ALL
             written = [each for each in items if not any(map(self._statement.is_aggregate, _without_subqueries(each)))]
@@ -224,7 +224,7 @@ class _Select:
             expression = self._grouped_by(each)
             self._refuse_measures(expression, "GROUP BY", "Write MEASURE(…) in the select list.")
             if any(map(self._statement.is_aggregate, _without_subqueries(expression))):
-                raise SqlError("GROUP BY cannot contain aggregates.", NOT_GROUPED, position=_position(each))
+                raise SqlError("GROUP BY cannot contain aggregates.", NOT_GROUPED, position=locate(each))
             key = _key(expression)
             if key not in self._groups and any(part.get("class") == "COLUMN_REF" for part in nodes(expression)):
                 self._groups[key] = f"group {len(self._groups) + 1}"
@@ -238,7 +238,7 @@ class _Select:
             position = int(literal["text"])
             if not 1 <= position <= len(items):
                 text = f"GROUP BY position {position} is not in the select list."
-                raise SqlError(text, SYNTAX_ERROR, position=_position(node))
+                raise SqlError(text, SYNTAX_ERROR, position=locate(node))
             return items[position - 1]
         names = node.get("column_names", ())
         if len(names) == 1 and self._cube.column(names[0]) is None:
@@ -261,7 +261,7 @@ class _Select:
             name = node["column_names"][-1]
             hint = f"Write MEASURE({name})." if name in self._cube.kinds else "Add it to GROUP BY."
             text = f"Column {name!r} is neither aggregated nor in GROUP BY."
-            raise SqlError(text, NOT_GROUPED, hint, _position(node))
+            raise SqlError(text, NOT_GROUPED, hint, locate(node))
         return self._inside(node, self._over_group)
 
     def _over_row(self, node: Node) -> Node:
@@ -293,11 +293,11 @@ class _Select:
         if where is not None:
             self._refuse_measures(where, "FILTER", "Filter by levels.")
         if (node.get("order_bys") or {}).get("orders"):
-            raise SqlError(f"{function} over a cube has no ORDER BY.", UNSUPPORTED, position=_position(node))
+            raise SqlError(f"{function} over a cube has no ORDER BY.", UNSUPPORTED, position=locate(node))
         if function == "count_star" or (function == "count" and not arguments):
             return self._measure("", where)
         if len(arguments) != 1:
-            raise SqlError(f"{function} over a cube has one argument.", UNSUPPORTED, position=_position(node))
+            raise SqlError(f"{function} over a cube has one argument.", UNSUPPORTED, position=locate(node))
         argument = arguments[0]
         while argument["class"] == "CAST":  # tools cast numbers before they add them up
             if not _is_measure(argument["child"], self._cube):
@@ -310,16 +310,16 @@ class _Select:
         if function == "max" and (flag := self._null_flag(argument, where)) is not None:
             return flag
         if function in MARKERS:
-            raise SqlError(f"{function.upper()}(…) needs a measure.", UNSUPPORTED, position=_position(argument))
+            raise SqlError(f"{function.upper()}(…) needs a measure.", UNSUPPORTED, position=locate(argument))
         self._refuse_measures(argument, function.upper(), "Write MEASURE(…) and compute with its value.")
         if function not in OF_LEVELS:
             text = f"{function} over the rows of a cube is not possible."
-            raise SqlError(text, UNSUPPORTED, f"Possible are {', '.join(OF_LEVELS)}, and measures.", _position(node))
+            raise SqlError(text, UNSUPPORTED, f"Possible are {', '.join(OF_LEVELS)}, and measures.", locate(node))
         distinct = bool(node["distinct"]) and function in ("count", "sum", "avg")
         if not any(part.get("class") == "COLUMN_REF" for part in nodes(argument)):
             if function == "count" and not distinct and argument["class"] == "CONSTANT":
                 return self._measure("", where)
-            raise SqlError(f"{function} needs a column.", UNSUPPORTED, position=_position(node))
+            raise SqlError(f"{function} needs a column.", UNSUPPORTED, position=locate(node))
         added = LevelRead(f"value {self._count()}", function, argument, distinct, where)
         key = _key([function, argument, distinct, where])
         known = next((each for each in self._read.levels if _of_level(each) == key), None)
@@ -342,7 +342,7 @@ class _Select:
             return found
         if name_of(call)[-1] == "sum" and literal.get("text") == "0":
             return {"class": "OPERATOR", "type": "OPERATOR_COALESCE", "alias": "", "children": [found, number(0)]}
-        raise SqlError("Leave out ELSE beside a measure.", UNSUPPORTED, position=_position(otherwise))
+        raise SqlError("Leave out ELSE beside a measure.", UNSUPPORTED, position=locate(otherwise))
 
     def _null_flag(self, argument: Node, where: Node | None) -> Node | None:
         """Return `CASE WHEN measure IS NULL THEN 1 ELSE 0 END` of a group.
@@ -372,7 +372,7 @@ class _Select:
             f"{written} would not be the measure {name!r}, which is computed by {kind!r}.",
             UNSUPPORTED,
             f"Write MEASURE({name}), or connect with options=-c measures=lenient if your tool cannot.",
-            _position(call),
+            locate(call),
         )
 
     def _measure(self, name: str, where: Node | None) -> Node:
@@ -419,8 +419,3 @@ def _without_subqueries(tree: object) -> list[Node]:
 def _kept(old: Node, new: Node) -> Node:
     """Return an expression that keeps the name and the place of the one that it replaces."""
     return {**new, "alias": old.get("alias", ""), "query_location": place_of(old) or 0}
-
-
-def _position(node: Node) -> int:
-    place = place_of(node)
-    return 0 if place is None else place + 1

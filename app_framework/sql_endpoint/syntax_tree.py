@@ -119,6 +119,11 @@ def place_of(node: Node) -> int | None:
     return None if place == _NOWHERE else place
 
 
+def locate(node: Node) -> int:
+    """Return the position of an expression as errors name it: from 1, and 0 for none."""
+    return 0 if (place := place_of(node)) is None else place + 1
+
+
 def nodes(tree: object) -> Iterator[Node]:
     """Yield every node of a tree, each before the nodes below it."""
     if isinstance(tree, dict):

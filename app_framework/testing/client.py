@@ -17,6 +17,7 @@ from app_framework.web import WebApp
 
 BASE_URL = "http://127.0.0.1"
 """The default `Host` header, a name that every node accepts."""
+_DEFAULTS: dict[str, Any] = {"base_url": BASE_URL}
 
 
 class Client(httpx.Client):
@@ -37,7 +38,7 @@ class Client(httpx.Client):
         token: str | None = None,
         **options: Any,
     ) -> None:
-        super().__init__(transport=_LoopTransport(context), auth=_auth(auth, token), **_defaults(options))
+        super().__init__(transport=_LoopTransport(context), auth=_auth(auth, token), **(_DEFAULTS | options))
 
 
 class AsyncClient(httpx.AsyncClient):
@@ -58,7 +59,7 @@ class AsyncClient(httpx.AsyncClient):
         token: str | None = None,
         **options: Any,
     ) -> None:
-        super().__init__(transport=_transport(context), auth=_auth(auth, token), **_defaults(options))
+        super().__init__(transport=_transport(context), auth=_auth(auth, token), **(_DEFAULTS | options))
 
 
 class BearerAuth(httpx.Auth):
@@ -97,10 +98,6 @@ def _auth(auth: tuple[str, str] | None, token: str | None) -> httpx.Auth | None:
     if token:
         return BearerAuth(token)
     return httpx.BasicAuth(*auth) if auth else None
-
-
-def _defaults(options: dict[str, Any]) -> dict[str, Any]:
-    return {"base_url": BASE_URL, **options}
 
 
 def _transport(context: ApplicationContext) -> httpx.ASGITransport:

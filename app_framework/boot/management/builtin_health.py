@@ -7,6 +7,7 @@ from pathlib import Path
 
 from app_framework.boot.management.availability import Availability, LivenessState, ReadinessState
 from app_framework.boot.management.health import Health, HealthIndicator
+from app_framework.disk import nearest_existing
 
 DISK_FREE_MIN = 10 * 1024 * 1024
 """The free space in bytes below which the status is DOWN, because databases and logs are about to fail."""
@@ -64,7 +65,7 @@ class DiskSpaceHealth(HealthIndicator):
 
     def health(self) -> Health:
         """Return the disk with the least free space. This may block on a network disk."""
-        usages = {str(folder): shutil.disk_usage(_existing(folder)) for folder in sorted(self._folders)}
+        usages = {str(folder): shutil.disk_usage(nearest_existing(folder)) for folder in sorted(self._folders)}
         path, usage = min(usages.items(), key=lambda item: item[1].free)
         details: dict[str, object] = {
             "total": usage.total,
@@ -76,10 +77,6 @@ class DiskSpaceHealth(HealthIndicator):
         if usage.free >= self._free_min:
             return Health.up(**details)
         return Health.down(f"the disk of {path} is full; make room there", **details)
-
-
-def _existing(folder: Path) -> Path:
-    return next(each for each in (folder, *folder.parents) if each.exists())
 
 
 def _joined(reasons: dict[str, str]) -> str:

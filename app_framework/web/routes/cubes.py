@@ -66,15 +66,8 @@ MISSING_CHARS_MAX = 4_000
 """The most characters for missing nodes in a header. Without `partial`, the problem of the query names all of them."""
 
 router = APIRouter(tags=["cubes"])
-_QUERY_CODES = (
-    "INVALID_QUERY",
-    "UNKNOWN_MEASURE",
-    "UNKNOWN_LEVEL",
-    "UNKNOWN_BRANCH",
-    "UNKNOWN_CUBE",
-    "UNKNOWN_VERSION",
-)
-_ROWS_CODES = tuple(code for code in _QUERY_CODES if code != "UNKNOWN_MEASURE")
+QUERY_CODES = ("INVALID_QUERY", "UNKNOWN_MEASURE", "UNKNOWN_LEVEL", "UNKNOWN_BRANCH", "UNKNOWN_CUBE", "UNKNOWN_VERSION")
+_ROWS_CODES = tuple(code for code in QUERY_CODES if code != "UNKNOWN_MEASURE")
 
 
 _FORMATS = {ARROW: BINARY, CSV: TEXT, XLSX: BINARY}
@@ -164,7 +157,7 @@ async def query_cubes(request: Request, manager: Autowired[Manager]) -> Response
 
 
 @router.post("/cubes/{cube}/query")
-@answers("CellSet", *_QUERY_CODES, "NOT_ACCEPTABLE", takes="CubeQuery", formats=_FORMATS, headers=_CELL_HEADERS)
+@answers("CellSet", *QUERY_CODES, "NOT_ACCEPTABLE", takes="CubeQuery", formats=_FORMATS, headers=_CELL_HEADERS)
 async def query_cube(
     cube: CubeName, request: Request, manager: Autowired[Manager], cache: Autowired[AnswerCache]
 ) -> Response:
@@ -177,7 +170,7 @@ async def query_cube(
 
 @router.get("/cubes/{cube}/query", operation_id="queryCubeByAddress")
 @answers(
-    "CellSet", *_QUERY_CODES, "NOT_ACCEPTABLE", parameters="CUBE_PARAMETERS", formats=_FORMATS, headers=_CELL_HEADERS
+    "CellSet", *QUERY_CODES, "NOT_ACCEPTABLE", parameters="CUBE_PARAMETERS", formats=_FORMATS, headers=_CELL_HEADERS
 )
 async def query_by_address(
     cube: CubeName, request: Request, manager: Autowired[Manager], cache: Autowired[AnswerCache]
@@ -201,7 +194,7 @@ async def follow_cube(websocket: WebSocket, cube: str, streams: Autowired[CubeSt
 
 
 @router.post("/cubes/{cube}/explain")
-@answers({"type": "object"}, *_QUERY_CODES, takes="CubeQuery")
+@answers({"type": "object"}, *QUERY_CODES, takes="CubeQuery")
 async def explain_query(cube: CubeName, request: Request, manager: Autowired[Manager]) -> Response:
     """Explain how a query is answered: plan, SQL, nodes, bytes and milliseconds."""
     query = await _read_query(cube, request, manager)
@@ -240,7 +233,7 @@ CHANGE = {
 
 
 @router.post("/cubes/{cube}/explain-change")
-@answers(CHANGE, *_QUERY_CODES)
+@answers(CHANGE, *QUERY_CODES)
 async def explain_change_of_measure(
     cube: CubeName, body: JsonBody[ChangeBody], request: Request, manager: Autowired[Manager]
 ) -> Response:

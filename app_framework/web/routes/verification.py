@@ -26,18 +26,11 @@ from app_framework.web.encoding import dumps, read_json
 from app_framework.web.errors import InvalidBodyError
 from app_framework.web.openapi import BINARY, JSON, about, answers
 from app_framework.web.request_body import JsonBody, RequestBody, Seconds
+from app_framework.web.routes.cubes import QUERY_CODES
 
 SECONDS_MAX = 3_600.0
 ZIP = "application/zip"
 COORDINATES = "coordinates"
-_PROOF_CODES = (
-    "INVALID_QUERY",
-    "UNKNOWN_MEASURE",
-    "UNKNOWN_LEVEL",
-    "UNKNOWN_BRANCH",
-    "UNKNOWN_CUBE",
-    "UNKNOWN_VERSION",
-)
 _HEADERS = {"X-Count": "Number of rows in the file."}
 
 
@@ -101,7 +94,7 @@ async def verify_cube(
 
 
 @router.post("/cubes/{cube}/prove")
-@answers(None, *_PROOF_CODES, takes="ProvenQuery", formats={ZIP: BINARY}, headers=_HEADERS)
+@answers(None, *QUERY_CODES, takes="ProvenQuery", formats={ZIP: BINARY}, headers=_HEADERS)
 async def prove_number(cube: CubeName, request: Request, manager: Autowired[Manager]) -> Response:
     """Return the rows that a number counts, and one SQL statement that computes it from them.
 
