@@ -10,7 +10,6 @@ import tempfile
 import threading
 import time
 import uuid
-from collections import OrderedDict
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from pathlib import Path
@@ -34,6 +33,7 @@ from app_framework.database.schema import Column
 from app_framework.database.sql import literal, quote
 from app_framework.disk import size_of, with_free_space
 from app_framework.machine import data_memory_bytes, processors
+from app_framework.recent import RecentValues
 
 SyntaxTree = dict[str, object]
 MEMORY = ":memory:"
@@ -48,7 +48,7 @@ REOPEN_S = 10.0
 """The time to wait until the last results of a lost database are released, so that its file can be opened again."""
 
 _log = logging.getLogger(__name__)
-_converted: dict[tuple[str, str], str] = {}
+_converted = RecentValues[tuple[str, str], str](CONVERTED_MAX)
 """Recent conversions between SQL and syntax trees. They depend on no database, and cubes share many expressions."""
 
 
@@ -230,27 +230,16 @@ class _ParsedStatements:
     """The syntax trees of queries that were run repeatedly. Parsing takes a quarter of the time of a small query."""
 
     def __init__(self) -> None:
-        self._kept: OrderedDict[str, duckdb.Statement | None] = OrderedDict()
-        self._lock = threading.Lock()
+        self._kept = RecentValues[str, str | duckdb.Statement](PARSED_MAX)
 
     def get(self, connection: duckdb.DuckDBPyConnection, sql: str) -> str | duckdb.Statement:
         """Return a query in the form in which the engine runs it fastest. It is parsed when it is run again."""
         if len(sql) > PARSED_CHARS_MAX:
             return sql
-        with self._lock:
-            if sql not in self._kept:
-                self._kept[sql] = None
-                if len(self._kept) > PARSED_MAX:
-                    self._kept.popitem(last=False)
-                return sql
-            self._kept.move_to_end(sql)
-            statement = self._kept[sql]
-        if statement is None:
-            parsed = connection.extract_statements(sql)
-            if len(parsed) != 1:
-                return sql
-            statement = self._kept[sql] = parsed[0]
-        return statement
+        statement = self._kept.get(sql)
+        if isinstance(statement, str) and len(parsed := connection.extract_statements(sql)) == 1:
+            return self._kept.keep(sql, parsed[0])
+        return self._kept.keep(sql, sql) if statement is None else statement
 
 
 class Cursor:
@@ -395,10 +384,8 @@ class Cursor:
     def _converted(self, function: str, text: str) -> str:
         if (found := _converted.get((function, text))) is None:
             found = str(self.rows(f"SELECT {function}(?)", [text])[0][0])
-            if len(_converted) >= CONVERTED_MAX:
-                _converted.clear()
             if len(text) + len(found) <= PARSED_CHARS_MAX:
-                _converted[function, text] = found
+                _converted.keep((function, text), found)
         return found
 
     @contextmanager

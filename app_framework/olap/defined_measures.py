@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import threading
-from collections import OrderedDict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field, replace
 from types import MappingProxyType
@@ -19,6 +17,7 @@ from app_framework.olap.errors import INVALID_QUERY, UNKNOWN_LEVEL, UNKNOWN_MEAS
 from app_framework.olap.language import LOOKUP, PYTHON
 from app_framework.olap.model import AggregateMeasure
 from app_framework.olap.model_reader import MeasureReader
+from app_framework.recent import RecentValues
 
 if TYPE_CHECKING:
     from app_framework.database import Database
@@ -57,8 +56,7 @@ class DefinedMeasures:
     _: KW_ONLY
     # For a query cube, the columns of each application. Without them, its nodes decide whether they have a column.
     columns: Mapping[str, Collection[str] | None] | None = None
-    _models: OrderedDict[str, CubeModel] = field(default_factory=OrderedDict, init=False)
-    _lock: threading.Lock = field(default_factory=threading.Lock, init=False)
+    _models: RecentValues[str, CubeModel] = field(default_factory=lambda: RecentValues(MODELS_MAX), init=False)
 
     def model_for(self, query: CubeQuery) -> tuple[CubeModel, tuple[QueryProblem, ...]]:
         """Return the model with the measures of a query, and the mistakes in them. With mistakes, it has none of them.
@@ -71,18 +69,12 @@ class DefinedMeasures:
         filtered = sorted(levels & {name for filters in (query.where, *query.any) for name in filters})
         zone = query.time_zone or ""
         key = json.dumps([query.to_dict()["define"], filtered, zone], sort_keys=True, default=str)
-        with self._lock:
-            if key in self._models:
-                self._models.move_to_end(key)
-                return self._models[key], ()
+        if (known := self._models.get(key)) is not None:
+            return known, ()
         model, problems = self._extended(query.definitions, filtered, zone)
         if problems:
             return self.model, tuple(_query_problem(problem, self.model.unavailable) for problem in problems)
-        with self._lock:
-            self._models[key] = model
-            if len(self._models) > MODELS_MAX:
-                self._models.popitem(last=False)
-        return model, ()
+        return self._models.keep(key, model), ()
 
     def _extended(
         self, measures: Mapping[str, Mapping[str, object]], filtered: Collection[str], time_zone: str

@@ -10,7 +10,6 @@ import asyncio
 import logging
 import threading
 from abc import ABC, abstractmethod
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from types import MappingProxyType
@@ -19,6 +18,7 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 from app_framework.database.branches import MASTER
 from app_framework.errors import UserError, near_matches
 from app_framework.olap.errors import QueryError, QueryProblem, TooLargeError, TooManyQuestionsError, UnknownCubeError
+from app_framework.recent import RecentValues
 
 if TYPE_CHECKING:
     from app_framework.database.commit_listener import CommitListener
@@ -116,7 +116,7 @@ class Manager:
     ) -> None:
         self.name = name
         self._rules = rules
-        self._seen: OrderedDict[str, Manager] = OrderedDict()
+        self._seen = RecentValues[str, Manager](SEEN_MAX)
         self.batch_max = batch_max
         self.batch_rows_max = batch_rows_max
         self._current = _Cubes.of(catalogs)
@@ -143,15 +143,12 @@ class Manager:
         if not self._rules:
             return self
         key = self._rules.key(principal)
-        seen = self._seen.pop(key, None)
+        seen = self._seen.get(key)
         if seen is None:
             from app_framework.olap.readable_manager import ReadableManager
 
             rules = self._rules
-            seen = ReadableManager(self, lambda cube: rules.part(cube, principal))
-        self._seen[key] = seen
-        if len(self._seen) > SEEN_MAX:
-            self._seen.popitem(last=False)
+            seen = self._seen.keep(key, ReadableManager(self, lambda cube: rules.part(cube, principal)))
         return seen
 
     def restricts(self, cube: str) -> bool:

@@ -15,11 +15,11 @@ import hmac
 import re
 import secrets
 import threading
-from collections import OrderedDict
 from collections.abc import Iterable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 
+from app_framework.recent import RecentValues
 from app_framework.security.authenticator import Authenticator
 from app_framework.security.errors import TooManyAttemptsError, UnauthenticatedError
 from app_framework.security.password import PASSWORD_BYTES_MAX, STRONG, PasswordHash
@@ -134,9 +134,8 @@ class Credentials(Authenticator):
         self._tokens = {self._digest(hash_token(token.token).encode()): _principal(token) for token in tokens}
         costs = [user.password.cost for user in self._users.values()] or [STRONG]
         self._decoys = tuple(PasswordHash.decoy(cost) for cost in costs)
-        self._cache_max = cache_max
         self._checks_max = checks_max
-        self._verified: OrderedDict[bytes, Principal] = OrderedDict()
+        self._verified = RecentValues[bytes, Principal](cache_max)
         self._checking: dict[bytes, Future[Principal | None]] = {}
         self._lock = threading.Lock()
         self._workers = ThreadPoolExecutor(WORKERS, thread_name_prefix="check-password")
@@ -175,20 +174,13 @@ class Credentials(Authenticator):
 
     async def _of_password(self, encoded: bytes) -> Principal:
         digest = self._digest(encoded)
-        found = self._remembered(digest)
+        found = self._verified.get(digest)
         if found is None:
             name, password = _name_and_password(encoded)
             found = await self._checked(digest, name, password)
             if found is None:
                 raise UnauthenticatedError(WRONG, name if name in self._users else "")
         return found
-
-    def _remembered(self, digest: bytes) -> Principal | None:
-        with self._lock:
-            found = self._verified.get(digest)
-            if found is not None:
-                self._verified.move_to_end(digest)
-            return found
 
     async def _checked(self, digest: bytes, name: str, password: str) -> Principal | None:
         """Return the result of a check, which requests with the same credentials share. Browsers often send six."""
@@ -206,13 +198,7 @@ class Credentials(Authenticator):
         try:
             user = self._users.get(name)
             right = (user.password if user else self._decoy(name)).matches(password)
-            principal = _principal(user) if user and right else None
-            if principal is not None:
-                with self._lock:
-                    self._verified[digest] = principal
-                    while len(self._verified) > self._cache_max:
-                        self._verified.popitem(last=False)
-            return principal
+            return self._verified.keep(digest, _principal(user)) if user and right else None
         finally:
             with self._lock:
                 self._checking.pop(digest, None)

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 import pyarrow as pa
 
 from app_framework.olap import Manager
+from app_framework.recent import RecentValues
 from app_framework.sql_endpoint.catalog import CatalogCursor, SqlCatalog
 from app_framework.sql_endpoint.constants import with_values
 from app_framework.sql_endpoint.cube_names import CubeNames
@@ -57,7 +58,7 @@ class CubeStatements:
         self._cubes: dict[str, tuple[str, CubeNames]] = {}
         self._cursor: CatalogCursor | None = None
         self._tables: tuple[CubeTable, ...] = ()
-        self._statements: dict[tuple[object, ...], CubeStatement] = {}  # the oldest first
+        self._statements = RecentValues[tuple[object, ...], CubeStatement](STATEMENTS_MAX)
 
     async def read(
         self, sql: str, parameters: Sequence[pa.DataType | None] = (), settings: Mapping[str, str] = {}
@@ -66,16 +67,13 @@ class CubeStatements:
         cursor = self._followed()
         cursor.use({**settings})
         key = sql, tuple(parameters), frozenset(settings.items())
-        known = self._statements.pop(key, None)
+        known = self._statements.get(key)
         if known is None:
             results = CubeResults(self._manager, self._access, cursor, settings)
             with sql_errors():
                 tree = parse(cursor.connection, sql)
                 _leave_out_database(tree, self._database)
-                known = CubeStatement(tree, parameters, self.cubes, results, settings)
-        self._statements[key] = known
-        if len(self._statements) > STATEMENTS_MAX:
-            del self._statements[next(iter(self._statements))]
+                known = self._statements.keep(key, CubeStatement(tree, parameters, self.cubes, results, settings))
         return known
 
     def close(self) -> None:

@@ -17,6 +17,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from app_framework.recent import RecentValues
+
 if TYPE_CHECKING:
     from starlette.responses import Response
 
@@ -209,24 +211,17 @@ class QueryCache:
     """The most recently used queries, up to a fixed number. All calls come from one event loop."""
 
     def __init__(self) -> None:
-        self._read: OrderedDict[tuple[int, str, bytes], ParsedQuery] = OrderedDict()
+        self._read = RecentValues[tuple[int, str, bytes], ParsedQuery](QUERIES_MAX)
 
     def get(self, cube: Queryable, media_type: str, body: bytes) -> ParsedQuery | None:
         """Return the query that the same bytes meant for the same cube before, or None."""
         key = (id(cube), media_type, body)  # users with different rights have different cubes of one name
-        parsed = self._read.get(key)
-        if parsed is None:
-            return None
-        self._read.move_to_end(key)
-        return parsed
+        return self._read.get(key)
 
     def keep(self, body: bytes, query: ParsedQuery) -> None:
         """Add a query that was parsed from a body."""
-        if len(body) > BODY_BYTES_MAX:
-            return
-        self._read[id(query.cube), query.media_type, body] = query
-        if len(self._read) > QUERIES_MAX:
-            self._read.popitem(last=False)
+        if len(body) <= BODY_BYTES_MAX:
+            self._read.keep((id(query.cube), query.media_type, body), query)
 
     def __len__(self) -> int:
         return len(self._read)

@@ -22,7 +22,7 @@ ROOTS = (
         "loopback",
         "progress",
     ),
-    *("uninterrupted", "yaml_text"),
+    *("recent", "uninterrupted", "yaml_text"),
 )
 """Modules that every package may import. They import only the standard library."""
 

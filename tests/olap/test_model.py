@@ -328,7 +328,6 @@ def test_what_cubes_have_in_common_is_read_once(monkeypatch: pytest.MonkeyPatch)
     cubes = [CubeDefinition.of(f"c{i}", base="tu"[i % 2], dimensions=dimensions, measures=measures) for i in range(20)]
     with Database.open(tables=tables) as database:
         monkeypatch.setattr(Cursor, "rows", counted)
-        monkeypatch.setattr("app_framework.database.duckdb._converted", {})  # it is emptied when it is full
         build_cubes(cubes[:1], database)
         described = [sql for sql in asked if sql.startswith("DESCRIBE")]
         asked.clear()

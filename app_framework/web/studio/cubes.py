@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Any
 
@@ -16,6 +15,7 @@ from app_framework.boot import ApplicationContext
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap import Manager
 from app_framework.olap.aggregation import ADDITIVE
+from app_framework.recent import RecentValues
 from app_framework.security.access_rules import VIEWS_DATABASE
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired
@@ -54,15 +54,12 @@ TIMEOUT_DEFAULT_S = 30.0
 def cubes_router(context: ApplicationContext, properties: StudioProperties) -> APIRouter:
     """Return the routes of the pages and their JSON forms."""
     router = APIRouter(include_in_schema=False)
-    first: OrderedDict[object, dict[str, object]] = OrderedDict()  # by the fingerprint of the model
+    first = RecentValues[object, dict[str, object]](LAYOUTS_MAX)  # by the fingerprint of the model
 
     async def first_layout(manager: Manager, cube: str, described: Mapping[str, Any]) -> dict[str, object]:
         model = cube, described["model"]
-        if model not in first:
-            first[model] = await _first_layout(manager, cube, described)
-            if len(first) > LAYOUTS_MAX:
-                first.popitem(last=False)
-        return first[model]
+        known = first.get(model)
+        return known if known is not None else first.keep(model, await _first_layout(manager, cube, described))
 
     @router.get(CUBES_PAGE)
     async def show_cubes(request: Request, manager: Autowired[Manager], form: Format = "html") -> Response:
