@@ -19,6 +19,7 @@ from types import MappingProxyType
 import duckdb
 
 from app_framework.sql_endpoint import types
+from app_framework.sql_endpoint.array_text import array_elements
 from app_framework.sql_endpoint.errors import INVALID_TEXT, SqlError
 from app_framework.sql_endpoint.text_format import database
 from app_framework.sql_endpoint.types import PostgresType
@@ -117,23 +118,7 @@ def _duration(months: int, days: int, us: int) -> timedelta:
 
 
 def _text_elements(text: str, kind: PostgresType) -> Iterator[object]:
-    """Yield the elements of an array such as `{1,NULL,"a b"}`."""
-    found = re.fullmatch(r"\s*\{(.*)\}\s*", text, re.DOTALL)
-    if found is None:
-        raise ValueError(text)
-    position, inner = 0, found[1]
-    while position < len(inner):
-        element = _ELEMENT.match(inner, position)
-        if element is None:
-            raise ValueError(text)
-        quoted, plain = element.groups()
-        value = plain.rstrip() if quoted is None else quoted
-        is_null = quoted is None and value.upper() == "NULL"
-        yield None if is_null else _TEXT.get(kind, str)(re.sub(r"\\(.)", r"\1", value, flags=re.DOTALL))
-        position = element.end()
-
-
-_ELEMENT = re.compile(r'\s*+(?:"((?:[^"\\]|\\.)*+)"\s*+|((?:[^",{}\\]|\\.)++))(?:,(?=.)|$)', re.DOTALL)
+    return (None if each is None else _TEXT.get(kind, str)(each) for each in array_elements(text))
 
 
 def _binary_elements(raw: bytes) -> Iterator[object]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from app_framework.sql_endpoint import syntax_tree as tree
+from app_framework.sql_endpoint.array_text import array_elements
 from app_framework.sql_endpoint.errors import UNSUPPORTED, SqlError
 from app_framework.sql_endpoint.result_types import CATALOGUE_TYPES
 from app_framework.sql_endpoint.syntax_tree import Node, arguments_of, name_of, text_of
@@ -98,28 +99,12 @@ def _type(kind: Node) -> Node:
     return {**found, "children": kind["children"]} if kind["children"] else found
 
 
-_ARRAY = re.compile(r"\s*\{(.*)\}\s*", re.DOTALL)
-_ITEM = re.compile(r'\s*+(?:"((?:[^"\\]|\\.)*+)"\s*+|([^",{}\\]++))(?:,(?=.)|$)', re.DOTALL)
-
-
 def _items(written: str) -> list[Node]:
     """Return the values of an array such as `{a,"b c",NULL}`."""
-    array, items, place = _ARRAY.fullmatch(written), [], 0
-    while array and place < len(array[1]):
-        item = _ITEM.match(array[1], place)
-        if item is None:
-            break
-        quoted, plain = item.groups()
-        is_null = quoted is None and plain.strip().upper() == "NULL"
-        items.append(tree.NULL if is_null else tree.text(plain.strip() if quoted is None else _unescaped(quoted)))
-        place = item.end()
-    if array is None or place < len(array[1]):
-        raise SqlError(f"The array {written!r} is not supported.", UNSUPPORTED, "Write ARRAY[…].")
-    return items
-
-
-def _unescaped(quoted: str) -> str:
-    return re.sub(r"\\(.)", r"\1", quoted, flags=re.DOTALL)
+    try:
+        return [tree.NULL if each is None else tree.text(each) for each in array_elements(written)]
+    except ValueError:
+        raise SqlError(f"The array {written!r} is not supported.", UNSUPPORTED, "Write ARRAY[…].") from None
 
 
 def array_comparison_rule(node: Node) -> Node:

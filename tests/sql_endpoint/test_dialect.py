@@ -34,6 +34,7 @@ def connection():
         ("3 = ANY('{}'::int[])", False),
         (r"""'{a, "b \"c\"", NULL}'::text[]""", ["a", 'b "c"', None]),
         ("'{1,2}'::int[]", [1, 2]),
+        ("'{ a\xa0, b\\, c }'::text[]", ["a\xa0", "b, c"]),
         ("'{}'::text[]", []),
         ("'abc'::varchar(2)", "ab"),
         ("1.23456::numeric", Decimal("1.23456")),

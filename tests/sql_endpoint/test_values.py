@@ -210,3 +210,14 @@ def test_a_value_of_another_type_is_refused(raw: bytes, kind: pa.DataType) -> No
     with pytest.raises(SqlError, match="A parameter is not of the type") as refused:
         parameter_value(raw, oid_of(kind), is_binary=False)
     assert refused.value.state == "22P02"
+
+
+def test_only_spaces_of_ascii_surround_the_elements_of_an_array() -> None:
+    sent = "{ a b ,\xa0c\u3000,\x85,d\\  ,e\n}".encode()
+    assert parameter_value(sent, oid_of(pa.list_(pa.string())), is_binary=False) == [
+        "a b",
+        "\xa0c\u3000",
+        "\x85",
+        "d ",
+        "e",
+    ]
