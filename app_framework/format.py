@@ -104,7 +104,7 @@ class NumberFormat:
             number = Decimal(repr(value) if isinstance(value, float) else value) * (100 if self.percent else 1)
             rounded = number.quantize(Decimal(1).scaleb(-self.scale_max), ROUND_HALF_UP)
         sign = "-" if rounded < 0 else ""
-        return f"{sign}{self.before}{self._digits(abs(rounded))}{self.after}"
+        return f"{sign}{self.before}{self._digits(rounded.copy_abs())}{self.after}"
 
     def _digits(self, number: Decimal) -> str:
         whole, _, fraction = f"{number:f}".partition(".")

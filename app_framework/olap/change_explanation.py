@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from decimal import localcontext
 from typing import Any
 
 from app_framework.olap.aggregation import ADDITIVE
@@ -66,9 +67,10 @@ async def explain_change(manager: Manager, cube: str, question: ChangeQuestion) 
         text = f"measure {question.measure!r} is {measure['type']}; only a number has a change to explain."
         raise QueryError.of([QueryProblem(INVALID_QUERY, "measure", text)])
     explainer = _Explainer(manager, cube, question, measure["kind"])
-    before, after = await explainer.totals()
     asked = [(level, False) for level in question.levels] or _other_levels(described, question)
-    levels = [await explainer.explain(*each) for each in asked]
+    with localcontext(prec=80):  # decimals have up to 38 digits, and Python would round their differences to 28
+        before, after = await explainer.totals()
+        change, levels = _difference(before, after), [await explainer.explain(*each) for each in asked]
     found = [level for level in levels if level is not None]
     found.sort(key=lambda level: -max((abs(each["effect"]) for each in level["members"]), default=0))
     return {
@@ -76,7 +78,7 @@ async def explain_change(manager: Manager, cube: str, question: ChangeQuestion) 
         "measure": question.measure,
         "before": before,
         "after": after,
-        "change": _difference(before, after),
+        "change": change,
         "levels": found,
         "left_out": explainer.left_out,
         "versions": explainer.versions,

@@ -251,9 +251,8 @@ def _sheet_name(text: str) -> str:
 
 def _is_exact(number: int | Decimal) -> bool:
     """Return whether Excel keeps all digits of a number."""
-    if isinstance(number, int):
-        return len(str(abs(number)).rstrip("0")) <= DIGITS_MAX
-    return number.is_finite() and len(number.normalize().as_tuple().digits) <= DIGITS_MAX
+    exact = Decimal(number)  # `normalize` would round it to 28 digits
+    return exact.is_finite() and not any(exact.as_tuple().digits[DIGITS_MAX:])
 
 
 def _is_in_calendar(value: date | time) -> bool:

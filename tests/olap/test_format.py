@@ -7,7 +7,7 @@ from datetime import date, datetime, time
 from decimal import Decimal
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from app_framework.database import Database, ModelError, Source, Table
@@ -32,6 +32,7 @@ def test_a_number_is_written_by_its_pattern(pattern: str, value: object, text: s
 
 
 @given(st.integers(-(10**34), 10**34), st.integers(0, 4))
+@example(-1234567890123456789012345678901234, 4)
 def test_as_whole_numbers_say(ten_thousandths: int, scale: int) -> None:
     """Rounding and grouping, worked out without decimals."""
     unit = 10 ** (4 - scale)

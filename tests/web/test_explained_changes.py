@@ -40,6 +40,7 @@ schemas:
         measures:
           amount: {sum: amount}
           mean: {avg: amount}
+          long: {sum: "amount * 1.0000000000000000000000000000001"}
           items: {count_distinct: item}
           first: {min: item}
 """
@@ -64,6 +65,14 @@ def explain(client: Client, measure: str, **more: object) -> dict[str, Any]:
     assert answer.status_code == 200, answer.text
     document: dict[str, Any] = answer.json()
     return document
+
+
+def test_changes_of_decimals_have_all_their_digits(client: Client) -> None:
+    question = {"measure": "long", "from": {"month": 1}, "to": {"month": 2}, "levels": ["city"], "limit": 2}
+    answer = client.post("/cubes/sales/explain-change", json=question).json(parse_float=str)
+    (cities,) = answer["levels"]
+    found = [answer["change"], *(each["effect"] for each in cities["members"]), cities["rest"]["change"]]
+    assert found == [f"{units}.{units:031}" for units in (75, 60, 10, 5)]
 
 
 def test_a_sum_is_explained_by_the_changes_of_its_members(client: Client) -> None:

@@ -27,7 +27,7 @@ database:
   tables:
     sales:
       source: {csv: sales.csv}
-      columns: {day: date, word: varchar, n: bigint, price: "decimal(30,2)", at: timestamp, z: timestamptz, ok: boolean}
+      columns: {day: date, word: varchar, n: bigint, price: "decimal(34,2)", at: timestamp, z: timestamptz, ok: boolean}
 schemas:
   Shop:
     base: sales
@@ -47,7 +47,7 @@ ROWS = """day,word,n,price,at,z,ok
 2024-02-29,=1+1,1,1234.50,2024-02-29 12:30:00,2024-02-29 12:30:00+00,true
 1899-12-31,007,123456789012345,0.10,2024-01-01 00:00:00.001,1980-01-01 00:00:00+00,false
 2024-03-01,,1234567890123456,12345678901234567.89,2024-01-01 00:00:00.000001,,
-2024-03-02,http://x.example,9000000000000000000,,,,
+2024-03-02,http://x.example,9000000000000000000,1000000000000000000000000000000.01,,,
 """
 
 
@@ -93,7 +93,8 @@ def test_every_value_arrives_as_what_it_is(client: Client) -> None:
     assert by_word["007"][:4] == ["1899-12-31", "007", 123456789012345.0, 0.1]
     assert by_word["N/A"][2:4] == ["1234567890123456", "12345678901234567.89"]
     assert by_word["N/A"][5] == "2024-01-01T00:00:00.000001"
-    assert by_word["http://x.example"][2:4] == [9e18, ""]
+    assert by_word["http://x.example"][2:4] == [9e18, "1000000000000000000000000000000.01"]
+    assert by_word["http://x.example"][5] == ""
     assert rows[-1][:2] == ["(all)", "(all)"]
     assert "<f>" not in part(answer.content, "xl/worksheets/sheet1.xml")
     assert "hyperlink" not in part(answer.content, "xl/worksheets/sheet1.xml")
