@@ -174,6 +174,7 @@ def test_bad_rows_refuse_the_batch_with_number_and_column(client: Client, contex
         (NDJSON, b'{"id": 1}\n\n{"id": 2\n', ["row 2: it is not JSON: Expecting ',' delimiter"]),
         (NDJSON, b'{"id": 1, "price": NaN}\n', ["row 1: it is not JSON: NaN is not a JSON number"]),
         (CSV, b"id,item\n1,tea\nx,cup\n2\n", ["row 2, column 'id': 'x' is not an", "row 3: it has 1 value"]),
+        (CSV, b"id,item,price,at,day\n1", ["row 1: it has 1 value"]),
         (CSV, b"id,itme,id\n", ["column 'itme': table 'sales' has", "column 'id': the header names it twice"]),
         (CSV, b'id,item\n1,"te', ["rows: the rows cannot be read: line 2: a value begins with \" and never ends"]),
         (CSV, b"id,item\n1,\xff\n", ["rows: the rows cannot be read: line 2: the byte 0xFF is not UTF-8"]),

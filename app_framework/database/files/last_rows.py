@@ -116,7 +116,7 @@ def _count_sums(rows: Sequence[Sequence[str]], file: PreparedFile, table: FileTa
         for number, row in enumerate(last)
     )
     own = table.cursor.rows(f"SELECT {', '.join(values)} FROM ({given}) ORDER BY {quote(ROW)}")
-    sums = ", ".join(f"sum({value})" for value in values)
+    sums = ", ".join(f"coalesce(sum({value}), 0)" for value in values)
     count, *above = table.cursor.rows(f"SELECT count(*), {sums} FROM ({file.text.rows(nulls)})")[0]
     rest, found = [float(str(value)) for value in above], 0
     for number, sum_row in enumerate(own, 1):
