@@ -115,7 +115,7 @@ def _whole(value: object) -> int | None:
         return None
     if isinstance(value, int):
         return value
-    if isinstance(value, Decimal) and value.is_finite() and value.adjusted() >= _WHOLE_DIGITS_MAX:
+    if isinstance(value, Decimal) and (not value.is_finite() or value.adjusted() >= _WHOLE_DIGITS_MAX):
         return None  # the digits of 1e999999999 would fill the memory
     if isinstance(value, float | Decimal) and math.isfinite(value) and value == value.__trunc__():
         return int(value)
@@ -164,6 +164,8 @@ def _float(kind: DataType) -> ValueReader:
             number = float(value)
         except OverflowError:
             number = math.inf
+        except ValueError:  # a signalling NaN
+            raise _not_a(value, kind) from None
         if math.isfinite(number) and abs(number) <= largest:
             if isinstance(value, int) and int(number) != value:
                 raise ValueRefusedError(f"{shown(value)} has more digits than {kind.name} keeps")

@@ -581,7 +581,7 @@ def _integer(value: object) -> int | None:
         return None
     if isinstance(value, int):
         return value
-    if isinstance(value, Decimal) and value.is_finite() and value.adjusted() >= DIGITS_MAX:
+    if isinstance(value, Decimal) and (not value.is_finite() or value.adjusted() >= DIGITS_MAX):
         return None  # writing out its digits might fill the memory
     if isinstance(value, float | Decimal) and math.isfinite(value) and value == int(value):
         return int(value)
@@ -605,7 +605,7 @@ def _float(value: object) -> float | None:
         return None
     try:
         number = float(value)
-    except OverflowError:
+    except (OverflowError, ValueError):
         return None
     return math.nan if math.isnan(number) else number  # always the same object, because two NaN in a set are not equal
 

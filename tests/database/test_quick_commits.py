@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from decimal import Decimal
 from pathlib import Path
 
 import pyarrow as pa
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from app_framework.database import (
@@ -52,6 +53,8 @@ def one_by_one(kind: DataType, values: Sequence[object], *, texts: bool) -> list
 
 @settings(max_examples=examples(60))
 @given(st.sampled_from(KINDS), st.booleans(), st.lists(VALUES, max_size=6), st.integers(1, 3))
+@example("tinyint", False, [Decimal("sNaN")], 1)
+@example("float", False, [Decimal("sNaN")], 1)
 def test_a_column_of_values_becomes_what_each_of_them_does(
     kind: str, texts: bool, values: list[object], n: int
 ) -> None:
