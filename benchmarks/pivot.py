@@ -55,7 +55,7 @@ def pivot_changes(ground: Ground) -> Iterator[Sequence[Case]]:
     Raises:
         RuntimeError: there is no Chromium.
     """
-    chromium = shutil.which("chromium") or shutil.which("chromium-browser")
+    chromium = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("chromium-headless-shell")
     if chromium is None:
         raise RuntimeError("needs Chromium: apt-get install chromium")
     from playwright.sync_api import sync_playwright
