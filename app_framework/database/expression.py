@@ -93,11 +93,16 @@ def column_text(column: str) -> str:
 
 
 class ExpressionParser:
-    """Reads expressions, with the engine's functions for converting SQL to a syntax tree and back."""
+    """Reads expressions, with the engine's functions for converting SQL to a syntax tree and back.
+
+    The results are cached, because the cubes of a model have many expressions in common.
+    """
 
     def __init__(self, parse: Callable[[str], Node], render: Callable[[Node], str]) -> None:
         self._parse = parse
         self._render = render
+        self._trees: dict[str, Node] = {}
+        self._texts: dict[str, str] = {}
 
     def read(self, text: str, resolve: Resolve) -> Expression:
         """Return the expression in a text.
@@ -193,6 +198,8 @@ class ExpressionParser:
     def _syntax(self, text: str) -> Node:
         if not text.strip():
             raise ExpressionError(text, "the expression is empty", 0)
+        if text in self._trees:
+            return self._trees[text]
         if len(text) > TEXT_MAX:
             raise ExpressionError(text[:60] + "…", f"an expression has at most {TEXT_MAX:,} characters")
         tree = self._parse(f"{_HEAD}{text}\n)")
@@ -204,13 +211,18 @@ class ExpressionParser:
         has_clauses = {**select, "select_list": []} != self._select
         if len(statements) != 1 or len(columns) != 1 or has_clauses or columns[0].get("alias"):
             raise ExpressionError(text, "this is more than one expression")
+        self._trees[text] = columns[0]
         return columns[0]
 
     def _text(self, *nodes: Node) -> str:
         if all(node.get("class") == "COLUMN_REF" for node in nodes):
             return ", ".join(".".join(map(quote, cast("list[str]", node["column_names"]))) for node in nodes)
-        statement = {"node": {**self._select, "select_list": [*nodes]}, "named_param_map": []}
-        return self._render({"error": False, "statements": [statement]}).removeprefix("SELECT ").strip()
+        key = repr(nodes)
+        if key not in self._texts:
+            statement = {"node": {**self._select, "select_list": [*nodes]}, "named_param_map": []}
+            rendered = self._render({"error": False, "statements": [statement]})
+            self._texts[key] = rendered.removeprefix("SELECT ").strip()
+        return self._texts[key]
 
 
 class _Walk:

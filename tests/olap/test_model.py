@@ -324,13 +324,16 @@ def test_what_cubes_have_in_common_is_read_once(monkeypatch: pytest.MonkeyPatch)
 
     dimensions = {"Time": {"date": "day", "levels": ["year", "month"]}}
     measures = {"net": {"sum": "price * (1 - rate)"}, "n": {"count": "*"}, "each": {"formula": "net / n"}}
+    measures["long"] = {"sum": " + ".join(f"price * {number}" for number in range(60))}
     tables = [Table(name, columns={"day": "date", "price": "double", "rate": "double"}) for name in "tu"]
     cubes = [CubeDefinition.of(f"c{i}", base="tu"[i % 2], dimensions=dimensions, measures=measures) for i in range(20)]
     with Database.open(tables=tables) as database:
         monkeypatch.setattr(Cursor, "rows", counted)
         build_cubes(cubes[:1], database)
+        parsed = [sql for sql in asked if "json_serialize" in sql]
         described = [sql for sql in asked if sql.startswith("DESCRIBE")]
         asked.clear()
         build_cubes(cubes, database)
-    assert not [sql for sql in asked if "json_serialize" in sql]
+    assert parsed, "the tree of the long expression is too large for the cache of the process"
+    assert len([sql for sql in asked if "json_serialize" in sql]) == 1
     assert len([sql for sql in asked if sql.startswith("DESCRIBE")]) == len(described)
