@@ -121,10 +121,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "pydantic_core": ("boot", "web"),
     "sqlglot": ("engines",),
     "starlette": ("web", "login", "mcp", "sql_endpoint"),
-    "typing_extensions": (
-        *("backup", "cluster", "database", "distribution", "documents", "feeds", "messaging", "olap", "sql"),
-        *("tables", "testing", "web"),
-    ),
+    "typing_extensions": ("backup", "cluster", "documents", "sql", "tables", "testing", "web"),
 }
 """The packages, modules or kinds of modules that may import a library. Any other library has one module that does."""
 

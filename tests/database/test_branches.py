@@ -258,7 +258,7 @@ class Model:
             assert rows(self.database, name, "log") == [(n,) for n in sorted(log)]
 
 
-@settings(max_examples=examples(3), deadline=None)
+@settings(max_examples=examples(5), deadline=None)
 @given(steps=STEPS)
 def test_every_branch_is_what_was_made_of_it(steps: list[tuple[Any, ...]]) -> None:
     """Through commits, takeovers and restarts in any order."""

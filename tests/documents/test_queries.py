@@ -150,7 +150,7 @@ def ids(
             return found
 
 
-@settings(max_examples=examples(20), deadline=None)
+@settings(max_examples=examples(50), deadline=None)
 @given(documents, conditions, st.lists(conditions, max_size=2))
 @example([{"a": Decimal("0.1")}], {"a": Decimal("0.10000000000000000001")}, [])
 @example([{"a": 2**63}], {"a": {"from": 2**63 + 1}}, [])
@@ -169,7 +169,7 @@ def test_a_query_finds_what_python_finds(
     assert found == wanted
 
 
-@settings(max_examples=examples(20), deadline=None)
+@settings(max_examples=examples(50), deadline=None)
 @given(
     documents,
     st.lists(st.tuples(plain_paths, st.booleans()), max_size=2, unique_by=lambda each: each[0]),

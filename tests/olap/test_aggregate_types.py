@@ -169,7 +169,7 @@ def cube(database: Database) -> Cube:
     return Cube.of(CUBE, database)
 
 
-@settings(max_examples=examples(10))
+@settings(max_examples=examples(25))
 @given(ROWS, CITIES, covered_questions())
 def test_an_aggregate_and_the_tables_agree(
     database: Database,
@@ -215,7 +215,7 @@ NUMBERS = st.recursive(
 )
 
 
-@settings(max_examples=examples(4))
+@settings(max_examples=examples(8))
 @given(ROWS, st.lists(st.one_of(NUMBERS, conditions(NUMBERS)), min_size=1, max_size=6))
 def test_formulas_over_an_aggregate_and_over_the_tables_agree(
     database: Database, rows: list[dict[str, Any]], formulas: list[str]

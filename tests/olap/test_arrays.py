@@ -356,7 +356,7 @@ def scratch() -> Iterator[Database]:
         yield database
 
 
-@settings(max_examples=examples(10))
+@settings(max_examples=examples(25))
 @given(TRADES, st.lists(st.sampled_from(sorted(MEASURES)), min_size=1, max_size=4, unique=True), st.booleans())
 def test_array_measures_and_the_oracle_agree(
     scratch: Database, trades: list[dict[str, Any]], measures: list[str], with_total: bool

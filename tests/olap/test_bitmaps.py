@@ -70,7 +70,7 @@ def database() -> Iterator[Database]:
         yield opened
 
 
-@settings(max_examples=examples(6))
+@settings(max_examples=examples(15))
 @given(ROWS, st.lists(QUESTIONS, min_size=1, max_size=4))
 def test_bitmaps_and_sets_count_the_same(
     database: Database, rows: list[dict[str, Any]], asked: list[dict[str, Any]]

@@ -134,7 +134,7 @@ def questions(draw: st.DrawFn) -> dict[str, Any]:
     }
 
 
-@settings(max_examples=examples(8))
+@settings(max_examples=examples(20))
 @given(FACTS, SHOPS, REGIONS, CITIES, st.lists(questions(), min_size=1, max_size=6))
 def test_calculated_measures_and_the_oracle_agree(
     facts: list[dict[str, Any]],

@@ -203,7 +203,7 @@ def questions(draw: st.DrawFn) -> dict[str, Any]:
     }
 
 
-@settings(max_examples=examples(12))
+@settings(max_examples=examples(30))
 @given(FACTS, SHOPS, REGIONS, CITIES, st.lists(questions(), min_size=1, max_size=8))
 def test_the_engine_and_the_oracle_agree(
     facts: list[dict[str, Any]],

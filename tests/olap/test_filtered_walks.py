@@ -147,7 +147,7 @@ def test_a_page_of_one_year_shows_what_was_before_it(distribution: DistributionT
         ]
 
 
-@settings(max_examples=examples(10))
+@settings(max_examples=examples(25))
 @given(
     st.lists(
         st.fixed_dictionaries({

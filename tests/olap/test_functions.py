@@ -333,7 +333,7 @@ def scratch() -> Iterator[Database]:
         yield database
 
 
-@settings(max_examples=examples(10))
+@settings(max_examples=examples(20))
 @given(
     ROWS,
     st.lists(st.sampled_from(["shop", "day"]), unique=True),

@@ -53,7 +53,7 @@ def cube_of(database: Database) -> Cube:
     return Cube.of(definition, database)
 
 
-@settings(max_examples=examples(8), deadline=None)
+@settings(max_examples=examples(20), deadline=None)
 @given(st.data(), st.sampled_from(sorted(TYPES)), st.sampled_from(sorted(TYPES)))
 def test_no_row_is_counted_twice_and_none_finds_another_number(data: st.DataObject, source: str, target: str) -> None:
     keys = data.draw(st.lists(st.none() | TYPES[source], max_size=6))

@@ -227,7 +227,7 @@ def questions(draw: st.DrawFn) -> dict[str, Any]:
     }
 
 
-@settings(max_examples=examples(10))
+@settings(max_examples=examples(20))
 @given(FACTS, SHOPS, CITIES, st.lists(questions(), min_size=1, max_size=6))
 def test_the_oracle_puts_members_in_the_same_order(
     facts: list[dict[str, Any]], shops: list[dict[str, Any]], cities: list[dict[str, Any]], asked: list[dict[str, Any]]

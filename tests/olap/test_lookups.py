@@ -212,7 +212,7 @@ def scratch() -> Iterator[Database]:
         yield database
 
 
-@settings(max_examples=examples(10))
+@settings(max_examples=examples(25))
 @given(SOLD, KNOWN, LEVELS, st.lists(st.sampled_from(sorted(MEASURES)), min_size=1, max_size=4, unique=True))
 def test_lookups_and_the_oracle_agree(
     scratch: Database, sold: list[dict[str, Any]], rates: list[dict[str, Any]], levels: list[str], measures: list[str]

@@ -378,12 +378,12 @@ def test_every_word_of_the_language_has_its_pairs() -> None:
 def test_a_word_equals_plain_python_in_every_pair(cubes: Cubes, word: str, asked: str) -> None:
     """If only some are asked, each situation has the word over two aggregations, which take turns.
 
-    Each word then has every third word inside, and its neighbours have the others.
+    Words over arrays, and other meanings of a word, such as "cumulative of months", then have every third word inside.
     """
     chance, differences, tested = random.Random(word), list[str](), list[str]()
     build, of = (WORDS[word], [*AGGREGATIONS]) if word in WORDS else (OVER_ARRAYS[word], ["pnl"])
     pairs, count = PAIRS[word], 2 if asked == "some" else len(of)
-    if asked == "some":
+    if asked == "some" and (word in OVER_ARRAYS or word not in FORMS):
         pairs = [pair for i, pair in enumerate(pairs) if pair in SITUATIONS or (i + [*PAIRS].index(word)) % 3 == 0]
     for turn, situation in enumerate(SITUATIONS):
         question = SITUATIONS[situation](chance)

@@ -106,7 +106,7 @@ def test_cells_are_those_of_the_readable_rows(pairs: dict[str, Pair], rule: str,
                 assert all(map(same, one, other)), (word, query, one, other)
 
 
-@settings(max_examples=examples(6, soak=5000))
+@settings(max_examples=examples(16, soak=5000))
 @given(
     FACTS, SHOPS, REGIONS, CITIES, st.lists(FILTERS.filter(bool), min_size=1, max_size=2),
     st.lists(questions(), min_size=1, max_size=4), st.sampled_from(JOINED_LEVELS),

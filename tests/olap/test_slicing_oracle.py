@@ -93,7 +93,7 @@ def questions(draw: st.DrawFn) -> dict[str, Any]:
     }
 
 
-@settings(max_examples=examples(6, soak=5000))
+@settings(max_examples=examples(16, soak=5000))
 @given(FACTS, st.lists(questions(), min_size=1, max_size=8), st.sampled_from(["actual", "plan"]))
 def test_measures_never_combine_members_of_a_slicing_hierarchy(
     facts: list[dict[str, Any]], asked: list[dict[str, Any]], default: str

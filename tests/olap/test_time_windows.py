@@ -144,7 +144,7 @@ def days(first: int | None, last: int | None) -> Any:
     )
 
 
-@settings(max_examples=examples(12))
+@settings(max_examples=examples(25))
 @given(
     ROWS,
     st.lists(st.sampled_from(["shop", "month", "year"]), unique=True),

@@ -129,7 +129,7 @@ class VersionsMachine(RuleBasedStateMachine):
 
 
 TestVersions = VersionsMachine.TestCase
-TestVersions.settings = settings(max_examples=examples(4), stateful_step_count=12, deadline=None)
+TestVersions.settings = settings(max_examples=examples(12), stateful_step_count=12, deadline=None)
 
 
 @pytest.fixture

@@ -171,7 +171,7 @@ def read(reader: FileReader, written: bytes, given: dict[str, object]) -> list[o
             return list(table.cursor.rows(table.query))
 
 
-@settings(max_examples=examples(12), deadline=timedelta(seconds=20))
+@settings(max_examples=examples(25), deadline=timedelta(seconds=20))
 @given(rows=ROWS, dialect=dialects())
 def test_a_table_comes_back_from_every_dialect(reader: FileReader, rows: list[Row], dialect: Dialect) -> None:
     """Without settings it comes back as well, or is refused with the cause."""

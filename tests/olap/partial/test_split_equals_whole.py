@@ -33,7 +33,7 @@ def calculated(draw: st.DrawFn) -> dict[str, Any]:
 QUESTIONS = st.lists(st.one_of(plain.questions(), calculated()), min_size=1, max_size=8)
 
 
-@settings(max_examples=examples(4, soak=2500))
+@settings(max_examples=examples(8, soak=2500))
 @given(splits(), QUESTIONS)
 def test_what_several_nodes_answer_is_what_one_would(
     split: tuple[dict[str, Any], list[int]], asked: list[dict[str, Any]]

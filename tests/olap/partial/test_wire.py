@@ -128,7 +128,7 @@ TRADE = st.fixed_dictionaries({
 })  # fmt: skip
 
 
-@settings(max_examples=examples(4, soak=2500))
+@settings(max_examples=examples(8, soak=2500))
 @given(
     st.lists(st.tuples(TRADE, st.integers(0, 2)), max_size=12),
     st.lists(st.sampled_from([*arrays.MEASURES]), min_size=1, max_size=4, unique=True),
