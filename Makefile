@@ -21,7 +21,7 @@ READY := .venv/.ready-$(shell cat requirements.lock pyproject.toml starters/*/py
 .PHONY: help demo run test test-processes check acceptance soak peers bench docs lock release clean
 
 help: ## show this list
-	@sed -n 's/^\([a-z]*\):.*## \(.*\)/\1\t\2/p' Makefile | awk -F '\t' '{ printf "  make %-15s %s\n", $$1, $$2 }'
+	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' Makefile | awk -F '\t' '{ printf "  make %-15s %s\n", $$1, $$2 }'
 
 demo: $(READY) ## start the sample application on real data and print its URLs; Ctrl-C ends everything
 	@exec $(BIN)/python -m sample_app.demo $(ARGS)

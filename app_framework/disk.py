@@ -144,7 +144,7 @@ def disk_trouble(folder: Path, size: int) -> str:
 
 
 def size_of(file: Path) -> int:
-    """Return the size of a file, or 0 if it does not exist."""
+    """Return the size of a file, or 0 if the file is missing or cannot be reached."""
     try:
         return file.stat().st_size
     except OSError:

@@ -41,7 +41,7 @@ class FeedProperties(FileProperties):
         default="10m", description="Time limit of one commit, including the time in the queue."
     )
     pattern: str = Field(
-        default="*", pattern=r"^[^/]+$", description="Names without a folder, with `*`, `?` and `[…]` as in a shell."
+        default="*", pattern=r"^[^/]+$", description="Pattern for file names, as in a shell: `*.csv`. It has no `/`."
     )
     order: Literal["name", "time"] = Field(
         default="name", description="Order of the files: by name, or the oldest first."

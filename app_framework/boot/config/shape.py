@@ -43,7 +43,7 @@ class Shape:
     open: bool = False  # whether unknown keys are accepted, because their models are not claimed yet
     located: bool = False  # whether text is a path relative to its file
     deprecated: Deprecated | None = None  # the deprecation mark of the field
-    description: str = ""  # that of the field
+    description: str = ""  # the description of the field, for messages
 
     @cached_property
     def fields(self) -> dict[str, Shape]:
