@@ -68,3 +68,8 @@ async def wait_briefly(event: asyncio.Event, seconds: float) -> None:
     with suppress(TimeoutError):
         async with asyncio.timeout(seconds):
             await event.wait()
+
+
+def loop_time_s() -> float:
+    """Return the time of the event loop, which tests can control."""
+    return asyncio.get_running_loop().time()

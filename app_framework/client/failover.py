@@ -17,7 +17,7 @@ from typing import Any, Self, TypeAlias, TypeVar
 
 import httpx
 
-from app_framework.background import BackgroundTasks
+from app_framework.background import BackgroundTasks, loop_time_s
 from app_framework.client.address import Credentials, header_of, is_same_node, may_follow
 from app_framework.client.errors import AnswerLostError, ProblemError, UnreachableError, problem_error
 from app_framework.client.node_choice import NodeChoice, ReadBalance, is_for_another_node, may_be_done
@@ -211,7 +211,7 @@ class FailoverClient:
             try:
                 yield answer
             except httpx.HTTPError as error:
-                self._choice = self._choice.failed(url, now_s=_now_s())
+                self._choice = self._choice.failed(url, now_s=loop_time_s())
                 raise AnswerLostError(f"{request.method} {answer.request.url}", reason_of(error)) from None
 
     async def try_nodes(
@@ -225,12 +225,12 @@ class FailoverClient:
 
         The work raises `NodeFailedError` if another node may do it.
         """
-        deadline_s = _now_s() + (self.settings.timeout_s if timeout_s is None else timeout_s)
+        deadline_s = loop_time_s() + (self.settings.timeout_s if timeout_s is None else timeout_s)
         failures = {} if failures is None else failures
         for url, failure in failures.items():
             self._note(request, url, failure)
         attempts = Counter(failures)
-        while ((left_s := deadline_s - _now_s()) > 0 or not failures) and len(failures) < HOPS_MAX:
+        while ((left_s := deadline_s - loop_time_s()) > 0 or not failures) and len(failures) < HOPS_MAX:
             candidates = self._candidates(request, failures)
             if not candidates and (request.only or not await self._has_new_nodes(failures)):
                 break
@@ -253,7 +253,7 @@ class FailoverClient:
 
     def _note(self, request: Request, url: str, failure: NodeFailedError) -> None:
         """Remember that a node has failed, and raise the error of a request that may not be repeated."""
-        self._choice = self._choice.failed(url, now_s=_now_s())
+        self._choice = self._choice.failed(url, now_s=loop_time_s())
         self._is_outdated = True
         if failure.is_sent and not request.is_repeatable:
             raise self._lost(f"{request.method} {url}{self._path(request.path)}", failure) from None
@@ -367,7 +367,7 @@ class FailoverClient:
         """Read the topology before the first request, and again in the background when it is old."""
         if not self.settings.failover or self._http.is_closed:
             return
-        now_s = _now_s()
+        now_s = loop_time_s()
         if self.known is None or self._read_at_s < 0:
             async with self._reading:
                 if self.known is None or self._read_at_s < 0:
@@ -422,7 +422,7 @@ class FailoverClient:
     async def _check(self, url: str) -> None:
         """Probe a node that has failed, or whose speed is not known."""
         seconds = await self._probe(url, self.settings.timeout_s)
-        now_s = _now_s()
+        now_s = loop_time_s()
         if seconds is None:
             self._choice = self._choice.probe_failed(url, now_s=now_s)
         else:
@@ -430,7 +430,7 @@ class FailoverClient:
 
     async def _probe(self, url: str, timeout_s: float) -> float | None:
         """Read the topology from a node, and return the time that this took; None if it does not answer in time."""
-        started_s = _now_s()
+        started_s = loop_time_s()
         try:
             async with asyncio.timeout(timeout_s):
                 answer = await self._send(Request("GET", self.topology_path), Attempt(url, timeout_s))
@@ -439,11 +439,11 @@ class FailoverClient:
             return None
         except ProblemError:  # the node lives, and the request that follows gets the same problem
             pass
-        return _now_s() - started_s
+        return loop_time_s() - started_s
 
     def learn(self, topology: NodeTopology) -> None:
         """Take over a topology, unless a newer one is known."""
-        self._read_at_s = _now_s()
+        self._read_at_s = loop_time_s()
         if self.known is not None and not self._replaces(topology, self.known):
             return
         known = self.known or self._cached
@@ -525,8 +525,3 @@ def distinct(urls: tuple[str, ...]) -> tuple[str, ...]:
         if not any(is_same_node(url, each) for each in found):
             found.append(url)
     return tuple(found)
-
-
-def _now_s() -> float:
-    """Return the time of the event loop, which tests can control."""
-    return asyncio.get_running_loop().time()

@@ -292,6 +292,18 @@ class DocumentDatabase:
         """Return a reader of the content of an attachment. Use it in a thread, and close it."""
         return ContentReader(self.file.snapshot, digest)
 
+    async def stream_content(self, digest: str, *, if_missing: Exception | None = None) -> AsyncGenerator[bytes]:
+        """Yield the content of an attachment. If it is not stored here, raise `if_missing`, or yield nothing."""
+        reader = await asyncio.to_thread(self.read_content, digest)
+        try:
+            if if_missing and not reader.exists:
+                raise if_missing
+            parts = reader.parts()
+            while part := await asyncio.to_thread(next, parts, None):
+                yield part
+        finally:
+            await asyncio.to_thread(reader.close)
+
     async def wait_for_copies(self, end: int, replicas: Replicas, *, timeout_s: float) -> None:
         """Wait until other replicas have all changes of this file up to a number.
 

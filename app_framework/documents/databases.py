@@ -285,10 +285,8 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
             entries = await asyncio.to_thread(make_file, unfinished / f"{log}.db", log)
             for prefix, value in entries.items():
                 first, _, rest = prefix.partition("/")
-                if first not in RESTORED_ENTRIES:
-                    continue
-                key = ".".join(filter(None, (first, id_, rest)))
-                await self.store.create(key, value)
+                if first in RESTORED_ENTRIES:
+                    await self.store.create(".".join(filter(None, (first, id_, rest))), value)
             unfinished.replace(folder)
             await self.registry.save_now()  # this also writes the new name of the folder to the disk
             before = await self._former_record(name, may_be_empty=True)  # somebody may have written meanwhile
@@ -375,8 +373,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         self._nodes.check(node, self.records.values())
         member = DatabaseReplica(node, self._nodes.new_log(node), state="promotable", reason="it copies the documents")
         return await self.registry.change(
-            name,
-            lambda record: replace(record.add(member), replication_factor=len(record.members) + 1),
+            name, lambda record: replace(record.add(member), replication_factor=len(record.members) + 1)
         )
 
     async def remove_node(self, name: str, node: str) -> DatabaseRecord:

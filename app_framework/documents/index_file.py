@@ -31,6 +31,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
+from app_framework.disk import size_of
 from app_framework.documents.database_file import PARTITION, DatabaseFile
 from app_framework.documents.query import parse_path
 from app_framework.documents.query_sql import Elements, Parameters, add_functions, sort_terms, value_of
@@ -384,10 +385,7 @@ class DocumentIndexes:
     @property
     def size_bytes(self) -> int:
         """The size of the file of the indexes."""
-        try:
-            return self.path.stat().st_size
-        except FileNotFoundError:
-            return 0
+        return size_of(self.path)
 
     def count(self, index: Index) -> int:
         """Return the number of entries of an index. This reads all of them, so call it in a thread."""

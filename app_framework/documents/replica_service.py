@@ -101,16 +101,10 @@ class ReplicaService:
         finally:
             copy.unlink(missing_ok=True)
 
-    async def _answer_attachment(self, call: Call) -> AsyncIterator[bytes]:
+    def _answer_attachment(self, call: Call) -> AsyncIterator[bytes]:
         """Send the content of an attachment; nothing if it is not here."""
         id_, _, digest = call.data.decode().partition("\n")
-        reader = database_of(id_, self._replicas.values()).read_content(digest)
-        try:
-            parts = reader.parts()
-            while part := await asyncio.to_thread(next, parts, None):
-                yield part
-        finally:
-            await asyncio.to_thread(reader.close)
+        return database_of(id_, self._replicas.values()).stream_content(digest)
 
     async def _answer_collect(self, call: Call) -> bytes:
         """Take over the changes of a replica that was removed, and return everything that this one knows."""

@@ -145,10 +145,9 @@ class ReplicationSender:
         while missing := set(map(str, answer.get("missing", ()))) - sent:  # one answer names only some of them
             for digest in missing:
                 place = f"/attachments/{quote(digest, safe='')}"
-                _accepted(
-                    position.url,
-                    await self._request("PUT", position.url, place + path, _content_of(database, digest)),
-                )
+                late = DeliveryError("the content of an attachment has not arrived on this node yet")
+                parts = database.stream_content(digest, if_missing=late)
+                _accepted(position.url, await self._request("PUT", position.url, place + path, parts))
             sent |= missing
             answer = _accepted(position.url, await self._request("POST", position.url, path, content))
         if "known" not in answer:
@@ -177,19 +176,6 @@ def _accepted(url: str, answer: HttpAnswer) -> Mapping[str, Any]:
     if not answer.is_success:
         raise DeliveryError(f"{url} refuses: {answer}")
     return answer.json()
-
-
-async def _content_of(database: DocumentDatabase, digest: str) -> AsyncIterator[bytes]:
-    """Yield the content of an attachment."""
-    reader = await asyncio.to_thread(database.read_content, digest)
-    try:
-        if not reader.exists:
-            raise DeliveryError("the content of an attachment has not arrived on this node yet")
-        parts = reader.parts()
-        while part := await asyncio.to_thread(next, parts, None):
-            yield part
-    finally:
-        await asyncio.to_thread(reader.close)
 
 
 def read_for_replica(

@@ -21,7 +21,7 @@ from datetime import datetime
 from decimal import Decimal
 from typing import Any, Literal, NoReturn
 
-from app_framework.background import wait_briefly
+from app_framework.background import loop_time_s, wait_briefly
 from app_framework.clock import Clock, SystemClock
 from app_framework.documents.change_stream import position_of
 from app_framework.documents.database import DocumentDatabase
@@ -206,12 +206,12 @@ class Subscriptions(TaskSource):
         """
         if not 1 <= size <= BATCH_MAX:
             raise SubscriptionChangeError("size", f"size is a number from 1 to {BATCH_MAX:,}")
-        found, end_s = self._databases[database], _now_s() + wait_s
+        found, end_s = self._databases[database], loop_time_s() + wait_s
         record = await self._take(database, name, worker, acknowledge, end_s)
         if record is None:
             return DeliveredBatch(state="waiting")
         query, progress = DocumentQuery.parse(record.query), record.progress
-        changed, checked_s = asyncio.Event(), _now_s()
+        changed, checked_s = asyncio.Event(), loop_time_s()
         stop_listening = found.listen(changed.set)
         try:
             while True:
@@ -220,7 +220,7 @@ class Subscriptions(TaskSource):
                     read_batch, found.file, query, progress, size=size, chars_max=BATCH_CHARS_MAX, time_s=READING_S
                 )
                 progress = batch.progress
-                now_s = _now_s()
+                now_s = loop_time_s()
                 if now_s - checked_s > record.silence_s / 3:  # another worker may wait, or have taken over
                     record, checked_s = await self.keep(database, name, worker), now_s
                 if batch.documents:
@@ -231,9 +231,9 @@ class Subscriptions(TaskSource):
                     save = functools.partial(replace, progress=progress)
                     record = await self._change_as(worker, database, name, save)
                 if batch.is_last:
-                    if _now_s() >= end_s:
+                    if loop_time_s() >= end_s:
                         return DeliveredBatch(silence_ms=record.silence_ms)
-                    await wait_briefly(changed, min(end_s - _now_s(), record.silence_s / 3))
+                    await wait_briefly(changed, min(end_s - loop_time_s(), record.silence_s / 3))
         finally:
             stop_listening()
 
@@ -274,7 +274,7 @@ class Subscriptions(TaskSource):
 
         while (record := await self._change(database, name, take)).worker != worker:
             self._is_gone(database, record)  # its time counts from now on
-            left_s = end_s - _now_s()
+            left_s = end_s - loop_time_s()
             if left_s <= 0:
                 return None
             await asyncio.sleep(min(left_s, record.silence_s / 10, 1.0))
@@ -282,7 +282,7 @@ class Subscriptions(TaskSource):
 
     def _is_gone(self, database: str, record: SubscriptionState) -> bool:
         """Return whether the worker has not answered for its whole time, on the clock of this node."""
-        key, now_s = self._records.key(database, record.name), _now_s()
+        key, now_s = self._records.key(database, record.name), loop_time_s()
         asked, since_s = self._asked.get(key, ("", 0.0))
         if asked != record.asked:
             self._asked[key] = record.asked, now_s
@@ -342,11 +342,6 @@ async def answer_worker(
     query = {key: request[key] for key in QUERY_KEYS if key in request}
     is_for_new = request.get("begin") == "now"
     return (await subscriptions.create(database, request["name"], query, is_for_new=is_for_new)).as_answer()
-
-
-def _now_s() -> float:
-    """Return the time of the event loop, which tests can control."""
-    return asyncio.get_running_loop().time()
 
 
 def _check_query(query: Mapping[str, Any]) -> None:

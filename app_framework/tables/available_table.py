@@ -341,26 +341,15 @@ class AvailableTables(ForwardingEngine):
         return await asyncio.to_thread(self._scan, record, prefix, tag, limit)
 
     def _scan(self, record: TableRecord, prefix: str, tag: str, limit: int) -> Keys:
-        now_ms = self.nodes.clock.now_ms()
+        wanted = {"prefix": prefix, "length": len(prefix), "tag": tag, "now": self.nodes.clock.now_ms(), "limit": limit}
         with self._databases[database_of(record.name)].file.snapshot() as connection:
             rows = connection.execute(
-                "SELECT key, sequence FROM documents WHERE (body IS NOT NULL OR state=?) "
-                "AND key>=? AND substr(key, 1, ?)=? "
-                "AND coalesce(json_extract(body, '$.expires'), ?)>=? "
-                "AND (?='' OR EXISTS (SELECT 1 FROM json_each(body, '$.tags') t WHERE t.value=?)) "
-                "AND substr(key, 1, 1)<>? ORDER BY key LIMIT ?",
-                (
-                    CONFLICTED,
-                    prefix,
-                    len(prefix),
-                    prefix,
-                    now_ms,
-                    now_ms,
-                    tag,
-                    tag,
-                    REQUEST_MARK,
-                    limit,
-                ),
+                "SELECT key, sequence FROM documents WHERE (body IS NOT NULL OR state=:conflicted) "
+                "AND key>=:prefix AND substr(key, 1, :length)=:prefix "
+                "AND coalesce(json_extract(body, '$.expires'), :now)>=:now "
+                "AND (:tag='' OR EXISTS (SELECT 1 FROM json_each(body, '$.tags') t WHERE t.value=:tag)) "
+                "AND substr(key, 1, 1)<>:mark ORDER BY key LIMIT :limit",
+                {**wanted, "conflicted": CONFLICTED, "mark": REQUEST_MARK},
             )
             return [(key, sequence) for key, sequence in rows]
 

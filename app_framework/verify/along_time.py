@@ -194,7 +194,7 @@ def on_last_day(
         raise NotVerifiedError("the last day of many cells at once")
     shown = {*cell.members, *kept, level}  # a date has its place in time without the levels above it
     path = [each for each in statement.model.path(level) if level.part or not level.date or each in shown]
-    slicing = {each.first for each in statement.model.slicing.values()}
+    slicing = {*statement.model.slicing}
 
     def applies(each: NaiveCondition) -> bool:
         return bool(each.levels & slicing) or all(is_time(one, level) for one in each.levels)
@@ -229,7 +229,7 @@ def on_last_day(
 
 def _of_slice(statement: NaiveStatement, cell: Cell) -> Cell:
     """Return the cell without all that does not choose a member of a slicing hierarchy, such as a scenario."""
-    slicing = {each.first for each in statement.model.slicing.values()}
+    slicing = {*statement.model.slicing}
     members = {one: member for one, member in cell.members.items() if one in slicing}
     return Cell(members, tuple(each for each in cell.filters if each.levels & slicing), rows=cell.rows)
 
@@ -289,7 +289,7 @@ def _path(statement: NaiveStatement, level: NaiveLevel, cell: Cell) -> list[Naiv
 
 def _kept(statement: NaiveStatement, measure: MeasureDefinition, path: Sequence[NaiveLevel]) -> list[NaiveLevel]:
     """Return the levels of a path whose members a measure does not leave: those of `partition`, and slicing ones."""
-    kept = {each.first for each in statement.model.slicing.values()}
+    kept = {*statement.model.slicing}
     if "partition" in measure.options:
         kept |= {*statement.model.path(statement.model.level(str(measure.options["partition"])))}
     return [each for each in path if each in kept]

@@ -46,9 +46,9 @@ def gather(
     """
     version = None if isinstance(cube, Cube) and cube.outside is not None else versions  # engines keep no versions
     slices: list[dict[str, object]] = [{}]
-    for slicing in model.slicing.values():
-        level = slicing.first.full_name
-        if not {level, slicing.first.name} & {*where, *coordinates}:
+    for first in model.slicing:
+        level = first.full_name
+        if not {level, first.name} & {*where, *coordinates}:
             measures, define = query.measures[:1], query.define
             every = CubeQuery(measures, [level], define=define, branch=query.branch, version=version)
             members = cube.query_sync(every).rows

@@ -36,14 +36,6 @@ class NaiveLevel:
     unordered: str = field(default="", compare=False)
 
 
-@dataclass(frozen=True, slots=True)
-class Slicing:
-    """A hierarchy whose first level is never added up."""
-
-    first: NaiveLevel
-    default: object  # the member that counts if a question selects none; None for the first in order
-
-
 class NaiveModel:
     """The levels and measures of a cube, read from its definition.
 
@@ -55,7 +47,7 @@ class NaiveModel:
     Attributes:
         levels: the levels by full name.
         hierarchies: the levels of each hierarchy by its full name, from coarse to fine.
-        slicing: the slicing hierarchies by full name.
+        slicing: the first level of each slicing hierarchy, with its default member; None for the first in order.
         measures: the measures by name.
         columns: the columns of `rows` that levels and measures read, by their SQL.
         computed: the columns with members that are computed from other columns, each with its SQL.
@@ -71,7 +63,7 @@ class NaiveModel:
         self.computed: dict[str, str] = {}
         self.levels: dict[str, NaiveLevel] = {}
         self.hierarchies: dict[str, tuple[NaiveLevel, ...]] = {}
-        self.slicing: dict[str, Slicing] = {}
+        self.slicing: dict[NaiveLevel, object] = {}
         self.measures: dict[str, MeasureDefinition] = {measure.name: measure for measure in definition.measures}
         self._known = columns
         self._parser = parser
@@ -84,7 +76,7 @@ class NaiveModel:
                 self.hierarchies[place] = tuple(found)
                 self.levels |= {level.full_name: level for level in found}
                 if hierarchy.slicing:
-                    self.slicing[place] = Slicing(found[0], hierarchy.default)
+                    self.slicing[found[0]] = hierarchy.default
         for measure in definition.measures:
             if measure.kind in AGGREGATIONS and measure.argument != "*":  # `rows` has its columns from the beginning
                 with suppress(NotVerifiedError):

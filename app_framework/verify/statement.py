@@ -243,17 +243,17 @@ class NaiveStatement:
         assert isinstance(listed, list)
         found = [*conditions_of(self.model, where), *alternatives_of(self.model, listed)]
         named_levels = {self.model.level(name) for name in names_in(question, "levels")}
-        for hierarchy, slicing in self.model.slicing.items():
-            first = slicing.first
+        for first, default in self.model.slicing.items():
             if first not in named_levels and not any(first in each.levels for each in found):
                 column = first.column
-                member = f"(SELECT min({column}) FROM rows)" if slicing.default is None else written(slicing.default)
-                found.append(NaiveCondition(f"{column} = {member}", frozenset([first]), default_of=hierarchy))
+                member = f"(SELECT min({column}) FROM rows)" if default is None else written(default)
+                found.append(NaiveCondition(f"{column} = {member}", frozenset([first]), default_of=first.hierarchy))
         return tuple(found)
 
     def _elsewhere(self, measures: Iterable[str]) -> set[str]:
         """Return the slicing hierarchies of which some measures read another member than the default one."""
-        return {level.hierarchy for level in self.fixed_levels(*measures)} & {*self.model.slicing}
+        sliced = {first.hierarchy for first in self.model.slicing}
+        return {level.hierarchy for level in self.fixed_levels(*measures)} & sliced
 
 
 def table_named(rows: str) -> str:

@@ -158,7 +158,7 @@ class Verification:
             members,
             measures,
             calculated=[names[i % len(names)] for names in kinds.values() for i in range(most)],
-            slicing=[*model.slicing],
+            slicing=[first.hierarchy for first in model.slicing],
             dates=[level.name for level in dated if not level.part],
             months=[level.name for level in dated if level.part == "month" and _has_year(model, level.name)],
         )
@@ -173,7 +173,7 @@ class Verification:
 
     def _aggregate(self, question: Question) -> None:
         """Build an aggregate from which the question can be answered."""
-        sliced = [slicing.first.name for slicing in self._raw.model.slicing.values()]
+        sliced = [first.name for first in self._raw.model.slicing]
         read = sorted(
             {*cast("list[str]", question["levels"]), *cast("dict[str, object]", question.get("where", {})), *sliced}
         )

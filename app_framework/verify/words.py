@@ -73,7 +73,8 @@ def total(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> 
     """Write a measure with some hierarchies rolled up, or with the last level of them; or the share of this total."""
     model, wanted = statement.model, measure.options.get("hierarchy")
     names = [wanted] if isinstance(wanted, str) else cast("Sequence[str]", wanted or ())
-    hierarchies = {model.hierarchy(name) for name in names} or model.hierarchies.keys() - model.slicing.keys()
+    sliced = {first.hierarchy for first in model.slicing}
+    hierarchies = {model.hierarchy(name) for name in names} or model.hierarchies.keys() - sliced
     shown = [level for level in cell.members if level.hierarchy in hierarchies]
     if measure.kind.startswith("parent"):  # the finest level of one hierarchy, or the last one of the question
         own = [level for hierarchy in hierarchies if (level := _finest(statement, cell, hierarchy)) is not None]
