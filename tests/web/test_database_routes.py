@@ -260,6 +260,18 @@ def test_a_body_may_be_compressed(encoding: str, content_type: str, client: Clie
     assert "server.max-body-size" in problems(send(b" " * 3_000_000), "TOO_LARGE", 413)[0]
 
 
+@pytest.mark.parametrize("content_type", [CSV, NDJSON, XLSX])
+def test_a_compressed_file_in_a_compressed_body_keeps_the_limit(content_type: str, client: Client) -> None:
+    def send(content: bytes) -> Any:
+        headers = {"Content-Type": content_type, "Content-Encoding": "gzip"}
+        return client.post(ROWS, content=gzip.compress(zstd.compress(content)), headers=headers)
+
+    large = BODIES[content_type] + b"\n" * 3_000_000
+    assert send(BODIES[content_type]).json()["rows"] == 2
+    assert "server.max-body-size" in problems(send(large), "TOO_LARGE", 413)[0]
+    assert "compressed more than twice" in send(gzip.compress(large)).json()["detail"]
+
+
 def test_rejected_lines_keep_their_numbers_and_texts(client: Client) -> None:
     body = "id;item\n1;tea\n2;cup;3\nx;pot\n1;jug\n5;mug\n"
     answer = post(client, body, CSV, "?on-error=reject").json()

@@ -18,7 +18,7 @@ from typing_extensions import TypedDict
 
 from app_framework.database import Branch, Database, TableSchema, UnknownTableError
 from app_framework.database.branches import MASTER
-from app_framework.database.files.compression import UnpackedTooLargeError, unpacked
+from app_framework.database.files.compression import UnpackedTooLargeError, compression_of, unpacked
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FORMATS
 from app_framework.database.files.settings import FileSettings
@@ -141,9 +141,11 @@ async def insert_rows(
                 reading = database.read_file(file, row_format, table, settings)
                 insert = await asyncio.to_thread(stack.enter_context, reading)
             else:
-                packed = headers.get("content-encoding", "identity").lower() != "identity"
-                opened = opened_body_file(request, properties.max_body_size) if packed else spooled_body(request)
-                body = await stack.enter_async_context(opened)
+                if headers.get("content-encoding", "identity").lower() == "identity":
+                    body = await stack.enter_async_context(spooled_body(request))
+                else:
+                    file = await stack.enter_async_context(body_file(request, properties.max_body_size))
+                    body = stack.enter_context(file.open("rb"))
                 insert = await asyncio.to_thread(read_rows, body, row_format, schema, limit)
             commit = await while_connected(
                 request, database.submit_commit([insert], branch=branch, on_error=on_error).wait()
@@ -243,20 +245,15 @@ async def body_file(request: Request, bytes_max: int) -> AsyncIterator[pathlib.P
             async for piece in request.stream():
                 file.write(piece)
         try:
-            body = await asyncio.to_thread(unpacked, path, pathlib.Path(folder), bytes_max=bytes_max)
+            for layer in ("encoding", "file"):  # a client may compress a file that is compressed already
+                path = await asyncio.to_thread(unpacked, path, pathlib.Path(folder, layer), bytes_max=bytes_max)
         except UnpackedTooLargeError:
             raise BodyTooLargeError(bytes_max) from None
         except FileRefusedError as error:
             raise InvalidBodyError(f"the body cannot be unpacked: {error}") from None
-        yield body
-
-
-@asynccontextmanager
-async def opened_body_file(request: Request, bytes_max: int) -> AsyncIterator[IO[bytes]]:
-    """Yield the unpacked body as an open file, see `body_file`."""
-    async with body_file(request, bytes_max) as path:
-        with path.open("rb") as file:
-            yield file
+        if compression_of(path):  # readers of files would unpack it without this limit
+            raise InvalidBodyError("the body is compressed more than twice")
+        yield path
 
 
 @asynccontextmanager
