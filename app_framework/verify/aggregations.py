@@ -33,10 +33,14 @@ AGGREGATIONS: Mapping[str, str] = {
 """The aggregations, with their argument in place of ``{0}``, and ``by`` or ``q`` in place of ``{1}``."""
 OF_NUMBERS = frozenset({"avg", "median", "quantile", "variance", "stddev", "product"})
 """The aggregations whose function in DuckDB does not take booleans as numbers."""
+COUNTS = ("count", "count_distinct", "approx_count_distinct")
+"""The aggregations of which 0 is no value."""
+AS_NUMBER = "coalesce({0}, NULL::INTEGER)"  # true counts as 1, and numbers keep their digits
 
 
-def aggregated(name: object) -> str:
-    """Return an aggregation of the column `value` of a table."""
+def aggregated(name: object, of_kind: str) -> str:
+    """Return an aggregation of the column `value` of a table, which has the values of a kind of measure."""
     if name not in AGGREGATIONS:
         raise NotVerifiedError(f"the aggregation {name!r} is not built in")
-    return AGGREGATIONS[str(name)].format("value")
+    may_be_boolean = name in OF_NUMBERS and of_kind not in ("sum", *COUNTS, *OF_NUMBERS)
+    return AGGREGATIONS[str(name)].format(AS_NUMBER.format("value") if may_be_boolean else "value")

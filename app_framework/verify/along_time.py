@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
-from app_framework.verify.aggregations import NotVerifiedError, aggregated
+from app_framework.verify.aggregations import COUNTS, NotVerifiedError, aggregated
 from app_framework.verify.calendar import NaivePeriod, Window, has_place, part_of, start_of
 from app_framework.verify.cell import Cell, LevelMember
 from app_framework.verify.conditions import NaiveCondition, without_end
@@ -26,9 +26,6 @@ from app_framework.verify.naive_model import NaiveLevel
 if TYPE_CHECKING:
     from app_framework.olap.definition import MeasureDefinition
     from app_framework.verify.statement import NaiveStatement
-
-COUNTS = ("count", "count_distinct", "approx_count_distinct")
-"""The aggregations of which 0 is no value."""
 
 
 def shift(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> str:
@@ -80,11 +77,9 @@ def cumulative(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell
         table, other = statement.cells(around, walked, [of])
         there = cell.at(other.members)
         values = f"SELECT {statement.value(of, there)} AS value FROM {table} WHERE {near(there.members)}"
-        aggregate = measure.options.get("aggregate", "sum")
-        counted = aggregate == "sum" and statement.measures[of].kind in COUNTS  # nothing to count is 0
-        value = (
-            f"(SELECT {f'coalesce({aggregated(aggregate)}, 0)' if counted else aggregated(aggregate)} FROM ({values}))"
-        )
+        aggregate, kind = measure.options.get("aggregate", "sum"), statement.measures[of].kind
+        counted = aggregate == "sum" and kind in COUNTS  # nothing to count is 0
+        value = f"(SELECT {'coalesce(sum(value), 0)' if counted else aggregated(aggregate, kind)} FROM ({values}))"
     else:
         rows = near({each: LevelMember(each.column, is_value=False) for each in path})
         value = statement.value(of, around.fixed_by(NaiveCondition(rows, frozenset(path))))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 
-from app_framework.verify.conditions import NaiveCondition
+from app_framework.verify.conditions import NaiveCondition, same
 from app_framework.verify.naive_model import NaiveLevel
 from app_framework.verify.names import ROWS
 
@@ -20,9 +20,7 @@ class LevelMember:
 
     def of(self, column: str) -> str:
         """Return the condition that a column has this member."""
-        if self.sql == "NULL":
-            return f"{column} IS NULL"
-        return f"{column} {'=' if self.is_value else 'IS NOT DISTINCT FROM'} {self.sql}"
+        return same(column, self.sql) if self.is_value else f"{column} IS NOT DISTINCT FROM {self.sql}"
 
 
 @dataclass(frozen=True, slots=True)

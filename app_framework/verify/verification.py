@@ -88,7 +88,7 @@ class Verification:
         self._asking = time.monotonic()  # copying the rows takes no time from the questions
         changes = self._subject.changes  # rows are added, and then some are removed
         if not changes:
-            self._advise()
+            self._report.advice = [*advise(self._raw)]
         kept: list[Question] = []  # the questions with an aggregate
         again: list[Question] = []  # those that are asked again, because the rows have changed
         number = 0
@@ -120,7 +120,7 @@ class Verification:
         self._subject.load(self._raw)
         self._time_zone = UTC
         if len(changes) == 1:
-            self._advise()
+            self._report.advice = [*advise(self._raw)]
 
     def _has_zones(self) -> bool:
         """Return whether answers depend on a time zone. Times in measures of the model are always in UTC."""
@@ -128,9 +128,6 @@ class Verification:
         zoned = {name for name, column in columns.items() if column.type and column.type.family == "zoned"}
         statement = NaiveStatement(self._raw.model, {})
         return bool(zoned) and not any(level.column in zoned for level in statement.fixed_levels(*statement.measures))
-
-    def _advise(self) -> None:
-        self._report.advice = [*advise(self._raw)]
 
     def _spent(self, number: int) -> float:
         """Return the part of the time, or of the questions, that is over."""

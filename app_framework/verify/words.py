@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
 from app_framework.verify import along_time
-from app_framework.verify.aggregations import AGGREGATIONS, OF_NUMBERS, NotVerifiedError, aggregated
+from app_framework.verify.aggregations import AGGREGATIONS, AS_NUMBER, OF_NUMBERS, NotVerifiedError, aggregated
 from app_framework.verify.cell import Cell
 from app_framework.verify.conditions import alternatives_of, conditions_of, written
 from app_framework.verify.naive_model import NaiveLevel
@@ -31,7 +31,7 @@ def aggregation(statement: NaiveStatement, measure: MeasureDefinition, cell: Cel
     given = [statement.model.expression(measure.argument)]
     column = statement.model.columns.get(given[0])
     if measure.kind in OF_NUMBERS and not (column and column.type and column.type.numeric):
-        given[0] = f"coalesce({given[0]}, NULL::INTEGER)"  # true counts as 1, and numbers keep their digits
+        given[0] = AS_NUMBER.format(given[0])
     if "by" in measure.options:
         given.append(statement.model.expression(str(measure.options["by"])))
     if "q" in measure.options:
@@ -106,7 +106,7 @@ def siblings(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) 
     """Write a measure aggregated over a cell and its siblings."""
     if "window" in measure.options:
         raise NotVerifiedError("`siblings` with a window of time")
-    compared, aggregate = _siblings(statement, measure, cell), aggregated(measure.options["aggregate"])
+    compared, aggregate = _siblings(statement, measure, cell), _aggregate(statement, measure)
     if not compared:  # the cell is alone, and is there even if it has no rows
         alone = "NULL" if measure.options.get("exclude_self") else statement.value(measure.argument, cell)
         return f"SELECT {aggregate} FROM (SELECT {alone} AS value)"
@@ -124,7 +124,7 @@ def per(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> st
     levels = [statement.model.level(name) for name in cast("Sequence[str]", measure.options["per"])]
     table, other = statement.cells(cell, [each for each in levels if each not in cell.members], [measure.argument])
     value = statement.value(measure.argument, other)
-    return f"SELECT {aggregated(measure.options['aggregate'])}\nFROM (SELECT {value} AS value FROM {table})"
+    return f"SELECT {_aggregate(statement, measure)}\nFROM (SELECT {value} AS value FROM {table})"
 
 
 def extreme_member(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> str:
@@ -150,6 +150,10 @@ def finite(statement: NaiveStatement, name: str, cell: Cell) -> str:
     if not statement.reads_doubles(name):
         return value
     return f"CASE WHEN isfinite(TRY_CAST({value} AS DOUBLE)) IS NOT FALSE THEN {value} END"
+
+
+def _aggregate(statement: NaiveStatement, measure: MeasureDefinition) -> str:
+    return aggregated(measure.options["aggregate"], statement.measures[measure.argument].kind)
 
 
 def _is_same(cell: Cell, other: Cell, levels: Sequence[NaiveLevel]) -> str:

@@ -48,11 +48,8 @@ COLUMNS = {
 }
 NUMBERS = ("id", "price", "wide", "ratio", "select", 'it\'s "q"')
 OF_ALL_TYPES = ("count", "count_distinct", "min", "max", "single_value", "first", "last")
-COMPUTED = {
-    *(*OF_ALL_TYPES, "sum", "avg", "median", "quantile", "variance", "stddev"),
-    *("sum_product", "square_sum", "long", "short"),
-}
-"""The aggregations that ClickHouse must not refuse."""
+REFUSED = ("product",)
+"""The only aggregations that ClickHouse may refuse."""
 MEMBERS = 20
 """The most members of a level with which it is filtered."""
 LEVELS = {f"level {number}": name for number, name in enumerate(COLUMNS) if name != "id"}
@@ -204,7 +201,7 @@ def test_aggregations_over_all_types_are_equal(
     try:
         found = asked(clickhouse, **question)
     except QueryError as refused:
-        if kind in COMPUTED or "not computed like in DuckDB" not in str(refused):
+        if kind not in REFUSED or "not computed like in DuckDB" not in str(refused):
             raise
     else:
         assert are_equal(asked(duckdb, **question), found)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from app_framework.database.datatype import DataType
 from app_framework.engines.errors import UntranslatableError
 from app_framework.engines.spark import Spark
 from app_framework.engines.translation import EngineTable
+from app_framework.olap import AGGREGATIONS, Argument
 
 
 def test_spark_does_not_join_the_latest_row() -> None:
@@ -16,3 +18,17 @@ def test_spark_does_not_join_the_latest_row() -> None:
     )
     with pytest.raises(UntranslatableError, match="latest"):
         Spark.translator.translate(sql, (), tables)
+
+
+@pytest.mark.parametrize("kind", ["BOOLEAN", "TINYINT", "BIGINT", "DECIMAL(15,2)", "DOUBLE"])
+def test_spark_refuses_no_aggregation_but_the_product(kind: str) -> None:
+    """The acceptance tests compare the answers of Spark. This needs no Spark, so it notices a refusal earlier."""
+    refused = []
+    for name, known in AGGREGATIONS.items():
+        arguments = [Argument("sales.x", DataType.parse(kind))] * (1 + len(known.columns))
+        sql = f"SELECT {known.render(arguments, [0.5] * len(known.fractions))} AS m FROM sales"
+        try:
+            Spark.translator.translate(sql, (), {"sales": EngineTable("sales", {"x": kind})})
+        except UntranslatableError:
+            refused.append(name)
+    assert refused == ["product"]

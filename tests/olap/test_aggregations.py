@@ -2,16 +2,31 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
 from collections.abc import Mapping
+from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from app_framework.database import Database, Source, Table
-from app_framework.olap import AGGREGATIONS, Cube, CubeDefinition, CubeQuery, MeasureOverflowError
+from app_framework.database.datatype import DataType
+from app_framework.olap import (
+    AGGREGATIONS,
+    Aggregation,
+    Argument,
+    Cube,
+    CubeDefinition,
+    CubeQuery,
+    MeasureOverflowError,
+)
+from app_framework.testing import verify
 from app_framework.testing.strategies import aggregating
+from app_framework.verify.questions import QuestionGenerator
+from tests.olap.partial.splitting import split_table
+from tests.olap.test_cube_oracle import same
 
 
 def answer(folder: Path, rows: str, columns: Mapping[str, str], **measures: Mapping[str, Any]) -> tuple[object, ...]:
@@ -86,3 +101,47 @@ def test_without_rows_counts_are_0_and_everything_else_is_null(tmp_path: Path) -
     measures = {name: aggregating(known, "x") for name, known in AGGREGATIONS.items()}
     for name, value in zip(measures, answer(tmp_path, "", columns, **measures), strict=True):
         assert value == (0 if "count" in name else None), name
+
+
+@pytest.mark.parametrize(
+    ("kind", "values"),
+    [
+        ("boolean", [False, True, True]),
+        ("tinyint", [-128, 127, 127]),
+        ("integer", [-(2**31), 2**31 - 1, 0]),
+        ("decimal(4,2)", [Decimal("-99.99"), Decimal("99.99"), Decimal("99.99")]),
+        ("float", [0.5, 2.0**20, -1.0]),
+    ],
+)
+def test_every_aggregation_takes_the_ends_of_a_type(
+    kind: str, values: list[object], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The answer is the same from rows, from an aggregate, over nodes with one row each, and as naive SQL."""
+    measures: dict[str, Mapping[str, object]] = {"most": {"max": "x"}}
+    for name, known in AGGREGATIONS.items():
+        multiplies = known.factors > 1 or known.power > 1
+        if not (multiplies and kind == "boolean"):
+            measures[name] = aggregating(known, "x")
+        if not (multiplies or known.options):
+            measures[f"{name} per shop"] = {"per": ["shop"], "aggregate": name, "of": "most"}
+    definition = CubeDefinition.of("c", base="t", dimensions={"Shop": ["shop"]}, measures=measures)
+    rows = [{"x": value, "shop": shop} for shop, value in enumerate([*values, None])]
+    query = CubeQuery(measures=[*measures])
+    monkeypatch.setattr(QuestionGenerator, "question", lambda _: {"measures": [*measures], "levels": []})
+    with split_table(definition, {"x": kind, "shop": "integer"}, rows, range(len(rows))) as split:
+        cube = split.whole
+        (expected,) = cube.query_sync(query).rows
+        assert same(split.query(query).rows[0], expected)
+        report = verify(cube, questions_max=3)
+        assert (report.answers, report.not_checked) == (3, {})
+        cube.aggregates.build(cube.aggregates.shape(["shop"])).result()
+        stored = [name for name in measures if _is_stored(AGGREGATIONS.get(name, AGGREGATIONS["max"]), kind)]
+        query = CubeQuery(measures=stored)
+        assert "Scan aggregate" in str(asyncio.run(cube.explain(query))["plan"])
+        assert same(cube.query_sync(query).rows[0], [expected[[*measures].index(name)] for name in stored])
+
+
+def _is_stored(known: Aggregation, kind: str) -> bool:
+    arguments = [Argument("x", DataType.parse(kind))] * (1 + len(known.columns))
+    state = known.state(arguments, [0.5] * len(known.fractions)) if known.state else None
+    return state is not None and state.stored
