@@ -179,7 +179,7 @@ class EpochExchange(HeaderExchange):
 
 
 class MessengerFollowsCluster:
-    """Connects the node's messenger to the servers of the new cluster when the node enters one."""
+    """Connects the messenger ``nats`` to the servers of the new cluster when the node enters one."""
 
     def __init__(self, node: ClusterNode, messengers: Messengers, source: ClusterNats) -> None:
         self._messengers = messengers
@@ -190,7 +190,7 @@ class MessengerFollowsCluster:
     async def _move(self) -> None:
         from app_framework.messaging.nats_bus import NatsBus
 
-        bus = self._messengers.default.bus
+        bus = self._messengers.get("nats").bus if "nats" in self._messengers.names else None  # maybe not the default
         connection = await self._source.connection()
         if isinstance(bus, NatsBus) and bus.connection != connection:
             await bus.move(connection)

@@ -2,22 +2,33 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Awaitable, Callable
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from app_framework import __version__
 from app_framework.boot import Metrics
 from app_framework.cluster import ClusterService
-from app_framework.cluster.autoconfigure import ClusterAutoConfiguration, ClusterInfo, EpochExchange, reachable_host
+from app_framework.cluster.autoconfigure import (
+    ClusterAutoConfiguration,
+    ClusterInfo,
+    EpochExchange,
+    MessengerFollowsCluster,
+    reachable_host,
+)
 from app_framework.cluster.health import ClusterHealth
 from app_framework.cluster.node import ClusterNode
+from app_framework.messaging import MemoryNetwork, Messengers, NatsBus
 from app_framework.messaging.autoconfigure import MessagingAutoConfiguration, NatsAutoConfiguration
 from app_framework.messaging.messenger import Messenger
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
 from tests.acceptance.trouble import nats_server
 from tests.certificates import Certificates
+from tests.messaging.conftest import start_server
 
 ROOMS = (ClusterAutoConfiguration, MessagingAutoConfiguration, NatsAutoConfiguration, SecurityAutoConfiguration)
 
@@ -146,3 +157,24 @@ def test_a_node_that_listens_everywhere_is_reached_under_a_name() -> None:
     """0.0.0.0 is nobody's address."""
     assert reachable_host("0.0.0.0", None) not in ("0.0.0.0", "")
     assert reachable_host("0.0.0.0", "node-a.example") == "node-a.example"
+
+
+def test_the_messenger_nats_follows_the_cluster_although_another_one_is_the_default(tmp_path: Path) -> None:
+    """Otherwise, it waits for the server that the node had alone, and the node is never healthy."""
+    alone, together = start_server(tmp_path / "alone", "alone"), start_server(tmp_path / "together", "together")
+
+    async def story() -> None:
+        entered: list[Callable[[], Awaitable[None]]] = []
+        node = SimpleNamespace(on_entered=entered.append)
+        source = SimpleNamespace(connection=lambda: asyncio.sleep(0, together.connection()))
+        bus = await NatsBus.connect(alone.connection(), name="a")
+        async with Messenger(MemoryNetwork().bus("a")) as default, Messenger(bus) as nats:
+            MessengerFollowsCluster(node, Messengers(default, nats), source)
+            await entered[0]()
+            assert (bus.connection, bus.connected) == (together.connection(), True)
+
+    try:
+        asyncio.run(story())
+    finally:
+        for server in (alone, together):
+            asyncio.run(server.stop())
