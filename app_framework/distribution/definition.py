@@ -24,7 +24,7 @@ class DataCubeDefinition:
         cube: the name of the cube.
         application: the name of the application. The cube holds all of its rows or some of them.
         cluster: only cubes of the same cluster see each other; empty for the node's.
-        messenger: ``in-memory`` or ``nats``; empty for the node's own.
+        messenger: its name, such as ``in-memory`` or ``nats``; empty for the node's own.
         concealed_hierarchies: hierarchies that query cubes do not see: ``Hierarchy`` or ``Dimension.Hierarchy``.
         concealed_measures: names of measures that query cubes do not see.
         concealed_branches: names of branches that query cubes do not see.
@@ -64,7 +64,7 @@ class QueryCubeDefinition:
         replication: for an application that lacks a hierarchy, the members at which its values are repeated.
         measures: formulas over the measures of the applications: ``{"margin": {"formula": "revenue - cost"}}``.
         cluster: only cubes of the same cluster see each other; empty for the node's.
-        messenger: ``in-memory`` or ``nats``; empty for the node's own.
+        messenger: its name, such as ``in-memory`` or ``nats``; empty for the node's own.
         path: its place in the configuration.
         required_nodes: by application, the nodes whose data cubes must have joined before the first answer.
         dimensions: dimensions with levels from measures:

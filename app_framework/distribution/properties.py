@@ -30,7 +30,7 @@ class DataCubeProperties(ConfigProperties):
         "the node.",
     )
     messenger: str = Field(
-        default="", description="Messenger to use, `in-memory` or `nats`. Default: that of the node."
+        default="", description="Messenger to use, such as `in-memory` or `nats`. Default: that of the node."
     )
     concealed_hierarchies: list[str] = Field(
         default=[], description="Hierarchies that are hidden from query cubes: `Hierarchy` or `Dimension.Hierarchy`."
@@ -69,7 +69,7 @@ class QueryCubeProperties(ConfigProperties):
         "the node.",
     )
     messenger: str = Field(
-        default="", description="Messenger to use, `in-memory` or `nats`. Default: that of the node."
+        default="", description="Messenger to use, such as `in-memory` or `nats`. Default: that of the node."
     )
     caption: str = Field(default="", max_length=200, description="Name that pages show. Default: the name.")
     applications: dict[str, ApplicationProperties] = Field(description="Applications by name, at least one.")

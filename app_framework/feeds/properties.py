@@ -58,7 +58,7 @@ class FeedProperties(FileProperties):
         default=100_000, ge=1, description="Maximum number of files in the directory. With more, none is committed."
     )
     messenger: str = Field(
-        default="", description="Messenger to use, `in-memory` or `nats`. Default: that of the node."
+        default="", description="Messenger to use, such as `in-memory` or `nats`. Default: that of the node."
     )
     queue_group: str = Field(
         default="", description="Queue group. Each message goes to only one of the feeds with the same group."

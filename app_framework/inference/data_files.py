@@ -23,7 +23,7 @@ NAME_CHARS_MAX = 60
 TABLES_MAX = 50
 """The most tables that are opened at once."""
 
-_READABLE = "Give CSV, JSON, Parquet or Excel files"
+_READABLE = f"Give files such as {', '.join(FORMATS[name].suffixes[0] for name in SOURCES.values())}"
 _SPECIAL = re.compile(r"[*?[]")
 
 

@@ -1,7 +1,7 @@
-"""The protocol `Bus`: the basic operations that both the connection in memory and that on NATS implement.
+"""The protocol `Bus`: the basic operations of a connection to other nodes, such as one in memory or on NATS.
 
 Messages are delivered asynchronously and at most once, in the order of each publisher. They are not stored. Deadlines,
-answers, streams and back-pressure are implemented once for all buses, in `Rpc`.
+answers, streams and back-pressure are implemented once for all buses, in `Rpc`. Subscriptions survive a reconnect.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class Subscription(Protocol):
     """A subscription to a subject."""
 
     async def unsubscribe(self) -> None:
-        """End the subscription. The handler still gets the messages that have arrived."""
+        """End the subscription, also from its handler. The handler still gets the messages that have arrived."""
 
 
 class Bus(Protocol):
@@ -96,7 +96,7 @@ class Bus(Protocol):
         Args:
             subject: the subject. ``*`` stands for one word, ``>`` at the end for one or more words.
             handler: the function to call. Its exceptions become ``error`` events.
-            queue: a queue group. Each message goes to only one subscription of the group.
+            queue: a queue group. Each message goes to only one subscription of the group, whatever their subjects are.
             pending_max: the maximum number of waiting messages. Further ones are dropped with a ``slow-consumer``
                 event.
 

@@ -55,7 +55,7 @@ class UnknownMessengerError(UserError):
 
 
 class Messengers:
-    """All messengers of one node. The name of each is its protocol, ``in-memory`` or ``nats``.
+    """All messengers of one node. The name of each is its protocol, such as ``in-memory`` or ``nats``.
 
     Args:
         messengers: one messenger for each protocol. The first is the default if `default` is empty.

@@ -134,8 +134,8 @@ class ServerProperties(ConfigProperties, prefix="server"):
     )
     max_unpacked_size: DataSize | None = Field(
         default=None,
-        description="Largest size of the rows in an Arrow, Parquet or spreadsheet body once they are unpacked; larger "
-        "ones are refused. Unless set, 16 times `server.max-body-size`.",
+        description="Largest size of the rows in a body with a compression of its own, such as Parquet, once they are "
+        "unpacked; larger ones are refused. Unless set, 16 times `server.max-body-size`.",
     )
     max_header_size: DataSize = Field(
         default="64KB",

@@ -47,8 +47,8 @@ def command(
 ) -> None:
     """Open data files as a pivot table in the browser.
 
-    FILE is a CSV, JSON, Parquet or Excel file, a folder, a pattern or an address. The cube is found in the data: its
-    levels, hierarchies and measures. Nothing is written beside the files unless you save it.
+    FILE is a file such as CSV, JSON, Parquet or Excel, a folder, a pattern or an address. The cube is found in the
+    data: its levels, hierarchies and measures. Nothing is written beside the files unless you save it.
     """
     from app_framework.database.files.errors import FileRefusedError
     from app_framework.inference.data_files import tables_of_files

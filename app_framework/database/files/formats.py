@@ -36,7 +36,7 @@ class FormatTraits:
     # fraction, and texts in ISO 8601 for dates. They decide the types of the columns, not a schema in the file.
     objects: str = ""
     # `module:function` that returns the size of a file without its own compression, so that bodies keep their limit.
-    # It receives the path, must not keep the content in memory, and leaves it to the reader to refuse damaged files.
+    # It receives the path and the limit, above which it may stop. The reader refuses damaged files, not this one.
     unpacked_size: str = ""
     marks: tuple[bytes, ...] = ()  # the first bytes of files, if they always have the same
 

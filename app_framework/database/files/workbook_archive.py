@@ -27,7 +27,7 @@ _TABLES = "{urn:oasis:names:tc:opendocument:xmlns:table:1.0}"
 _PLACE = re.compile(rb'\br="([A-Z]+)([0-9]+)"')
 
 
-def unpacked_size(path: Path) -> int:
+def unpacked_size(path: Path, _bytes_max: int = 0) -> int:
     """Return the size of a workbook after unpacking, 0 for formats without an archive."""
     if not zipfile.is_zipfile(path):
         return 0

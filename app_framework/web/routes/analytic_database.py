@@ -135,7 +135,7 @@ async def insert_rows(
                 if row_format == "csv" and not file.stat().st_size:
                     raise InvalidBodyError("the body has no header; the first line of CSV names the columns")
                 size_of = FORMATS[row_format].unpacked_size
-                if size_of and await asyncio.to_thread(resolve_name(size_of), file) > unpacked_max:
+                if size_of and await asyncio.to_thread(resolve_name(size_of), file, unpacked_max) > unpacked_max:
                     raise BodyTooLargeError(unpacked_max, "server.max-unpacked-size")
                 settings = FileSettings(encoding=charset(headers.get("content-type", "")))
                 reading = database.read_file(file, row_format, table, settings)
