@@ -92,12 +92,10 @@ class _LoopTransport(httpx.BaseTransport):
         return httpx.Response(answer.status_code, headers=answer.headers, stream=body)
 
 
-def _auth(auth: tuple[str, str] | None, token: str | None) -> httpx.Auth | None:
+def _auth(auth: tuple[str, str] | None, token: str | None) -> httpx.Auth | tuple[str, str] | None:
     if auth and token:
         raise ValueError("a client has either auth or a token")
-    if token:
-        return BearerAuth(token)
-    return httpx.BasicAuth(*auth) if auth else None
+    return BearerAuth(token) if token else auth or None
 
 
 def _transport(context: ApplicationContext) -> httpx.ASGITransport:
