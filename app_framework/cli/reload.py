@@ -288,7 +288,7 @@ class ReloaderLink:
 
     def _report_ready(self, context: ApplicationContext) -> None:
         own = _own_modules()
-        modules = [name for name in sys.modules if name not in own and name != "__main__"]
+        modules = [name for name in list(sys.modules) if name not in own and name != "__main__"]
         self._send(state="ready", http=context.addresses.get("http"), modules=modules)
 
     def _follow(self, stop: Callable[[], None]) -> None:

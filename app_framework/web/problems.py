@@ -12,7 +12,7 @@ import sys
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar, cast
 from urllib.parse import quote
 
 from pydantic import Field
@@ -206,9 +206,9 @@ def problem_of(error: BaseException) -> Problem:
     A `UserError` is shown completely. A `FrameworkError` is shown if the client can act on its code. Every other error
     becomes INTERNAL without details.
     """
-    fastapi = sys.modules.get("fastapi.exceptions")  # without it, nobody has raised its errors
-    if fastapi is not None and isinstance(error, fastapi.RequestValidationError):
-        return _of_validation(error)
+    # Until FastAPI is imported completely, which another thread may be doing now, nobody has raised its errors.
+    if isinstance(error, getattr(sys.modules.get("fastapi.exceptions"), "RequestValidationError", ())):
+        return _of_validation(cast("RequestValidationError", error))
     if isinstance(error, HTTPException):
         return _of_http(error)
     code = getattr(error, "code", "INTERNAL")

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import logging
+import sys
 from dataclasses import dataclass
+from types import ModuleType
 from typing import Annotated
 
 import pytest
@@ -207,3 +209,9 @@ def test_an_error_tells_the_facts_it_knows(client: Client) -> None:
         "members": {"l_shipmode": ["FOB"]},
         "retryable": True,
     }
+
+
+def test_an_error_has_its_problem_while_another_thread_imports_fastapi(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A module is in `sys.modules` before it has its names."""
+    monkeypatch.setitem(sys.modules, "fastapi.exceptions", ModuleType("fastapi.exceptions"))
+    assert problem_of(ServiceUnavailableError("The database is closed.")).code == "SERVICE_UNAVAILABLE"

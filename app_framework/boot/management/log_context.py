@@ -70,11 +70,11 @@ def current_request_fields() -> Mapping[str, str]:
     """Return the known values of ``request_id``, ``trace_id`` and ``span_id``.
 
     Those of the current span of OpenTelemetry take precedence over those that the client sent. There can be one only if
-    the library was imported.
+    the library was imported. While another thread imports it, its module is incomplete.
     """
     fields = _REQUEST.get() or {}
-    tracing = sys.modules.get("opentelemetry.trace")
-    span = tracing.get_current_span().get_span_context() if tracing is not None else None
+    current = getattr(sys.modules.get("opentelemetry.trace"), "get_current_span", None)
+    span = current().get_span_context() if current is not None else None
     if span is None or not span.is_valid:
         return fields
     return {**fields, "trace_id": f"{span.trace_id:032x}", "span_id": f"{span.span_id:016x}"}

@@ -11,6 +11,7 @@ import time
 import weakref
 from collections.abc import Iterator
 from pathlib import Path
+from types import ModuleType
 
 import pytest
 
@@ -52,6 +53,15 @@ def lines(capsys: pytest.CaptureFixture[str]) -> list[str]:
     captured = capsys.readouterr()
     assert captured.out == ""
     return captured.err.splitlines()
+
+
+def test_a_line_is_written_while_another_thread_imports_opentelemetry(
+    shop: LoggingSystem, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A module is in `sys.modules` before it has its names."""
+    monkeypatch.setitem(sys.modules, "opentelemetry.trace", ModuleType("opentelemetry.trace"))
+    log.warning("no orders left")
+    assert lines(capsys)[0].endswith("no orders left")
 
 
 def test_a_line_says_when_how_bad_whose_where_and_what(shop: LoggingSystem, capsys: pytest.CaptureFixture[str]) -> None:
