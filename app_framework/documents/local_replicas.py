@@ -97,6 +97,7 @@ class LocalReplicas:
             nodes.name, folder, messenger, lambda: nodes.new_log(nodes.name), registry.change, is_durable=is_durable
         )
         self._changed: dict[str, asyncio.Event] = {}
+        self._failures: dict[str, str] = {}  # why a replica is not what its record says, by database
         self._followers: dict[str, set[asyncio.Event]] = {}
         self._close_service: list[Callable[[], Awaitable[object]]] = []
         self._tasks = BackgroundTasks("document databases")
@@ -121,6 +122,13 @@ class LocalReplicas:
             await close()
         for name in tuple(self.all):
             await self._close(name)
+
+    def is_opening(self, name: str) -> bool:
+        """Return whether this node has the only file of a database, and is about to serve it."""
+        if name in self.served or name in self._failures or not self._registry.has(name):
+            return False
+        first, *others = self._registry.records[name].members
+        return first.node == self._node and not any(each.exists for each in others)
 
     def _ends(self) -> list[int]:
         """Return the number of the last change of each file."""
@@ -153,23 +161,25 @@ class LocalReplicas:
 
     async def _maintain(self, name: str) -> None:
         """Make the replica of this node what the record says, whenever the record changes."""
-        changed, logged = self._changed[name], ""
+        changed = self._changed[name]
         while True:
             await changed.wait()
             changed.clear()
             if name not in self._registry.records:
                 del self._changed[name]
+                self._failures.pop(name, None)
                 return
             try:
                 await self._follow_record(self._registry.records[name])
-                logged = ""
+                self._failures.pop(name, None)
                 continue
-            except (FrameworkError, UserError, OSError) as error:
-                if str(error) != logged:
-                    logged = str(error)
+            except Exception as error:
+                if not isinstance(error, FrameworkError | UserError | OSError):
+                    _logger.exception("the copy of database %r on this node cannot be maintained", name)
+                elif str(error) != self._failures.get(name):
                     _logger.info("database %r is not complete on this node yet: %s", name, error)
-            except Exception:
-                _logger.exception("the copy of database %r on this node cannot be maintained", name)
+                self._failures[name] = str(error)
+            self._registry.progress.set()
             await wait_briefly(changed, RETRY_S)
             changed.set()
 

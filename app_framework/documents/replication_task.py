@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
 
@@ -62,21 +62,15 @@ class NextBatch:
     content: asyncio.Future[ReplicationBatch]
 
 
+@dataclass(eq=False, repr=False)
 class ReplicationSender:
-    """Sends documents to another database, one batch at a time. While one is on its way, the next one is read.
+    """Sends documents to another database, one batch at a time. While one is on its way, the next one is read."""
 
-    Args:
-        target: the database.
-        query: the documents; an empty query for all.
-        http: sends the requests.
-    """
-
-    def __init__(self, target: ReplicationTarget, query: DocumentQuery, http: OutgoingHttp) -> None:
-        self._target = target
-        self._query = query
-        self._http = http
-        self._position: DestinationState | None = None
-        self._next: NextBatch | None = None
+    target: ReplicationTarget  # the database
+    query: DocumentQuery  # the documents; an empty query for all
+    http: OutgoingHttp  # sends the requests
+    _position: DestinationState | None = field(default=None, init=False)
+    _next: NextBatch | None = field(default=None, init=False)
 
     async def send(self, database: DocumentDatabase, record: TaskRecord, now: str) -> tuple[TaskRecord, bool]:
         """Send the next documents. Returns the record after them, and whether these were all.
@@ -97,7 +91,7 @@ class ReplicationSender:
         batch = await former.content
         if not batch.is_last:
             self._next = self._read(database.file, batch.progress, position)
-        known = batch.progress.known if self._query == DocumentQuery() else EMPTY
+        known = batch.progress.known if self.query == DocumentQuery() else EMPTY
         if batch.documents or not position.known.covers(known):
             answer = await self._store(database, position, batch.content)
             position = DestinationState(position.url, position.replica, ChangeVector.parse(str(answer["known"])))
@@ -108,7 +102,7 @@ class ReplicationSender:
     def _read(self, file: DatabaseFile, progress: ReadDocuments, position: DestinationState) -> NextBatch:
         """Begin to read documents. What the destination gets meanwhile is at most sent twice."""
         content = asyncio.get_running_loop().run_in_executor(
-            QUERY_THREADS, read_for_replica, file, self._query, progress, position.known
+            QUERY_THREADS, read_for_replica, file, self.query, progress, position.known
         )
         content.add_done_callback(lambda read: read.cancelled() or read.exception())  # it may not be needed any more
         return NextBatch(file, progress, position.replica, content)
@@ -118,7 +112,7 @@ class ReplicationSender:
 
         A replica may lack documents that another one of its database had accepted, before it was lost.
         """
-        if self._query != DocumentQuery():
+        if self.query != DocumentQuery():
             return record.progress
         known = record.progress.known
         if position.known.covers(known) and position.replica == record.replica:
@@ -128,7 +122,7 @@ class ReplicationSender:
     async def _find(self) -> DestinationState:
         """Return the position of the first node that answers."""
         reasons = []
-        for url in self._target.urls:
+        for url in self.target.urls:
             try:
                 answer = await self._request("GET", url, "")
                 found = _accepted(url, answer)
@@ -157,8 +151,8 @@ class ReplicationSender:
     async def _request(
         self, method: str, url: str, path: str, content: bytes | AsyncIterator[bytes] = b""
     ) -> HttpAnswer:
-        target = self._target
-        return await self._http.send(
+        target = self.target
+        return await self.http.send(
             method,
             f"{url}/databases/{target.database}/replication{path}",
             content=content,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.document import document_text, metadata_text, with_metadata
@@ -42,21 +42,15 @@ class WebhookStep:
     refused: tuple[str, RefusedDocument] | None = None  # the document that is set aside, and why
 
 
+@dataclass(eq=False, repr=False)
 class WebhookSender:
-    """Sends documents to an address.
+    """Sends documents to an address."""
 
-    Args:
-        target: the address.
-        query: the documents.
-        http: sends the requests.
-    """
-
-    def __init__(self, target: WebhookTarget, query: DocumentQuery, http: OutgoingHttp) -> None:
-        self._target = target
-        self._query = query
-        self._http = http
-        self._failures = 0
-        self._singles = 0  # the number of documents that are sent alone, to find the one that is refused
+    target: WebhookTarget  # the address
+    query: DocumentQuery  # the documents
+    http: OutgoingHttp  # sends the requests
+    _failures: int = field(default=0, init=False)
+    _singles: int = field(default=0, init=False)  # the number of documents that are sent alone, to find a refused one
 
     async def send(self, database: DocumentDatabase, record: TaskRecord, now: str) -> WebhookStep:
         """Send the next documents.
@@ -64,11 +58,11 @@ class WebhookSender:
         Raises:
             DeliveryError: the receiver takes no documents now.
         """
-        size = 1 if self._singles else self._target.size
+        size = 1 if self._singles else self.target.size
         batch = await in_query_thread(
             read_batch,
             database.file,
-            self._query,
+            self.query,
             record.progress,
             size=size,
             chars_max=CHARS_MAX,
@@ -108,7 +102,7 @@ class WebhookSender:
         if answer.is_success:
             return None
         if answer.status in _BUSY | _OF_THE_ADDRESS:
-            raise DeliveryError(f"{self._target.shown_url}: {answer}")
+            raise DeliveryError(f"{self.target.shown_url}: {answer}")
         return _refusal(answer, now)
 
     def _check(self, answer: HttpAnswer) -> None:
@@ -120,9 +114,9 @@ class WebhookSender:
         is_of_the_address = answer.status in _BUSY | _OF_THE_ADDRESS or answer.status < 400
         if not is_of_the_address and answer.status >= 500:
             self._failures += 1
-            is_of_the_address = self._failures < self._target.attempts
+            is_of_the_address = self._failures < self.target.attempts
         if is_of_the_address:
-            raise DeliveryError(f"{self._target.shown_url}: {answer}")
+            raise DeliveryError(f"{self.target.shown_url}: {answer}")
 
     async def _post(self, database: str, task: str, documents: Sequence[str]) -> HttpAnswer:
         """Send documents. The same documents have the same key, from which a receiver sees that they come again."""
@@ -130,11 +124,11 @@ class WebhookSender:
             f'{{"database":{quoted(database)},"task":{quoted(task)},"documents":[{",".join(documents)}]}}'.encode()
         )
         headers = {
-            **self._target.headers,
+            **self.target.headers,
             "Content-Type": "application/json",
             "Idempotency-Key": hashlib.sha256(content).hexdigest()[:32],
         }
-        return await self._http.send("POST", self._target.urls[0], content=content, headers=headers)
+        return await self.http.send("POST", self.target.urls[0], content=content, headers=headers)
 
 
 def _refusal(answer: HttpAnswer, now: str) -> RefusedDocument:

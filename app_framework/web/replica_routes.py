@@ -84,7 +84,10 @@ def on_replica(handle: Handler) -> Handler:
 
     async def answer(request: Request) -> Response:
         databases: DocumentDatabases = await _find_databases(request)
-        record = databases.record(request.path_params["database"])
+        name = request.path_params["database"]
+        if databases.local.is_opening(name):  # another node may have told the client that it was created
+            await databases.registry.until(lambda: not databases.local.is_opening(name))
+        record = databases.record(name)
         member = record.member(databases.node)
         takes_any_copy = _takes_any_copy(request)
         if record.name in databases and (takes_any_copy or (member is not None and member.state == "member")):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -16,7 +17,7 @@ from app_framework.cluster.local_store import LocalConsensusStore
 from app_framework.testing import ContextRunner
 from app_framework.web import WebApp, database_forwarder
 from tests.certificates import Certificates
-from tests.web.document_nodes import DocumentCluster, document_nodes, until
+from tests.web.document_nodes import DEADLINE_S, DocumentCluster, document_nodes, until
 
 Nodes = DocumentCluster
 STRANGE_ID = "users/%25 é/7 a+b?"
@@ -200,3 +201,26 @@ def test_a_silent_node_is_left_out(nodes: DocumentCluster, monkeypatch: pytest.M
         assert refused.status_code == 503
         assert refused.json()["members"]["a"]["reason"] == "it does not answer in time; the change may be stored there"
         assert nodes["b"].databases["Quiet"].read(id_) is None
+
+
+@pytest.mark.parametrize("asked", ["a", "b"])
+def test_a_database_that_another_node_has_just_created_takes_a_document(
+    tmp_path: Path, asked: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The cluster learns of the first file before its node has saved the record, which takes long on a busy disk."""
+    with document_nodes(tmp_path, "a", "b") as nodes:
+        registry, requested = nodes["b"].databases.registry, threading.Event()
+        save_now, look_up = registry.save_now, registry.look_up
+
+        async def save_after_a_request() -> None:
+            await asyncio.to_thread(requested.wait, DEADLINE_S)
+            await save_now()
+
+        async def note_request(name: str) -> None:
+            await look_up(name)
+            asyncio.get_running_loop().call_soon(requested.set)
+
+        monkeypatch.setattr(registry, "save_now", save_after_a_request)
+        monkeypatch.setattr(registry, "look_up", note_request)
+        assert nodes["a"].http.post("/databases", json={"name": "Spade", "members": ["b"]}).status_code == 201
+        assert nodes[asked].http.put("/databases/Spade/docs/users/1", json={"Name": "Ada"}).status_code == 201
