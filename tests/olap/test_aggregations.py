@@ -113,7 +113,7 @@ def test_without_rows_counts_are_0_and_everything_else_is_null(tmp_path: Path) -
         ("float", [0.5, 2.0**20, -1.0]),
     ],
 )
-def test_every_aggregation_takes_the_ends_of_a_type(
+def test_every_aggregation_takes_the_ends_of_narrow_types(
     kind: str, values: list[object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The answer is the same from rows, from an aggregate, over nodes with one row each, and as naive SQL."""
