@@ -78,6 +78,13 @@ class PartitionRecord:
         """Return the next record with an epoch that no lost state has used; see `EPOCHS_LEFT_OUT`."""
         return self.change(epoch=max(self.epoch, after) + 2 + secrets.randbelow(EPOCHS_LEFT_OUT), **changes)
 
+    def leap_over(self, forgotten: PartitionRecord) -> PartitionRecord:
+        """Return the next record after a later one that the consensus store has forgotten."""
+        # A lone owner leaps before it writes again. Until then, the later replicas have every write; it may be gone.
+        is_unchanged = len(self.active) == 1 and forgotten.epoch <= self.epoch + 1
+        later = (each for each in forgotten.active if is_unchanged and each[0] != self.owner[0])
+        return self.leap(after=forgotten.epoch, active=(*self.active, *later))
+
     def as_json(self) -> list[Any]:
         """Return the record as a list for JSON."""
         return [self.revision, self.epoch, [list(each) for each in self.active], list(self.nodes)]

@@ -228,7 +228,7 @@ class TableRegistry:
         if known.revision > record.revision:
             self.records[record.name] = replace(known, revision=record.revision)  # later revisions count again
         pairs = zip(record.partitions, known.partitions, strict=True)
-        newest = (each if each.order >= former.order else each.leap(after=former.epoch) for each, former in pairs)
+        newest = (each if each.order >= former.order else each.leap_over(former) for each, former in pairs)
         return replace(record, partitions=tuple(newest))
 
     # -- following the records -----------------------------------------------------------------------------------------

@@ -234,6 +234,35 @@ def test_a_table_that_the_consensus_store_has_forgotten_gets_its_record_again(tm
     simulate(main)
 
 
+@pytest.mark.parametrize("order", ["ab", "ba"])
+def test_a_table_goes_on_although_the_store_names_only_a_file_that_is_gone(tmp_path: Path, order: str) -> None:
+    """The store gets the record back from a copy that was saved just after the table was created."""
+
+    async def main() -> None:
+        async with hive(tmp_path, "ab", copies=2, partitions=6, storage="disk") as nodes:
+            await stop_all(nodes)
+            restore = await snapshot(nodes, "a")
+            await nodes.start("a")
+            await write(nodes, "old")
+            former, gone = await nodes.store.entries(), nodes.partitions()[0].owner
+            await nodes.start("b")
+            await nodes.until(nodes.is_stable)
+            await write(nodes, "new")
+            await stop_all(nodes)
+            restore()
+            nodes.store = LocalConsensusStore(None)
+            for entry in former:
+                await nodes.store.create(entry.key, entry.value)
+            for node in order:
+                await nodes.start(node)
+            await nodes.until(lambda: all("entries" in node.records for node in nodes.nodes.values()))
+            await nodes.until(lambda: nodes.is_stable() and all(gone not in each.active for each in nodes.partitions()))
+            for node in nodes.nodes.values():
+                assert [await value(node, key) for key in KEYS] == ["new"] * len(KEYS)
+
+    simulate(main)
+
+
 def test_databases_go_on_although_the_consensus_store_is_older(tmp_path: Path) -> None:
     """The store is on the disk of the first of two nodes. One database is newer than its earlier copy."""
 
