@@ -33,6 +33,7 @@ DEBIAN_PYTHON = Path("/usr/bin/python3")
 LIBREOFFICE = (
     Path("/usr/bin/soffice"),
     Path("/usr/lib/libreoffice/program/libpostgresql-sdbclo.so"),
+    Path("/usr/lib/libreoffice/program/libdbaxmllo.so"),
     Path("/usr/lib/python3/dist-packages/uno.py"),
 )
 
@@ -165,7 +166,7 @@ def test_odbc_lists_cubes_and_reads_them_in_parts(port: int) -> None:
 
 def test_a_sheet_of_libreoffice_gets_numbers_and_dates(port: int, tmp_path: Path) -> None:
     if not all(file.exists() for file in LIBREOFFICE):
-        pytest.skip("needs LibreOffice: apt-get install libreoffice-calc libreoffice-sdbc-postgresql python3-uno")
+        pytest.skip("needs LibreOffice: apt-get install libreoffice-{base,calc,sdbc-postgresql} python3-uno")
     first = date(2024, 1, 4)
     query = f"""
         SELECT day, city, MEASURE(customers) AS customers, MEASURE(revenue) AS revenue
