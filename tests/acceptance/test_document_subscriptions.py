@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.cluster import jetstream_store
 from tests.acceptance.cluster import cluster, until
 from tests.acceptance.documents import QUICK, create, until_members
 from tests.acceptance.processes import clean_environ
@@ -70,10 +69,7 @@ def test_nothing_is_skipped_or_acknowledged_twice_while_workers_and_nodes_die(tm
             for name in ("node2", "node3"):
                 nodes[name].kill_machine()
             listing = "/databases/Shop/subscriptions/billing"
-            wait_s = jetstream_store.TIMEOUT_S + 1  # the node refuses when the store has not answered in its time
-            until(
-                lambda: first.get(listing, timeout=wait_s).status_code == 503, "no decision is possible", nodes.describe
-            )
+            until(lambda: first.get(listing).status_code == 503, "no decision is possible", nodes.describe)
             # The first answer may be TIMEOUT: the change was sent, and nobody knows what became of it.
             until(
                 lambda: (
