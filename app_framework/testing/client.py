@@ -92,10 +92,10 @@ class _LoopTransport(httpx.BaseTransport):
         return httpx.Response(answer.status_code, headers=answer.headers, stream=body)
 
 
-def _auth(auth: tuple[str, str] | None, token: str | None) -> httpx.Auth | tuple[str, str] | None:
+def _auth(auth: tuple[str, str] | None, token: str | None) -> httpx.Auth | None:
     if auth and token:
         raise ValueError("a client has either auth or a token")
-    return BearerAuth(token) if token else auth or None
+    return BearerAuth(token) if token else httpx.BasicAuth(*auth) if auth else None
 
 
 def _transport(context: ApplicationContext) -> httpx.ASGITransport:
