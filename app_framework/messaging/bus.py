@@ -91,7 +91,7 @@ class Bus(Protocol):
     async def subscribe(
         self, subject: str, handler: Handler, *, queue: str = "", pending_max: int = 65_536
     ) -> Subscription:
-        """Call a handler with every message on a subject, one after the other. Later sends do not overtake this call.
+        """Call a handler with every message on a subject, one after the other. This begins before the next `publish`.
 
         Args:
             subject: the subject. ``*`` stands for one word, ``>`` at the end for one or more words.

@@ -79,8 +79,8 @@ class PartitionRecord:
         return self.change(epoch=max(self.epoch, after) + 2 + secrets.randbelow(EPOCHS_LEFT_OUT), **changes)
 
     def leap_over(self, forgotten: PartitionRecord) -> PartitionRecord:
-        """Return the next record after a later one that the consensus store has forgotten."""
-        # A lone owner leaps before it writes again. Until then, the later replicas have every write; it may be gone.
+        """Return the next record after a forgotten one. Its replicas stay active, as the owner's file may be gone."""
+        # They have every write only if the owner was alone and has not leapt since, which it does before it writes.
         is_unchanged = len(self.active) == 1 and forgotten.epoch <= self.epoch + 1
         later = (each for each in forgotten.active if is_unchanged and each[0] != self.owner[0])
         return self.leap(after=forgotten.epoch, active=(*self.active, *later))

@@ -35,8 +35,8 @@ class FormatTraits:
     # settings, a name for messages and the known columns. The values are those of JSON, with a `JsonNumber` for each
     # fraction, and texts in ISO 8601 for dates. They decide the types of the columns, not a schema in the file.
     objects: str = ""
-    # `module:function` that returns the size of a file without its own compression, so that bodies keep their limit.
-    # It receives the path and the limit, above which it may stop. The reader refuses damaged files, not this one.
+    # `module:function` that returns the unpacked size of a file, given its path and the limit of bodies. It may stop
+    # above the limit, must not keep the content in memory, and leaves it to the reader to refuse damaged files.
     unpacked_size: str = ""
     marks: tuple[bytes, ...] = ()  # the first bytes of files, if they always have the same
 
