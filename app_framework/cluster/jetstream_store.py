@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-from collections.abc import AsyncGenerator, Callable, Collection, Coroutine, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Collection, Coroutine, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Any, TypeVar
@@ -42,7 +42,7 @@ from app_framework.cluster.jetstream_api import (
     group_members,
 )
 from app_framework.cluster.jetstream_write import WriteCall, operation_id
-from app_framework.cluster.retry_backoff import RetryBackoff
+from app_framework.cluster.retry_backoff import NOT_SENT_WAIT_S, RetryBackoff
 from app_framework.cluster.store import VALUE_BYTES_MAX, Change, ConsensusStore, Entry, check_key
 from app_framework.cluster.stream_follower import StreamFollower, WatchProgress
 from app_framework.messaging.errors import PayloadTooLargeError
@@ -52,10 +52,6 @@ T = TypeVar("T")
 
 TIMEOUT_S = 5.0
 """The time after which a call gives up."""
-ATTEMPT_S = 1.0
-LEADER_WAIT_S = 0.5
-"""Time for which a call waits for a leader. A leader that stops in order hands over within 40 ms, an election takes
-seconds."""
 DUPLICATE_WINDOW_S = 120
 DELETIONS_KEPT_S = 24 * 3600
 """Time for which deletions are kept. A watcher that was away for longer finds them by its next listing."""
@@ -284,7 +280,7 @@ class JetStreamConsensusStore(ConsensusStore):
                 call.is_doubtful = True
                 await backoff.pause(UnknownOutcomeError(key))
             except NotSentError as error:
-                await backoff.pause(call.failure(error), None if call.is_doubtful else LEADER_WAIT_S)
+                await backoff.pause(call.failure(error), None if call.is_doubtful else NOT_SENT_WAIT_S)
             except RefusedError as error:
                 if error.number in _WRONG:
                     written = await self._resolve(call, subject, backoff)
@@ -298,7 +294,7 @@ class JetStreamConsensusStore(ConsensusStore):
 
     async def _mark(self, backoff: RetryBackoff) -> int:
         """Write a mark through the majority, and return its revision."""
-        return (await self._repeated(lambda: self._publish(self._marks, b"", {}, backoff), backoff)).revision
+        return (await backoff.repeated(lambda: self._publish(self._marks, b"", {}, backoff))).revision
 
     async def _resolve(self, call: WriteCall, subject: str, backoff: RetryBackoff) -> int | None:
         """Find out why the subject has another revision than the call expected.
@@ -354,8 +350,13 @@ class JetStreamConsensusStore(ConsensusStore):
 
     async def _last(self, subject: str, backoff: RetryBackoff) -> Stored | None:
         """Return the last message of a subject from the leader. It may be outdated."""
+
+        def attempt() -> Awaitable[Stored | None]:
+            self._check_open()
+            return self._api.last(subject, timeout_s=backoff.attempt_s)
+
         try:
-            found = await self._repeated(lambda: self._api.last(subject, timeout_s=backoff.attempt_s), backoff)
+            found = await backoff.repeated(attempt)
         except RefusedError as error:
             raise NoQuorumError(error.reason) from error
         self._learn(found)
@@ -369,24 +370,12 @@ class JetStreamConsensusStore(ConsensusStore):
         headers = {EXPECTED: str(found.revision if found else 0), EXPECTED_SUBJECT: subject}
         while True:
             try:
-                mark = await self._repeated(lambda: self._publish(self._marks, b"", headers, backoff), backoff)
-                return mark.revision
+                return (await backoff.repeated(lambda: self._publish(self._marks, b"", headers, backoff))).revision
             except RefusedError as error:
                 if error.number == WRONG_LAST_SEQUENCE:
                     return 0
                 # Another mark for the same entry is being written. Without a majority that does not end.
                 await backoff.pause(NoQuorumError("the voting servers do not confirm what was read"))
-
-    async def _repeated(self, call: Callable[[], Coroutine[Any, Any, T]], backoff: RetryBackoff) -> T:
-        """Repeat a call that may be done twice until it succeeds, is refused, or the time is over."""
-        while True:
-            self._check_open()
-            try:
-                return await call()
-            except NoAnswerError as error:
-                await backoff.pause(NoQuorumError(f"no voting server answers ({error})"))
-            except NotSentError as error:
-                await backoff.pause(error, LEADER_WAIT_S)
 
     async def _listing(self, prefix: str, mark: int) -> tuple[dict[str, Stored], int]:
         """Return the newest message of every key at one moment not before a mark, and the position of that moment.
@@ -442,7 +431,7 @@ class JetStreamConsensusStore(ConsensusStore):
         return (self._subject(prefix), f"{self._subject(prefix)}.>") if prefix else (f"{self._entries}>",)
 
     def _backoff(self) -> RetryBackoff:
-        return RetryBackoff(self.timeout_s, ATTEMPT_S)
+        return RetryBackoff(self.timeout_s, "no voting server answers")
 
     def _check_open(self) -> None:
         if self._closed:

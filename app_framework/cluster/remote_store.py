@@ -10,9 +10,9 @@ import asyncio
 import contextvars
 import logging
 import secrets
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from typing_extensions import override
 
@@ -26,7 +26,7 @@ from app_framework.cluster.errors import (
     UnknownOutcomeError,
 )
 from app_framework.cluster.local_store import LocalConsensusStore
-from app_framework.cluster.retry_backoff import RetryBackoff
+from app_framework.cluster.retry_backoff import NOT_SENT_WAIT_S, RetryBackoff
 from app_framework.cluster.store import Change, ConsensusStore, Entry, check_key
 from app_framework.cluster.store_watch import StoreWatch
 from app_framework.cluster.store_wire import (
@@ -43,13 +43,9 @@ from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
 
 logger = logging.getLogger(__name__)
-T = TypeVar("T")
 
 TIMEOUT_S = 5.0
 """The time after which a call gives up."""
-ATTEMPT_S = 1.0
-HOLDER_WAIT_S = 0.5
-"""Time for which a call waits for a holder that does not respond."""
 HEARD_S = 0.02
 """The time after an answer in which a write does not ask first whether the holder is there."""
 LISTING_S = 3.0
@@ -190,7 +186,7 @@ class RemoteConsensusStore(ConsensusStore):
         if asyncio.get_running_loop().time() > self._heard_s + HEARD_S:
             # A holder that stands still would find the write later, and make it although the caller has given up.
             question = Record({"do": "get", "key": key}).encoded()
-            await self._repeated(lambda: self._ask(question, backoff), backoff)
+            await backoff.repeated(lambda: self._ask(question, backoff))
         while True:
             try:
                 return int((await self._ask(request, backoff)).head["revision"])
@@ -202,25 +198,15 @@ class RemoteConsensusStore(ConsensusStore):
                 failure = UnknownOutcomeError(key) if doubtful else error
                 if not isinstance(error, NotSentError):
                     raise failure from error
-                await backoff.pause(failure, None if doubtful else HOLDER_WAIT_S)
+                await backoff.pause(failure, None if doubtful else NOT_SENT_WAIT_S)
 
     async def _request(self, head: Mapping[str, object]) -> Record:
         request, backoff = Record(head).encoded(), self._backoff()
-        return await self._repeated(lambda: self._ask(request, backoff), backoff)
+        return await backoff.repeated(lambda: self._ask(request, backoff))
 
     async def _list_records(self, head: Mapping[str, object]) -> list[Record]:
         request = Record(head).encoded()
-        return await self._repeated(lambda: self._collect(request), self._backoff())
-
-    async def _repeated(self, call: Callable[[], Coroutine[Any, Any, T]], backoff: RetryBackoff) -> T:
-        """Repeat a call that changes nothing until it succeeds or the time is over."""
-        while True:
-            try:
-                return await call()
-            except NotSentError as error:
-                await backoff.pause(error, HOLDER_WAIT_S)
-            except NoAnswerError as error:
-                await backoff.pause(NoQuorumError(f"node {self.node_id!r}, which holds the decisions: {error}"))
+        return await self._backoff().repeated(lambda: self._collect(request))
 
     async def _ask(self, question: bytes, backoff: RetryBackoff) -> Record:
         self._check_open()
@@ -263,7 +249,7 @@ class RemoteConsensusStore(ConsensusStore):
                         yield checked(record)
 
     def _backoff(self) -> RetryBackoff:
-        return RetryBackoff(self.timeout_s, ATTEMPT_S)
+        return RetryBackoff(self.timeout_s, f"node {self.node_id!r}, which holds the decisions")
 
     def _check_open(self) -> None:
         if self._closed:

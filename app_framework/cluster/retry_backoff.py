@@ -4,7 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
+from app_framework.cluster.errors import NoAnswerError, NoQuorumError, NotSentError
+
+T = TypeVar("T")
+
+ATTEMPT_S = 1.0
+NOT_SENT_WAIT_S = 0.5
+"""Time for which a call waits for a receiver. A leader that stops hands over in 40 ms, an election takes seconds."""
 FIRST_PAUSE_S = 0.002
 LONGEST_PAUSE_S = 0.2
 
@@ -14,20 +23,30 @@ class RetryBackoff:
 
     Args:
         timeout_s: the time for all attempts together.
-        attempt_s: the time for one attempt.
+        unanswered: the reason for a refusal if no answer came. The last failure is added to it.
     """
 
-    def __init__(self, timeout_s: float, attempt_s: float) -> None:
+    def __init__(self, timeout_s: float, unanswered: str) -> None:
         self._loop = asyncio.get_running_loop()
         self._timeout_s = timeout_s
-        self._attempt_s = attempt_s
+        self._unanswered = unanswered
         self._began_s = self._loop.time()
         self._pause_s = FIRST_PAUSE_S
 
     @property
     def attempt_s(self) -> float:
         """The time limit of the next attempt."""
-        return min(self._attempt_s, max(0.001, self._began_s + self._timeout_s - self._loop.time()))
+        return min(ATTEMPT_S, max(0.001, self._began_s + self._timeout_s - self._loop.time()))
+
+    async def repeated(self, call: Callable[[], Awaitable[T]]) -> T:
+        """Repeat a call that may be done twice until it succeeds, is refused, or the time is over."""
+        while True:
+            try:
+                return await call()
+            except NoAnswerError as error:
+                await self.pause(NoQuorumError(f"{self._unanswered}: {error}"))
+            except NotSentError as error:
+                await self.pause(error, NOT_SENT_WAIT_S)
 
     async def pause(self, failure: Exception, limit_s: float | None = None) -> None:
         """Wait before the next attempt, longer each time.
@@ -42,6 +61,3 @@ class RetryBackoff:
             raise failure
         self._pause_s = min(2 * self._pause_s, LONGEST_PAUSE_S)
         await asyncio.sleep(wait_s)
-
-    def __repr__(self) -> str:
-        return f"<RetryBackoff {self._loop.time() - self._began_s:.3f} of {self._timeout_s:g} s>"
