@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from app_framework.cluster.store_follower import StoreFollower
 
 T = TypeVar("T")
+MAJORITY_CHECK_S = 0.5
 
 Listener = Callable[[ClusterView], None]
 MakeAgent = Callable[[Callable[[ClusterView], None], Callable[[], Awaitable[None]]], "ClusterAgent"]
@@ -131,8 +132,10 @@ class ClusterNode(ClusterService, ClusterFeatures):
         session = self._agent.session if self._agent is not None else None
         return session.registry_store.follower if session is not None else None
 
-    async def with_store(self, work: Callable[[ConsensusStore], Awaitable[T]]) -> T:
+    async def with_store(self, work: Callable[[ConsensusStore], Awaitable[T]], *, is_read: bool = True) -> T:
         """Run a function with the consensus store of the node's cluster, on the loop of the membership service.
+
+        A read ends when the node notices that the majority is gone. Only the store knows what became of a write.
 
         Raises:
             NoQuorumError: the node has no cluster, or no majority can be reached.
@@ -141,10 +144,16 @@ class ClusterNode(ClusterService, ClusterFeatures):
         async def there(agent: ClusterAgent) -> T:
             if agent.session is None:
                 raise NoQuorumError(str(agent.ready_reason()))
+            status, call = agent.session.status, asyncio.ensure_future(work(agent.session.registry_store.store))
             try:
-                return await work(agent.session.registry_store.store)
+                while is_read and not (await asyncio.wait({call}, timeout=MAJORITY_CHECK_S))[0]:
+                    if refusal := status.no_majority():
+                        raise refusal
+                return await call
             except NoQuorumError as error:  # the store knows its servers, but not what restores them
-                raise agent.session.status.no_majority() or error from None
+                raise status.no_majority() or error from None
+            finally:
+                call.cancel()
 
         return await self._call(there)
 

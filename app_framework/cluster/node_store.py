@@ -100,9 +100,9 @@ class NodeConsensusStore(FollowedStore):
                 copy.take(Change(key, value, new))
             return new
 
-        return await self._with(written)
+        return await self._with(written, is_read=False)
 
-    async def _with(self, work: Callable[[ConsensusStore], Awaitable[T]]) -> T:
+    async def _with(self, work: Callable[[ConsensusStore], Awaitable[T]], *, is_read: bool = True) -> T:
         """Run a function with the present store, again if the store has moved or its servers choose a leader.
 
         Writes have an id, by which the store recognises one that was done although its answer was lost.
@@ -112,7 +112,7 @@ class NodeConsensusStore(FollowedStore):
         while True:
             self._check_open()
             try:
-                return await self._node.with_store(work)
+                return await self._node.with_store(work, is_read=is_read)
             except StoreMovedError:
                 failure: ServiceUnavailableError = NoQuorumError("the decisions move to another store")
                 may_wait = loop.time() < began_s + MOVE_S

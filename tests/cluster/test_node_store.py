@@ -264,6 +264,49 @@ def test_without_a_majority_writes_are_refused_as_soon_as_that_is_known(tmp_path
     run(tmp_path, scenario)
 
 
+@pytest.mark.parametrize("method", ["get", "entries", "read", "barrier"])
+def test_a_read_ends_when_the_node_notices_that_the_majority_is_gone(tmp_path: Path, method: str) -> None:
+    async def scenario(nodes: World) -> None:
+        await nodes.trio()
+        session, loop, ended = nodes.agents["a"].session, asyncio.get_running_loop(), asyncio.Event()
+        assert session is not None
+
+        async def unanswered(*_: object) -> None:
+            try:
+                await asyncio.Event().wait()
+            finally:
+                ended.set()
+
+        setattr(session.registry_store.store, method, unanswered)
+        arguments = {"read": [["x"]], "barrier": []}.get(method, ["x"])
+        reading = asyncio.ensure_future(getattr(store_of(nodes.agents["a"]), method)(*arguments))
+        nodes.network.split({"a"})
+        await nodes.until(lambda: not nodes.agents["a"].view().quorum.holds)
+        noticed_s = loop.time()
+        assert "Start b" in str(await refused(asyncio.wait_for(reading, 60)))
+        assert loop.time() - noticed_s < 1
+        await asyncio.wait_for(ended.wait(), 1)
+
+    run(tmp_path, scenario)
+
+
+def test_a_slow_read_goes_on_while_there_is_a_majority(tmp_path: Path) -> None:
+    async def scenario(nodes: World) -> None:
+        await nodes.trio()
+        session, store = nodes.agents["a"].session, store_of(nodes.agents["a"])
+        assert session is not None
+        revision, entries = await store.create("x", b"1"), session.registry_store.store.entries
+
+        async def slowly(prefix: str = "") -> Any:
+            await asyncio.sleep(4)
+            return await entries(prefix)
+
+        session.registry_store.store.entries = slowly  # type: ignore[method-assign]
+        assert [entry.revision for entry in await store.entries("x")] == [revision]
+
+    run(tmp_path, scenario)
+
+
 def test_a_write_whose_answer_was_lost_is_sent_again_and_done_once(tmp_path: Path) -> None:
     async def scenario(nodes: World) -> None:
         await nodes.trio()
