@@ -80,8 +80,7 @@ class Attempt:
 
     url: str  # the URL of the node
     left_s: float  # the time that is left for the request
-    # The time after which a silent node is checked, and the time that it has for the check; None to wait for it.
-    silence_s: float | None = None
+    silence_s: float | None = None  # the time that a silent node has for a check; None to wait for the node
 
 
 class NodeFailedError(Exception):
@@ -122,8 +121,8 @@ class FailoverClient:
 
     topology_path = "/api/cluster"
     revision_header = "x-cluster-epoch"
-    silence_s = 3.0
-    """The time after which a node that has not answered is checked, and the time that it has for the check."""
+    silence_s, patience = 3.0, 1.0
+    """The time that a silent node has for a check, and the share of this time that passes before the first check."""
     connect_s_max = 3.0
     """The longest time to wait for a connection."""
 
@@ -305,7 +304,7 @@ class FailoverClient:
         """Send a request, and leave the node if it does not answer short requests either."""
         if attempt.silence_s is None:
             return await self._send(request, attempt)
-        sending, pause_s = asyncio.create_task(self._send(request, attempt)), attempt.silence_s
+        sending, pause_s = asyncio.create_task(self._send(request, attempt)), attempt.silence_s * self.patience
         try:
             while not (await asyncio.wait({sending}, timeout=pause_s))[0]:
                 if await self._probe(attempt.url, attempt.silence_s) is None and not sending.done():

@@ -12,6 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from app_framework.client import AnswerLostError, ProblemError, UnreachableError
+from app_framework.client.documents.http_access import HttpAccess
 from app_framework.client.failover import HOPS_MAX, FailoverClient, Request, Settings
 from app_framework.client.topology import NodeTopology, TopologyCache
 from app_framework.testing.virtual_time import run_virtually
@@ -144,6 +145,25 @@ def test_a_slow_node_keeps_a_query_and_a_frozen_one_loses_it(tmp_path: Path) -> 
 
     (slow, slow_s), (other, other_s) = run_virtually(work)
     assert (slow, round(slow_s), other, round(other_s)) == (A, 20, B, 6)
+
+
+def test_a_frozen_node_of_a_database_is_left_early_enough_for_an_answer_within_a_second(tmp_path: Path) -> None:
+    """A node that needs 0.35 s for each check is only slow."""
+
+    async def asked(check_s: float) -> tuple[str, float]:
+        async def answer(request: httpx.Request) -> httpx.Response:
+            url, is_check = f"http://{request.url.host}", request.url.path.endswith("/topology")
+            await asyncio.sleep(0 if url == B else check_s if is_check else 20)
+            return httpx.Response(403 if is_check else 200, json={"detail": url})
+
+        client = HttpAccess(Settings((A, B), TopologyCache(tmp_path), "Spade", transport=httpx.MockTransport(answer)))
+        client.learn(NodeTopology("Spade", 1, (A, B)))
+        found = (await client.send(REPEATABLE)).json()["detail"], round(asyncio.get_running_loop().time(), 2)
+        await client.close()
+        return found
+
+    assert run_virtually(lambda: asked(1e6)) == (B, 0.6)
+    assert run_virtually(lambda: asked(0.35))[0] == A
 
 
 def test_a_remembered_address_is_kept_if_its_node_calls_itself_otherwise(tmp_path: Path) -> None:

@@ -48,7 +48,7 @@ class HttpAccess(FailoverClient):
 
     topology_path = "/topology"
     revision_header = "x-database-revision"
-    silence_s = 0.4
+    silence_s, patience = 0.4, 0.5
 
     def __init__(self, settings: Settings) -> None:
         self.connect_s_max = settings.timeout_s
