@@ -435,10 +435,8 @@ def test_an_old_program_is_refused(tmp_path: Path) -> None:
 
 
 def test_a_port_that_was_chosen_and_is_taken_stops_the_start(tmp_path: Path) -> None:
-    with socket.socket() as listener:
-        port = free_port()
-        listener.bind(("127.0.0.1", port))
-        listener.listen()
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
         failure = on_nats(tmp_path, f"nats: {{port: {port}}}").fails()
     assert "address already in use" in failure.description
     assert "nats.port" in failure.action
