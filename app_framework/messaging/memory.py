@@ -22,27 +22,22 @@ import itertools
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from random import Random
 from typing import ClassVar, Literal
 
-from app_framework.messaging.bus import NO_HEADERS, Bus, BusEvent, EventKind, Handler, Message
-from app_framework.messaging.errors import DeadlineExceededError, DisconnectedError, PayloadTooLargeError
+from app_framework.messaging.base_bus import NO_RESPONDERS, BaseBus, QueuedSubscription, running_loop
+from app_framework.messaging.bus import NO_HEADERS, Handler, Message
+from app_framework.messaging.errors import DisconnectedError
 from app_framework.messaging.subject import (
-    check_pattern,
-    check_queue,
-    check_subject,
     clean_headers,
-    headers_size,
     literal_prefix,
     words_match,
 )
 
 ANY_NODE = "*"
-NO_RESPONDERS: Mapping[str, str] = {"Status": "503"}
 
 
 class MemoryNetwork:
@@ -294,18 +289,15 @@ TURN_MESSAGES = 64
 """The number of consecutive messages after which a publisher lets other tasks run, as a socket would."""
 
 
-class MemoryBus(Bus):
+class MemoryBus(BaseBus["MemorySubscription"]):
     """A connection of a node to a `MemoryNetwork`, created by `MemoryNetwork.bus`."""
 
     protocol: ClassVar[str] = "in-memory"
 
     def __init__(self, network: MemoryNetwork, name: str) -> None:
-        self.name = name
+        super().__init__(name)
         self.network = network
         self._connected = True
-        self._closed = False
-        self._subscriptions: set[MemorySubscription] = set()
-        self._listeners: list[tuple[Callable[[BusEvent], None], asyncio.AbstractEventLoop | None]] = []
         self._buffer: list[Message] = []
         self._buffer_bytes = 0
         self._turn = 0
@@ -324,14 +316,7 @@ class MemoryBus(Bus):
         self, subject: str, data: bytes = b"", *, reply: str = "", headers: Mapping[str, str] = NO_HEADERS
     ) -> None:
         """Send a message to the subscribers on the network, or buffer it while the bus is disconnected."""
-        check_subject(subject)
-        if reply:
-            check_subject(reply)
-        size = len(data) + headers_size(headers)
-        if size > self.message_bytes_max:
-            raise PayloadTooLargeError(size, self.message_bytes_max)
-        if self._closed:
-            raise DisconnectedError(self.name, "it is closed")
+        size = self._check_message(subject, data, reply, headers)
         message = Message(subject, bytes(data), clean_headers(headers), reply)
         if self._connected:
             self.network._route(self, message)
@@ -348,10 +333,7 @@ class MemoryBus(Bus):
         self, subject: str, handler: Handler, *, queue: str = "", pending_max: int = 65_536
     ) -> MemorySubscription:
         """Call a handler with every message on a subject, on the event loop that is running now."""
-        check_pattern(subject)
-        check_queue(queue)
-        if self._closed:
-            raise DisconnectedError(self.name, "it is closed")
+        self._check_subscription(subject, queue)
         subscription = MemorySubscription(self, subject, handler, queue, pending_max)
         self._subscriptions.add(subscription)
         self.network._add(subscription)
@@ -371,10 +353,6 @@ class MemoryBus(Bus):
         """Return a unique subject for answers."""
         return f"_INBOX.{next(self.network._inboxes)}"
 
-    def listen(self, listener: Callable[[BusEvent], None]) -> None:
-        """Call `listener` with every event of the connection, on the event loop that is running now, if any."""
-        self._listeners.append((listener, running_loop()))
-
     def disconnect(self) -> None:
         """Disconnect this connection, as if its server had failed. Other connections of the node stay connected."""
         if self._connected:
@@ -390,21 +368,6 @@ class MemoryBus(Bus):
         for message in kept:
             self.network._route(self, message)
         self._emit("reconnected")
-
-    async def drain(self, timeout_s: float = 5.0) -> None:
-        """End all subscriptions, handle waiting messages within the time limit, and close.
-
-        Raises:
-            DeadlineExceededError: when handlers did not finish and were cancelled.
-        """
-        ends: list[Coroutine[None, None, None]] = [each.unsubscribe() for each in tuple(self._subscriptions)]
-        try:
-            async with asyncio.timeout(timeout_s):
-                await asyncio.gather(*ends)
-        except TimeoutError as error:
-            raise DeadlineExceededError("drain", timeout_s) from error
-        finally:
-            await self.close()
 
     async def close(self) -> None:
         """Close at once, and cancel the handlers."""
@@ -423,117 +386,17 @@ class MemoryBus(Bus):
         state = "closed" if self._closed else "connected" if self._connected else "disconnected"
         return f"<MemoryBus {self.name!r} {state}, {len(self._subscriptions)} subscriptions>"
 
-    def _emit(self, kind: EventKind, detail: str = "") -> None:
-        event = BusEvent(kind, detail)
-        for listener, loop in tuple(self._listeners):
-            if loop is None or loop is running_loop():
-                listener(event)
-            else:
-                _call_on(loop, partial(listener, event))
 
-
-class MemorySubscription:
-    """A subscription of a bus to a subject. Its handler runs in a task of its own, one message at a time."""
+class MemorySubscription(QueuedSubscription):
+    """A subscription on a `MemoryNetwork`."""
 
     def __init__(self, bus: MemoryBus, subject: str, handler: Handler, queue: str, pending_max: int) -> None:
-        self.bus = bus
-        self.subject = subject
-        self.words = tuple(subject.split("."))
-        self.queue = queue
-        self._handler = handler
-        self._pending_max = pending_max
-        self._loop = asyncio.get_running_loop()
-        self._thread = threading.get_ident()
+        super().__init__(bus, subject, handler, queue, pending_max)
+        self.network, self.words = bus.network, tuple(subject.split("."))
         self.visible_at_s = self._loop.time() + bus.network.interest_delay_s
-        self._pending: deque[Message] = deque()
-        self._wake: asyncio.Future[None] | None = None
-        self._ended = False
-        self._task = self._loop.create_task(self._run(), name=f"{bus.name} reads {subject}")
 
-    def offer(self, message: Message) -> None:
-        """Add a message, from any thread. It is dropped if too many are waiting."""
-        if threading.get_ident() == self._thread:
-            self._put(message)
-        else:
-            _call_on(self._loop, partial(self._put, message))
-
-    async def unsubscribe(self) -> None:
-        """End the subscription, and return when the waiting messages have been handled.
-
-        If its own handler calls this, it returns at once. If it is cancelled, the waiting messages are dropped.
-        """
-        self.bus.network._remove(self)
-        self._ended = True
-        self._wake_up()
-        if asyncio.current_task() is self._task:
-            return
-        try:
-            await asyncio.wait({self._task})
-        except asyncio.CancelledError:
-            self.stop()
-            raise
-
-    def stop(self) -> None:
-        """End the subscription at once, from any thread, and cancel the handler."""
-        self._ended = True
-        if threading.get_ident() == self._thread:
-            self._task.cancel()
-        else:
-            _call_on(self._loop, self._task.cancel)
-
-    def __repr__(self) -> str:
-        queue = f" in {self.queue!r}" if self.queue else ""
-        return f"<MemorySubscription {self.bus.name!r} to {self.subject!r}{queue}, {len(self._pending)} wait>"
-
-    def _put(self, message: Message) -> None:
-        if self._ended:
-            return
-        if len(self._pending) >= self._pending_max:
-            self.bus._emit("slow-consumer", self.subject)
-            return
-        self._pending.append(message)
-        self._wake_up()
-
-    def _wake_up(self) -> None:
-        if self._wake is not None and not self._wake.done():
-            self._wake.set_result(None)
-
-    async def _run(self) -> None:
-        try:
-            while True:
-                while self._pending:
-                    await self._handle(self._pending.popleft())
-                if self._ended:
-                    return
-                self._wake = self._loop.create_future()
-                await self._wake
-        finally:
-            self.bus._subscriptions.discard(self)
-
-    async def _handle(self, message: Message) -> None:
-        """Call the handler. Its errors become events, even a cancellation that does not come from `stop`."""
-        try:
-            await self._handler(message)
-        except asyncio.CancelledError:
-            if self._task.cancelling():
-                raise
-            self.bus._emit("error", f"the handler of {self.subject!r} awaited something that was cancelled")
-        except Exception as error:
-            self.bus._emit("error", f"{type(error).__name__}: {error}")
-
-
-def running_loop() -> asyncio.AbstractEventLoop | None:
-    """Return the running event loop, or None."""
-    try:
-        return asyncio.get_running_loop()
-    except RuntimeError:
-        return None
-
-
-def _call_on(loop: asyncio.AbstractEventLoop, call: Callable[[], object]) -> None:
-    """Call a function on the event loop of another thread. Nothing happens if that loop is closed."""
-    with suppress(RuntimeError):
-        loop.call_soon_threadsafe(call)
+    async def _leave(self) -> None:
+        self.network._remove(self)
 
 
 DeliveryOutcome = Literal["sent", "delivered", "dropped", "duplicated", "reordered", "held", "lost"]

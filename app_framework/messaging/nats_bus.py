@@ -9,22 +9,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import secrets
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from app_framework.messaging.bus import NO_HEADERS, Bus, BusEvent, EventKind, Handler, Message
+from app_framework.messaging.base_bus import LAST_FLUSH_S, PENDING_BYTES_MAX, BaseBus
+from app_framework.messaging.bus import NO_HEADERS, Handler, Message
 from app_framework.messaging.connection import NatsConnection
-from app_framework.messaging.errors import DeadlineExceededError, DisconnectedError, PayloadTooLargeError
-from app_framework.messaging.subject import (
-    check_header_name,
-    check_pattern,
-    check_queue,
-    check_subject,
-    headers_size,
-)
+from app_framework.messaging.errors import DeadlineExceededError, DisconnectedError
+from app_framework.messaging.subject import check_header_name
 
 if TYPE_CHECKING:
     from nats.aio.client import Client
@@ -44,28 +38,19 @@ SEND_BUFFER_BYTES = 8 << 20
 SEND_WAIT_S_MAX = 2.0
 REFUSALS = ("authorization violation", "authentication")
 CLOSE_TIMEOUT_S = 5.0
-LAST_FLUSH_S = 1.0
-"""The time limit in seconds for a server to send the last messages, or to receive those of a connection."""
-PENDING_BYTES_MAX = 256 << 20
-"""The maximum size of waiting messages per subscription. Further ones are dropped with a `slow-consumer` event."""
 
 
-class NatsBus(Bus):
+class NatsBus(BaseBus["NatsSubscription"]):
     """A connection to NATS, created by `NatsBus.connect`."""
 
     protocol: ClassVar[str] = "nats"
 
     def __init__(self, connection: NatsConnection, *, name: str) -> None:
-        self.name = name
+        super().__init__(name)
         self._connection = connection
         self._client: NatsClient | None = None
-        self._subscriptions: set[NatsSubscription] = set()
-        self._listeners: list[Callable[[BusEvent], None]] = []
         self._tasks: set[asyncio.Task[None]] = set()
         self._flushes: set[asyncio.Task[None]] = set()
-        self._inbox_prefix = f"_INBOX.{secrets.token_hex(8)}"
-        self._inboxes = 0
-        self._closed = False
         self._last_error = ""
 
     @classmethod
@@ -124,13 +109,9 @@ class NatsBus(Bus):
         nats-py checks only the size of the payload. The server counts the headers too, and closes the connection for
         good if a message is too large. Therefore the whole size is checked here.
         """
-        check_subject(subject)
-        client = self._client
-        if client is None or self._closed:
-            raise DisconnectedError(self.name, "it is closed" if self._closed else self._last_error)
-        size = len(data) + headers_size(headers)
-        if size > client.max_payload:
-            raise PayloadTooLargeError(size, client.max_payload)
+        self._check_message(subject, data, reply, headers)
+        if (client := self._client) is None:
+            raise DisconnectedError(self.name, self._last_error)
         for header in headers:
             check_header_name(header)  # nats-py drops empty names; in values it replaces line ends, like `memory`
         task = asyncio.current_task()
@@ -146,8 +127,7 @@ class NatsBus(Bus):
         self, subject: str, handler: Handler, *, queue: str = "", pending_max: int = 65_536
     ) -> NatsSubscription:
         """Call a handler with every message on a subject, also after the bus has moved to other servers."""
-        check_pattern(subject)
-        check_queue(queue)
+        self._check_subscription(subject, queue)
         subscription, attached = NatsSubscription(self, subject, handler, queue, pending_max), None
         while attached is None or attached is not self._client:  # `move` may replace the client meanwhile
             attached = self._client
@@ -179,15 +159,6 @@ class NatsBus(Bus):
         if task.cancelled() or task.exception() is not None or not self.connected:
             raise DisconnectedError(self.name, "it was lost while it waited for the server")
 
-    def new_inbox(self) -> str:
-        """Return a unique subject for answers."""
-        self._inboxes += 1
-        return f"{self._inbox_prefix}.{self._inboxes}"
-
-    def listen(self, listener: Callable[[BusEvent], None]) -> None:
-        """Call `listener` with every event of the connection."""
-        self._listeners.append(listener)
-
     async def move(self, connection: NatsConnection, *, timeout_s: float = CONNECT_TIMEOUT_S) -> None:
         """Move to other servers or credentials. Subscriptions are kept, but messages on their way are lost.
 
@@ -209,24 +180,6 @@ class NatsBus(Bus):
         finally:
             if old is not None:
                 await _close(old)
-
-    async def drain(self, timeout_s: float = 5.0) -> None:
-        """End all subscriptions, handle waiting messages within the time limit, and close.
-
-        Raises:
-            DeadlineExceededError: when handlers did not finish and were cancelled.
-        """
-        ends = [asyncio.ensure_future(each.unsubscribe()) for each in tuple(self._subscriptions)]
-        try:
-            if ends:
-                _, busy = await asyncio.wait(ends, timeout=timeout_s)
-                if busy:
-                    raise DeadlineExceededError("drain", timeout_s)
-            if self.connected:
-                with suppress(DisconnectedError, DeadlineExceededError):
-                    await self.flush(min(timeout_s, LAST_FLUSH_S))
-        finally:
-            await self.close()
 
     async def close(self) -> None:
         """Close at once, and cancel the handlers."""
@@ -364,11 +317,6 @@ class NatsBus(Bus):
         else:
             self._emit("error", str(error) or type(error).__name__)
 
-    def _emit(self, kind: EventKind, detail: str = "") -> None:
-        event = BusEvent(kind, detail)
-        for listener in tuple(self._listeners):
-            listener(event)
-
     def _spawn(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
@@ -430,24 +378,20 @@ class NatsSubscription:
         await client.forget(subscription)
 
     async def _receive(self, client: NatsClient, message: Msg) -> None:
-        """Call the handler. Its errors become events, even a cancellation, on which nats-py would end the subscription.
+        """Call the handler. A cancellation of the handler must not reach nats-py, which would end the subscription.
 
         Messages from a previous connection are dropped, because the new connection may deliver them too.
         """
         if client is not self._bus.client:
             return
-        task = self._handling = asyncio.current_task()
+        self._handling = asyncio.current_task()
         headers: Mapping[str, str] = message.headers or NO_HEADERS
         if "Status" in headers:  # nats-py uses members of an enumeration as names here
             headers = {str(getattr(name, "value", name)): value for name, value in headers.items()}
         try:
-            await self._handler(Message(message.subject, message.data, headers, message.reply))
-        except asyncio.CancelledError:
-            if task is None or task.cancelling():
-                raise
-            self._bus._emit("error", f"the handler of {self.subject!r} awaited something that was cancelled")
-        except Exception as error:
-            self._bus._emit("error", f"{type(error).__name__}: {error}")
+            await self._bus._handle(
+                self.subject, self._handler, Message(message.subject, message.data, headers, message.reply)
+            )
         finally:
             self._handling = None
 

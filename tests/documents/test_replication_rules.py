@@ -105,7 +105,7 @@ RULES = {
         LocalReplicas,
         "_hand_over",
         lambda _: _hands_nothing_over,
-        16,
+        0,
         ServiceSimulation,
     ),
     "D6": Rule(

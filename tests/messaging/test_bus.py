@@ -7,8 +7,10 @@ import asyncio
 import pytest
 
 from app_framework.errors import UserError
+from app_framework.messaging import base_bus
 from app_framework.messaging.bus import Bus, BusEvent, Message
 from app_framework.messaging.errors import DisconnectedError, InvalidSubjectError, PayloadTooLargeError
+from app_framework.messaging.memory import MemoryNetwork
 from app_framework.testing.virtual_time import until
 from tests.messaging.conftest import Wire
 
@@ -178,6 +180,16 @@ def test_a_subject_with_holes_spaces_or_wildcards_cannot_be_published_to(wire: W
     wire.run_buses(talk)
 
 
+@pytest.mark.parametrize("reply", ["a b", "a.*", "a 0\r\n\r\nPUB b", "x" * 5000])
+def test_a_subject_for_answers_is_checked_like_any_other(wire: Wire, reply: str) -> None:
+    async def talk(a: Bus, b: Bus) -> None:
+        with pytest.raises(InvalidSubjectError):
+            await a.publish("a", reply=reply)
+        await a.flush()
+
+    wire.run_buses(talk)
+
+
 @pytest.mark.parametrize("subject", ["", "a..b", "a.>.b", "a*", "a b"])
 def test_a_pattern_with_holes_or_misplaced_wildcards_cannot_be_subscribed_to(wire: Wire, subject: str) -> None:
     async def talk(a: Bus, b: Bus) -> None:
@@ -248,6 +260,23 @@ def test_a_handler_that_fails_is_an_event_and_the_next_message_is_handled(wire: 
         assert "no such order" in events[0].detail
 
     wire.run_buses(talk)
+
+
+def test_waiting_messages_are_limited_by_their_size_and_handled_ones_make_room(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(base_bus, "PENDING_BYTES_MAX", 3000)
+
+    async def talk() -> None:
+        bus, inbox, events = MemoryNetwork().bus("a"), Inbox(), list[BusEvent]()
+        bus.listen(events.append)
+        await bus.subscribe("large", inbox)
+        for handled in (3, 6):
+            for _ in range(4):
+                await bus.publish("large", bytes(1000))
+            await inbox.has(handled)
+        await bus.drain()
+        assert (len(inbox.data), events.count(BusEvent("slow-consumer", "large"))) == (6, 2)
+
+    asyncio.run(talk())
 
 
 def test_a_slow_consumer_loses_messages_and_hears_of_it(wire: Wire) -> None:
