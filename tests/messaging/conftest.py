@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack
+from functools import cache
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -13,13 +16,14 @@ from app_framework.messaging.credentials import NatsCredentials
 from app_framework.messaging.direct import DirectStreams
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.messaging.messenger import Messenger, MessengerLimits
-from app_framework.messaging.nats_bus import NatsBus
 from app_framework.messaging.server import NatsServer
 from app_framework.messaging.server_binary import find_binary
 from app_framework.messaging.server_config import NatsServerSettings
 
 PATIENCE_S = 120.0
 """The time after which a conversation counts as stuck."""
+SERVED = sorted(path.stem[len("test_") : -len("_bus")] for path in Path(__file__).parent.glob("test_*_bus.py"))
+"""The kinds of buses that need a server. The tests of each are in `test_KIND_bus.py`, beside its `shared_wire`."""
 
 Talk = Callable[[Messenger, Messenger], Awaitable[None]]
 BusTalk = Callable[[Bus, Bus], Awaitable[None]]
@@ -76,25 +80,27 @@ def shared_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NatsServ
     asyncio.run(server.stop())
 
 
-@pytest.fixture
-def in_memory() -> Wire:
-    """A network in memory."""
+@pytest.fixture(scope="session")
+def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[str], Wire]]:
+    """The wire of a kind of bus, whose server is started once."""
+    with ExitStack() as stack:
+
+        @cache
+        def started(kind: str) -> Wire:
+            module = import_module(f"tests.messaging.test_{kind}_bus")
+            return stack.enter_context(module.shared_wire(tmp_path_factory.mktemp(kind)))
+
+        yield started
+
+
+@pytest.fixture(params=["in_memory", *SERVED])
+def wire(request: pytest.FixtureRequest, served: Callable[[str], Wire]) -> Wire:
+    """Each kind of bus in turn."""
+    if request.param != "in_memory":
+        return served(request.param)
     network = MemoryNetwork()
 
     async def bus(name: str) -> Bus:
         return network.bus(name)
 
     return Wire(bus)
-
-
-@pytest.fixture
-def nats(shared_server: NatsServer) -> Wire:
-    """A nats-server."""
-    return Wire(lambda name: NatsBus.connect(shared_server.connection(), name=name))
-
-
-@pytest.fixture(params=["in_memory", "nats"])
-def wire(request: pytest.FixtureRequest) -> Wire:
-    """Each of the fixtures above in turn."""
-    found: Wire = request.getfixturevalue(request.param)
-    return found
