@@ -754,6 +754,18 @@ def test_the_names_of_a_chart_are_complete_in_a_small_window(chromium: Browser, 
         assert " ".join(chart.locator(".title").all_text_contents()) == f"{name}, revenue by month"
 
 
+@pytest.mark.parametrize("width", [390, 800, 1100])
+def test_the_menus_show_their_whole_text_in_a_small_window(url: str, page: Page, width: int) -> None:
+    page.set_viewport_size({"width": width, "height": 800})
+    Pivot(page, url).open(rows=["item"], values=["amount"])
+    lacking = """menu => {
+        const shown = menu.offsetWidth;
+        Object.assign(menu.style, {fieldSizing: "content", maxWidth: "none"});
+        return menu.offsetWidth - shown;
+    }"""
+    assert max(page.get_by_test_id(name).evaluate(lacking) for name in ("top", "charts")) <= 0
+
+
 @pytest.mark.parametrize("chart", ["bar", "line", "area", "scatter", "heat"])
 def test_a_chart_draws_the_cells_and_no_total(pivot: Pivot, chart: str) -> None:
     """A mark for each number, which a missing one does not have."""
