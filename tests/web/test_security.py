@@ -141,7 +141,7 @@ def test_no_route_of_the_whole_node_is_forgotten(node: ApplicationContext) -> No
 
 def test_users_and_tokens_come_in(node: ApplicationContext) -> None:
     """By Basic and by bearer; the handler knows who it is."""
-    for auth, name in ((ADMIN, "admin"), (ANA, "ana"), (BOB, "bob")):
+    for auth, name in ((ADMIN, "admin"), (ANA, "ana"), (list(BOB), "bob"), (BOB, "bob")):
         assert Client(node, auth=auth).get("/whoami").json() == name
     assert Client(node, token=TOKEN).get("/whoami").json() == "ci"
 
