@@ -139,10 +139,7 @@ def check_company_files(files: TlsFiles, host: str) -> None:
     Raises:
         TlsFileError: if they would refuse it.
     """
-    try:
-        server, client = files.server_context(), files.client_context()
-    except TlsFileError as error:
-        raise error.within(files.section) from error.__cause__
+    server, client = files.server_context(), files.client_context()
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     sides = (
         client.wrap_bio(to_client, to_server, server_hostname=host),

@@ -13,6 +13,7 @@ import math
 import re
 import ssl
 import time
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
@@ -54,20 +55,15 @@ class TlsFiles:
         Raises:
             TlsFileError: if a file cannot be used.
         """
-        try:
-            return self._server_context()
-        except TlsFileError as error:
-            raise error.within(self.section) from error.__cause__
-
-    def _server_context(self) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        self._load_certificate(context)
-        if self.client_auth != "none":
-            if self.authorities is None:
-                reason = "client certificates can only be checked with the certificate of their authority"
-                raise TlsFileError("client-auth", None, reason, "Name its file in server.ssl.trust-certificate.")
-            self._load_authorities(context)
-            context.verify_mode = ssl.CERT_REQUIRED if self.client_auth == "need" else ssl.CERT_OPTIONAL
+        with self._naming_section():
+            self._load_certificate(context)
+            if self.client_auth != "none":
+                if self.authorities is None:
+                    reason = "client certificates can only be checked with the certificate of their authority"
+                    raise TlsFileError("client-auth", None, reason, "Name its file in server.ssl.trust-certificate.")
+                self._load_authorities(context)
+                context.verify_mode = ssl.CERT_REQUIRED if self.client_auth == "need" else ssl.CERT_OPTIONAL
         return context
 
     def client_context(self) -> ssl.SSLContext:
@@ -78,21 +74,28 @@ class TlsFiles:
         """
         context = ssl.create_default_context() if self.authorities is None else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = self.checks_names
-        if self.authorities is not None:
-            self._load_authorities(context)
-        if self.certificate is not None:
-            self._load_certificate(context)
+        with self._naming_section():
+            if self.authorities is not None:
+                self._load_authorities(context)
+            if self.certificate is not None:
+                self._load_certificate(context)
         return context
 
     def state(self) -> tuple[object, ...]:
         """Return a value that changes when a file changes."""
-        files = (self.certificate, self.private_key, self.authorities)
         found: list[object] = []
-        for file in files:
+        for file in (self.certificate, self.private_key, self.authorities):
             with contextlib.suppress(OSError):
                 stat = file.stat() if file is not None else None
                 found.append((stat.st_ino, stat.st_mtime_ns, stat.st_size) if stat is not None else None)
         return tuple(found)
+
+    @contextlib.contextmanager
+    def _naming_section(self) -> Iterator[None]:
+        try:
+            yield
+        except TlsFileError as error:
+            raise error.within(self.section) from error.__cause__
 
     def _load_certificate(self, context: ssl.SSLContext) -> None:
         assert self.certificate is not None

@@ -1,8 +1,9 @@
-"""A server uses a renewed certificate as soon as it is valid."""
+"""Renewed certificates, and files that cannot be used."""
 
 from __future__ import annotations
 
 import ssl
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
@@ -35,3 +36,13 @@ def test_a_certificate_that_is_not_valid_yet_is_used_later(monkeypatch: pytest.M
         renewed._choose(connection, None, contexts[0])  # type: ignore[arg-type]
         used.append(contexts.index(connection.context))
     assert used == [0, 0, 1, 1]
+
+
+@pytest.mark.parametrize(
+    ("files", "setting"), [({"authorities": Path("no.crt")}, "trust-certificate"), ({}, "certificate")]
+)
+def test_a_file_of_a_client_is_refused_with_the_section_that_names_it(files: dict[str, Any], setting: str) -> None:
+    with pytest.raises(TlsFileError) as refused:
+        tls.TlsFiles(Path("no.pem"), section="nats.ssl", **files).client_context()
+    assert (refused.value.section, refused.value.setting) == ("nats.ssl", setting)
+    assert "server.ssl" not in str(refused.value)
