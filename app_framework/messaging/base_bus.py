@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import logging
 import secrets
 import threading
 from collections import deque
@@ -87,10 +88,13 @@ class BaseBus(Bus, Generic[S]):
     def _emit(self, kind: EventKind, detail: str = "") -> None:
         event = BusEvent(kind, detail)
         for listener, loop in tuple(self._listeners):
-            if loop is None or loop is running_loop():
-                listener(event)
-            else:
+            if loop is not None and loop is not running_loop():
                 _call_on(loop, partial(listener, event))
+                continue
+            try:
+                listener(event)
+            except Exception:  # it would end the task that reconnects
+                logging.getLogger(__name__).exception("a listener of messenger %s failed", self.name)
 
 
 class QueuedSubscription:

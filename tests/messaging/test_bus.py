@@ -262,6 +262,18 @@ def test_a_handler_that_fails_is_an_event_and_the_next_message_is_handled(wire: 
     wire.run_buses(talk)
 
 
+def test_a_listener_that_fails_hides_no_event_from_others(wire: Wire, caplog: pytest.LogCaptureFixture) -> None:
+    async def talk(a: Bus, b: Bus) -> None:
+        events: list[BusEvent] = []
+        a.listen(lambda event: events.remove(event))
+        a.listen(events.append)
+        await a.close()
+        assert events == [BusEvent("closed")]
+
+    wire.run_buses(talk)
+    assert "a listener of messenger a failed" in caplog.text
+
+
 def test_waiting_messages_are_limited_by_their_size_and_handled_ones_make_room(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(base_bus, "PENDING_BYTES_MAX", 3000)
 
