@@ -71,6 +71,9 @@ class NodeChoice:
     urls: tuple[str, ...] = ()  # their URLs, the preferred one first
     members: int = 0  # the number of those that are complete. Only these share reads.
     balance: ReadBalance = "preferred"  # how reads are distributed
+    # The number of members after the preferred one that are probed once. A node loads its routes with the first
+    # request, which would take most of the time that a failover may take.
+    standbys: int = 0
     failures: Mapping[str, Failure] = field(default_factory=dict)  # the nodes that do not answer
     speeds: Mapping[str, Speed] = field(default_factory=dict)  # the measured speeds
     reads: int = 0  # the number of reads so far
@@ -124,14 +127,11 @@ class NodeChoice:
     def due(self, *, now_s: float) -> tuple[str, ...]:
         """Return the nodes that should be probed now."""
         due = [url for url, failure in self.failures.items() if failure.probe_at_s <= now_s]
-        if self.balance == "fastest":
-            due += [
-                url
-                for url in self.urls[: self.members]
-                if url not in self.failures
-                and (url not in self.speeds or self.speeds[url].measured_at_s + MEASURE_EVERY_S <= now_s)
-            ]
-        return tuple(due)
+        members, every_s = self.urls[: self.members], MEASURE_EVERY_S
+        if self.balance != "fastest":
+            members, every_s = members[1 : 1 + self.standbys], float("inf")
+        old = (url for url in members if url not in self.speeds or self.speeds[url].measured_at_s + every_s <= now_s)
+        return (*due, *(url for url in old if url not in self.failures))
 
     def probing(self, url: str, *, now_s: float) -> NodeChoice:
         """Return the state after a probe was sent, so that no second one is sent meanwhile."""

@@ -6,6 +6,7 @@ import asyncio
 import json
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing
+from dataclasses import replace
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -53,6 +54,7 @@ class HttpAccess(FailoverClient):
     def __init__(self, settings: Settings) -> None:
         self.connect_s_max = settings.timeout_s
         super().__init__(settings)
+        self._choice = replace(self._choice, standbys=1)
 
     async def load(self, id_: str) -> Document | None:
         """Return a document, or None."""
@@ -137,8 +139,7 @@ class HttpAccess(FailoverClient):
 
     async def topology(self) -> Mapping[str, Any]:
         """Return the nodes of the database."""
-        answer = await self._checked(_read("GET", "/topology"))
-        found: Mapping[str, Any] = json.loads(answer.content)
+        found: Mapping[str, Any] = json.loads((await self._checked(_read("GET", "/topology"))).content)
         return found
 
     async def _watched(self, request: Request, attempt: Attempt) -> httpx.Response:

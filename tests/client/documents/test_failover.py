@@ -175,6 +175,18 @@ def test_users_do_not_notice_that_the_preferred_node_fails(
     until(is_back, "the preferred node is used again")
 
 
+def test_the_next_node_is_asked_once_before_it_is_needed(
+    connect: Connect, network: Network, nodes: dict[str, DocumentNode]
+) -> None:
+    """So it has loaded its routes when the preferred one fails."""
+    store = connect(nodes["a"].url)
+    load(store)
+    until(lambda: any(url == nodes["b"].url for _, url, _ in network.requests), "the next node is asked")
+    for _ in range(3):
+        load(store)
+    assert [path for _, url, path in network.requests if url != nodes["a"].url] == ["/databases/Spade/topology"]
+
+
 def test_a_slow_answer_is_not_a_failure(
     connect: Connect, network: Network, nodes: dict[str, DocumentNode], monkeypatch: pytest.MonkeyPatch
 ) -> None:
