@@ -10,7 +10,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.acceptance.processes import DEADLINE_S, Node
+from tests.acceptance.processes import DEADLINE_S, Node, running
 
 MODEL = """
 app: {name: till}
@@ -71,19 +71,19 @@ def test_no_acknowledged_commit_is_lost_and_none_is_there_by_half(seed: int, tmp
 
 def check(folder: Path, acknowledged: int, versions: list[int]) -> int:
     """Start the node again and return how many batches it holds: all that were acknowledged, and one more at most."""
-    again = Node(folder)
-    answer = again.query("till", measures=["lines", "last"], levels=["batch"]).json()
+    with running(folder) as again:
+        answer = again.query("till", measures=["lines", "last"], levels=["batch"]).json()
+        (newest,) = answer["versions"].values()
+        # Versions leap with the first commit after a start, which may also be the last one before the kill.
+        before = max((each for each in versions[1:] if each < newest), default=newest - 1)
+        older = again.query("till", measures=["lines"], version=before).json()
     batches = [row[0] for row in answer["rows"]]
     assert batches == list(range(len(batches)))
     assert acknowledged <= len(batches) <= acknowledged + 1
     assert {row[1] for row in answer["rows"]} <= {EACH}
-    (newest,) = answer["versions"].values()
     assert newest >= versions[-1]
     if batches:
-        older = again.query("till", measures=["lines"], version=newest - 1).json()
         assert older["rows"][0][0] in (EACH * len(batches), EACH * (len(batches) - 1))
     versions.append(newest)
-    again.process.kill()
-    again.process.communicate()
     again.ready_file.unlink()
     return len(batches)
