@@ -176,7 +176,7 @@ class Messenger:
             data: the payload of the request.
             timeout_s: the time limit for the whole answer.
             window_bytes: the maximum number of bytes that the producer may send ahead of the reader.
-            idle_s: the time without any frame after which the stream counts as broken.
+            idle_s: the time without any frame after which the stream counts as broken. The first has at least 60 s.
             headers: the headers of the request.
 
         Raises:

@@ -58,9 +58,7 @@ class StreamReader:
         self._frames: deque[Message] = deque()
         self._error: Exception | None = None
         self._wake: asyncio.Future[None] | None = None
-        self._expected = 0
-        self._read_bytes = 0
-        self._reported_bytes = 0
+        self._expected = self._read_bytes = self._reported_bytes = 0
 
     def receive(self, message: Message) -> None:
         """Receive a frame."""
@@ -127,15 +125,15 @@ class StreamReader:
         while not self._frames:
             if self._error is not None:
                 raise self._error
-            silent_at_s = loop.time() + self._idle_s if self.control else self.deadline_s
+            idle_s = self._idle_s if self.control else max(self._idle_s, FIRST_FRAME_S)
             self._wake = loop.create_future()
             try:
-                async with asyncio.timeout_at(min(silent_at_s, self.deadline_s)):
+                async with asyncio.timeout_at(min(loop.time() + idle_s, self.deadline_s)):
                     await self._wake
             except TimeoutError as error:
-                if loop.time() >= self.deadline_s:
-                    raise DeadlineExceededError(self._subject, self._timeout_s) from error
-                raise StreamBrokenError(self._subject, f"nothing was received for {self._idle_s:g} s") from error
+                if (is_over := loop.time() >= self.deadline_s) or not self.control:
+                    raise DeadlineExceededError(self._subject, self._timeout_s if is_over else idle_s) from error
+                raise StreamBrokenError(self._subject, f"nothing was received for {idle_s:g} s") from error
         return self._frames.popleft()
 
     async def _send_progress(self) -> None:
@@ -230,6 +228,8 @@ ERROR_HEADER = "Af-Error"
 CANCEL_HEADER = "Af-Cancel"
 CANCEL_PREFIX = "_AF.cancel."
 CANCEL_FRAME = b"cancel"
+FIRST_FRAME_S = 60.0
+"""The longest wait for the first frame. The request may wait in the queue of the service, or be lost."""
 FRAME_OVERHEAD_BYTES = 256
 """The number of bytes added to the size of each frame, so that the window also limits many tiny frames."""
 FACTS = ("node", "leader", "epoch", "members", "retryable")

@@ -449,3 +449,22 @@ def test_held_messages_arrive_after_delayed_ones_that_were_sent_before() -> None
         assert heard == [b"delayed", b"held", b"delayed"]
 
     run_virtually(talk)
+
+
+@pytest.mark.parametrize(("idle_s", "waited_s"), [(None, 60), (200, 200)])
+def test_a_stream_whose_request_is_lost_ends_long_before_its_time_limit(idle_s: float | None, waited_s: int) -> None:
+    async def talk() -> None:
+        network = MemoryNetwork()
+        async with Messenger(network.bus("a")) as a, Messenger(network.bus("b")) as b:
+
+            async def rows(call: Call) -> AsyncIterator[bytes]:
+                yield b"row"
+
+            await b.serve("rows", rows)
+            network.faults("a", "b", drop=1.0)
+            began_s = asyncio.get_running_loop().time()
+            with pytest.raises(DeadlineExceededError, match=f"{waited_s} s"):
+                await anext(a.stream("rows", timeout_s=6 * 3600, idle_s=idle_s))
+            assert round(asyncio.get_running_loop().time() - began_s) == waited_s
+
+    run_virtually(talk)
