@@ -80,7 +80,7 @@ class Node(SimulatedNode):
         self.databases: DocumentDatabases | None = None
         self.transactions: ClusterTransactions | None = None
         self.on_disk: frozenset[int | str] = frozenset()
-        """The content at the last crash, and own writes since. It counts while the node's file is not open."""
+        """The content at the last crash. After the next start, it takes a while until the node has opened its file."""
 
     def boot(self) -> DocumentDatabases:
         """Start a process with the databases of the node."""
@@ -275,7 +275,6 @@ class ServiceSimulation:
         self.writes[number] = key
         body = write({"ids": sorted({*numbers_in(database, key), number})})
         await database.write([change_of(key, body)])
-        self.nodes[databases.node].on_disk |= {number}  # the node may close the file without a crash
         if replicas:
             await database.write([change_of(f"{key}-copy", body)], replicas=replicas, timeout_s=5)
         self.acknowledged.add(number)
