@@ -1,4 +1,4 @@
-"""What all buses have in common, so that a new one only adds how its server is reached."""
+"""Base classes of buses and their subscriptions. A new bus adds only the connection to its server."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import itertools
 import logging
 import secrets
 import threading
+from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -97,15 +98,14 @@ class BaseBus(Bus, Generic[S]):
                 logging.getLogger(__name__).exception("a listener of messenger %s failed", self.name)
 
 
-class QueuedSubscription:
+class QueuedSubscription(ABC):
     """A subscription whose handler runs in a task of its own, one message at a time. The bus calls `offer`."""
 
     def __init__(self, bus: BaseBus[Any], subject: str, handler: Handler, queue: str, pending_max: int) -> None:
         self.bus = bus
         self.subject = subject
         self.queue = queue
-        self._handler = handler
-        self._pending_max = pending_max
+        self._handler, self._pending_max = handler, pending_max
         self._loop, self._thread = asyncio.get_running_loop(), threading.get_ident()
         self._pending: deque[Message] = deque()
         self._pending_bytes = 0
@@ -147,9 +147,9 @@ class QueuedSubscription:
         queue = f" in {self.queue!r}" if self.queue else ""
         return f"<{type(self).__name__} {self.bus.name!r} to {self.subject!r}{queue}, {len(self._pending)} wait>"
 
+    @abstractmethod
     async def _leave(self) -> None:
         """End the subscription on the server. Messages that are offered until this returns are still handled."""
-        raise NotImplementedError
 
     def _put(self, message: Message) -> None:
         if self._ended:

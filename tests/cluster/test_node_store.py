@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -297,8 +298,10 @@ def test_a_slow_read_goes_on_while_there_is_a_majority(tmp_path: Path) -> None:
         assert session is not None
         revision, entries = await store.create("x", b"1"), session.registry_store.store.entries
 
+        checks = session.status.no_majority = Mock(wraps=session.status.no_majority)  # type: ignore[method-assign]
+
         async def slowly(prefix: str = "") -> Any:
-            await asyncio.sleep(4)
+            await nodes.until(lambda: checks.call_count >= 8)
             return await entries(prefix)
 
         session.registry_store.store.entries = slowly  # type: ignore[method-assign]
