@@ -12,7 +12,7 @@ import random
 import shutil
 from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
@@ -27,14 +27,14 @@ from app_framework.database.engine_pool import EnginePool
 from app_framework.documents.cluster_transactions import TRANSACTIONS, ClusterTransactions
 from app_framework.documents.compare_exchange import CompareExchange, TransactionLog
 from app_framework.documents.database import DocumentDatabase
-from app_framework.documents.database_file import Page
+from app_framework.documents.database_file import DatabaseFile, Page
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.document import change_of
 from app_framework.documents.errors import DatabaseChangeError, DocumentConflictError
 from app_framework.documents.supervisor import ReplicaRules
 from app_framework.documents.supervisor_loop import DatabaseSupervisor
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
-from app_framework.json_text import write
+from app_framework.json_text import parse, write
 from app_framework.messaging import MemoryNetwork
 from app_framework.testing.simulated_node import MortalStore, SimulatedNode
 from app_framework.testing.virtual_time import EPOCH, LoopClock, SimulationLoop
@@ -79,8 +79,6 @@ class Node(SimulatedNode):
         self.clock_error = timedelta(hours=service.varied.choice([0, 0, 1, -1]))
         self.databases: DocumentDatabases | None = None
         self.transactions: ClusterTransactions | None = None
-        self.on_disk: frozenset[int | str] = frozenset()
-        """The content at the last crash. After the next start, it takes a while until the node has opened its file."""
 
     def boot(self) -> DocumentDatabases:
         """Start a process with the databases of the node."""
@@ -144,7 +142,7 @@ class ServiceSimulation:
         if snapshots:
             self.faults += ["snapshot", "snapshot", "return_disk", "return_disk", "return_disk_with_all_off"]
         self.snapshots: dict[str, tuple[Path, frozenset[int | str]]] = {}
-        """The newest snapshot of each disk, with what `_content` returned."""
+        """The newest snapshot of each disk, with its content."""
         self.folder = folder
         self.loop = SimulationLoop()
         self.network = MemoryNetwork(seed=seed)
@@ -309,7 +307,6 @@ class ServiceSimulation:
 
     def _crash(self, node: Node) -> None:
         if node.alive:
-            node.on_disk = self._content(node) or node.on_disk
             node.crash()
 
     def _boot(self, node: Node) -> None:
@@ -335,7 +332,7 @@ class ServiceSimulation:
         if node.databases is not None:
             folder = self.folder / "snapshots" / f"{node.name}{self.loop.time():.3f}"
             shutil.copytree(node.folder, folder)
-            self.snapshots[node.name] = folder, self._content(node)
+            self.snapshots[node.name] = folder, self._on_disk(folder)
 
     def _return_disk(self, node: Node) -> None:
         """Bring the last snapshot of a disk back, as after a mistake of an administrator."""
@@ -357,8 +354,8 @@ class ServiceSimulation:
 
         The file that a removed node still has does not count as a copy. The database does not return from it.
         """
-        replicas = [
-            replica
+        files = [
+            replica.file
             for other in self.nodes.values()
             if other is not node and other.databases
             for replica in other.databases.local.all.values()
@@ -368,19 +365,23 @@ class ServiceSimulation:
         known = [other.databases.records for other in self.nodes.values() if other.databases is not None]
         records = [each[DATABASE] for each in known if DATABASE in each]
         newest = max(records, key=lambda record: record.revision, default=None)
-        if newest is None or not any(replica.file.log in newest.logs.values() for replica in replicas):
+        if newest is None or not any(file.log in newest.logs.values() for file in files):
             return False
-        elsewhere = kept.union(*(self._content(other) for other in self.nodes.values() if other is not node))
-        self.only_on_lost_disk |= (self._content(node) or node.on_disk) - elsewhere - self._users_in_store()
-        node.on_disk = kept
+        self.only_on_lost_disk |= self._on_disk(node.folder) - kept - self._content(files) - self._users_in_store()
         return True
 
-    def _content(self, node: Node) -> frozenset[int | str]:
-        """Return the numbers in the documents on the disk of a node that runs, and the users with unique names."""
-        replicas = tuple(node.databases.local.all.values()) if node.databases is not None else ()
-        numbers = {number for replica in replicas for key in {"p", *KEYS} for number in numbers_in(replica, key)}
+    def _on_disk(self, folder: Path) -> frozenset[int | str]:
+        """Return the content of the files in a folder, also of those that their node has closed or not opened yet."""
+        with ExitStack() as opened:
+            paths = folder.glob(f"{DATABASE}-*/*.db")
+            return self._content([opened.enter_context(closing(DatabaseFile(each))) for each in paths])
+
+    def _content(self, files: Sequence[DatabaseFile]) -> frozenset[int | str]:
+        """Return the numbers in the documents of some files, and the users with unique names."""
+        documents = [found for file in files for key in {"p", *KEYS} if (found := file.read(key))]
+        numbers = {number for each in documents for version in each.versions for number in parse(version.body)["ids"]}
         users = itertools.chain.from_iterable(self.reserved.values())
-        return frozenset(numbers | {user for user in users if any(replica.read(user) for replica in replicas)})
+        return frozenset(numbers | {user for user in users if any(file.read(user) for file in files)})
 
     def _users_in_store(self) -> set[str]:
         """Return the users whose cluster transaction is still in the consensus store, so that no disk can lose them."""
