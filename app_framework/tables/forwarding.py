@@ -47,12 +47,13 @@ class ForwardingEngine(TableEngine):
     async def run(self, record: TableRecord, request: TableRequest, timeout_s: float | None = None) -> Any:
         """Run operations on the first node that accepts them, and look for another one until the time is over."""
         loop, table, number = asyncio.get_running_loop(), record.name, request.number
-        end_s, node = loop.time() + (TIMEOUT_S if timeout_s is None else timeout_s), self.nodes.name
+        end_s, node = loop.time() + (TIMEOUT_S if timeout_s is None else max(timeout_s, RETRY_S)), self.nodes.name
         reads = all(each["do"] in READS for each in request.operations)
         # With an id, the owner knows whether it has done the request.
         can_repeat = bool(request.id) or all(each["do"] in self.repeatable for each in request.operations)
         is_unclear = False
-        while (left_s := end_s - loop.time()) > 2 * RETRY_S:  # with less time, the outcome might remain unclear
+        while (began_s := loop.time()) < end_s:
+            left_s = max(end_s - began_s, 2 * RETRY_S)  # with less time, the outcome might remain unclear
             newest = self.registry.record(table)
             if newest.settings != record.settings:
                 break  # it was deleted, and created again with other partitions
@@ -65,8 +66,7 @@ class ForwardingEngine(TableEngine):
                 is_unclear = is_unclear or (outcome == "unknown" and not reads)
                 if is_unclear and not can_repeat:
                     raise UnclearOutcomeError(table, number)
-            is_same = self.order_of(self.registry.record(table), number) == order
-            if is_same and end_s - left_s + SILENCE_S < loop.time():
+            if loop.time() > began_s + SILENCE_S and self.order_of(self.registry.record(table), number) == order:
                 break  # this attempt took long, because the owner cannot reach the other copies, and so would the next
             self.registry.refresh(table)
             await asyncio.sleep(RETRY_S)

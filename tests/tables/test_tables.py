@@ -198,6 +198,28 @@ def test_without_copies_the_keys_of_a_dead_node_are_unavailable_and_not_missing(
     simulate(main)
 
 
+@pytest.mark.parametrize(("timeout_s", "waited_s"), [(None, 5.0), (0.1, 0.1), (0, 0)])
+def test_operations_wait_for_an_owner_as_long_as_they_may(tmp_path: Path, timeout_s: float, waited_s: float) -> None:
+    """A short time limit still permits one attempt."""
+
+    async def main() -> None:
+        async with hive(tmp_path, copies=1, partitions=8) as nodes:
+            a, loop = nodes.nodes["a"], asyncio.get_running_loop()
+            await do(a, "put", "k", value=1)
+            await nodes.until(nodes.is_stable)
+            record = a.records["entries"]
+            keys = {record.partitions[record.partition_of(f"k{n}")].owner[0]: f"k{n}" for n in range(99)}
+            await do(a, "put", keys["b"], value=1)
+            await nodes.stop("c")
+            await a.execute("entries", [{"do": "put", "key": keys["b"], "value": 2}], timeout_s=timeout_s)
+            began_s = loop.time()
+            with pytest.raises(PartitionUnavailableError):
+                await a.execute("entries", [{"do": "get", "key": keys["c"]}], timeout_s=timeout_s)
+            assert began_s + waited_s <= loop.time() < began_s + waited_s + 0.1
+
+    simulate(main)
+
+
 def test_a_node_that_is_cut_off_does_not_say_of_itself_that_it_does_not_answer(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path, copies=2, partitions=8) as nodes:
