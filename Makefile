@@ -30,7 +30,7 @@ run: $(READY) ## start one node of the sample application
 	@exec $(BIN)/af run sample_app.main:app $(ARGS)
 
 test: $(READY) ## run the default suite; with ARGS, also the selected tests of test-processes
-	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and not $(PROCESSES))" -n 3 --dist loadfile $(ARGS)
+	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and not $(PROCESSES))" -n $(if $(ARGS),2,3) --dist loadfile $(ARGS)
 
 test-processes: $(READY) ## run the tests that need a browser, or nodes in processes of their own
 	@$(BIN)/python -m pytest -m "$(USUAL) and $(PROCESSES)" -n 3 --dist loadfile $(ARGS)
