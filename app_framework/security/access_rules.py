@@ -32,6 +32,8 @@ ANYONE: Final = Anonymous.ANYONE
 Needs: TypeAlias = Role | Literal[Anonymous.ANYONE]
 
 READS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
+ONLY_READ_BY_POST = ("query",)
+"""The paths below a database at which a POST request only reads. Readers may send it, and nodes may send it twice."""
 WEBSOCKET = "WEBSOCKET"
 """The value used as the method of a WebSocket."""
 
@@ -140,7 +142,7 @@ TABLE: tuple[AccessRule, ...] = (
     AccessRule("/studio/cubes/*/workbook", Role.READER, frozenset({"POST"})),
     AccessRule("/studio/cubes/*/application", Role.ADMIN),  # it writes a file on the node
     AccessRule("/databases/**", Role.READER, READS),
-    AccessRule("/databases/*/query", Role.READER, frozenset({"POST"})),
+    *(AccessRule(f"/databases/*/{path}", Role.READER, frozenset({"POST"})) for path in ONLY_READ_BY_POST),
     AccessRule("/databases", Role.ADMIN),
     AccessRule("/databases/*", Role.ADMIN),
     AccessRule("/databases/*/nodes/**", Role.ADMIN),
@@ -186,8 +188,6 @@ _CONTENT = {"databases": "docs", "tables": "entries"}
 _READ = frozenset({"GET"})
 _READ_BY_POST = frozenset({"subscriptions", "conflicts", "operations", "streams", "cas", "restore"})
 """The steps of the paths at which a POST request returns documents or entries, and may also write them."""
-_ONLY_READ_BY_POST = frozenset({"query"})
-"""The paths below a database or table at which a POST request only reads."""
 VIEWS_DATABASE = "Studio"
 """The document database with the named views of the Studio, whose filters contain members of all cubes."""
 _CONTENT_DEPTH = len(["", "databases", "*", "docs", "**"]) - 1
@@ -341,7 +341,7 @@ class AccessRules:
             step, _, item = (within["rest"] or "").partition("/")
             if step == _CONTENT[within["kind"]] and item:
                 return needs
-            methods = _READ if method in READS or within["rest"] in _ONLY_READ_BY_POST else _WRITES
+            methods = _READ if method in READS or within["rest"] in ONLY_READ_BY_POST else _WRITES
             if step in _READ_BY_POST:
                 methods = _READ | methods
             return _stricter(needs, self._content(within["kind"], within["name"], methods))

@@ -20,6 +20,7 @@ from starlette.types import Message
 
 from app_framework.errors import ServiceUnavailableError
 from app_framework.features import ClusterFeatures, Feature
+from app_framework.security.access_rules import ONLY_READ_BY_POST
 from app_framework.security.node_certificate import NodeCertificate
 from app_framework.security.tls import TlsFiles
 from app_framework.web.autowired import REQUEST_CONTEXT
@@ -47,7 +48,6 @@ SILENCE_S = 60.0
 KEPT_BYTES_MAX = 1 << 20
 """The largest body that is kept for a second node. A larger one is sent while it arrives."""
 
-QUERY_ROUTE = "/databases/{database}/query"
 BATCH_ROUTE = "/databases/{database}/subscriptions/{name}/batch"
 """The route on which a worker waits for documents."""
 
@@ -72,7 +72,7 @@ class NodeUnavailableError(ServiceUnavailableError):
 
     code = "UNAVAILABLE"
     reason: str
-    may_try_another: bool  # whether the node has certainly not changed anything
+    may_try_another: bool  # whether the node has certainly not changed anything, and the whole body can be sent again
 
     def __str__(self) -> str:
         return self.reason
@@ -89,15 +89,15 @@ class OutgoingRequest:
     @property
     def is_safe(self) -> bool:
         """Whether the request changes nothing, so that it can be sent twice."""
-        return self.request.method in SAFE_METHODS or route_template(self.request.scope) == QUERY_ROUTE
+        below = route_template(self.request.scope).removeprefix("/databases/{database}/")
+        return self.request.method in SAFE_METHODS or (self.request.method == "POST" and below in ONLY_READ_BY_POST)
 
     @property
     def patience_s(self) -> float | None:
         """The time in which a node must begin to answer while another one could do it; None without a limit."""
-        if self.is_safe:
-            return PATIENCE_S
         waits = "x-wait-replicas" in self.request.headers or route_template(self.request.scope) == BATCH_ROUTE
-        return WRITE_S if self.is_complete and not waits else None
+        limit_s = PATIENCE_S if self.is_safe else None if waits else WRITE_S
+        return limit_s if self.is_complete else None
 
     def replay(self) -> Request:
         """Return the request with its whole body, for a handler of this node."""
@@ -183,7 +183,7 @@ class DatabaseForwarder:
             reason = "it does not answer in time" if is_late else "it closed the connection"
             if not outgoing.is_safe:
                 reason += "; the change may be stored there"
-            raise NodeUnavailableError(reason, may_try_another=outgoing.is_safe) from None
+            raise NodeUnavailableError(reason, may_try_another=outgoing.is_safe and not body.is_begun) from None
         if answer.status_code == 421 and outgoing.is_complete:
             await answer.aclose()
             raise NodeUnavailableError("it does not have the database yet, or not any more", may_try_another=True)

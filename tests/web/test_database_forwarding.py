@@ -203,6 +203,29 @@ def test_a_silent_node_is_left_out(nodes: DocumentCluster, monkeypatch: pytest.M
         assert nodes["b"].databases["Quiet"].read(id_) is None
 
 
+@pytest.mark.parametrize("is_kept", [True, False])
+def test_a_read_goes_to_a_second_node_only_with_its_whole_body(nodes: DocumentCluster, is_kept: bool) -> None:
+    """The first node ends while it receives a query. The second one would wait for the rest of a large one."""
+    name = f"Large{is_kept}"
+    nodes.create(name, "a", "b")
+    members, before = nodes.members.members, nodes.members.members["a"]
+    body = b"{%s}" % (b" " * (1_000 if is_kept else 3 * database_forwarder.KEPT_BYTES_MAX))
+    with socket.create_server(("127.0.0.1", 0)) as ending, ThreadPoolExecutor(1) as client:
+        members["a"] = replace(before, url=f"http://127.0.0.1:{ending.getsockname()[1]}")
+        try:
+            asked = client.submit(nodes["c"].http.post, f"/databases/{name}/query", content=body)
+            ending.settimeout(DEADLINE_S)
+            with ending.accept()[0] as connection:
+                connection.recv(len(body) // 2, socket.MSG_WAITALL)
+            answer = asked.result()
+        finally:
+            members["a"] = before
+    if is_kept:
+        assert answer.json()["results"] == []
+    else:
+        assert (answer.status_code, answer.json()["retryable"], [*answer.json()["members"]]) == (503, True, ["a"])
+
+
 @pytest.mark.parametrize("asked", ["a", "b"])
 def test_a_database_that_another_node_has_just_created_takes_a_document(
     tmp_path: Path, asked: str, monkeypatch: pytest.MonkeyPatch
