@@ -275,8 +275,10 @@ def _sum_of(term: Callable[[Argument], str]) -> Callable[[Sequence[Argument], Se
     return render
 
 
-def _plain(argument: Argument) -> str:
-    return argument.sql
+def summand(argument: Argument) -> str:
+    """Return a number or an array in a type that DuckDB adds up exactly. It would add uint128 as doubles."""
+    kind = argument.type.sql
+    return f"CAST({argument.sql} AS {kind.removeprefix('U')})" if kind.startswith("UHUGEINT") else _number(argument)
 
 
 def _as_double(argument: Argument) -> str:
@@ -284,11 +286,11 @@ def _as_double(argument: Argument) -> str:
 
 
 def _above(argument: Argument) -> str:
-    return f"CASE WHEN {_number(argument)} < 0 THEN 0 ELSE {_number(argument)} END"
+    return f"CASE WHEN {summand(argument)} < 0 THEN 0 ELSE {summand(argument)} END"
 
 
 def _below(argument: Argument) -> str:
-    return f"CASE WHEN {_number(argument)} > 0 THEN 0 ELSE {_number(argument)} END"
+    return f"CASE WHEN {summand(argument)} > 0 THEN 0 ELSE {summand(argument)} END"
 
 
 def _or_element_wise(
@@ -301,7 +303,7 @@ def _or_element_wise(
     def rendered(arguments: Sequence[Argument], fractions: Sequence[float]) -> str:
         array = arguments[0]
         kind = result(array.type.element) if array.type.family == "array" else None
-        return element_wise(function, array.sql, kind.array) if kind else render(arguments, fractions)
+        return element_wise(function, summand(array), kind.array) if kind else render(arguments, fractions)
 
     return rendered
 
@@ -398,8 +400,7 @@ def _avg_state(arguments: Sequence[Argument], _: Sequence[float]) -> PartialStat
         mean = "CAST(sum({0}[1]) AS DOUBLE) / nullif(sum({0}[2]), 0)"
         parts = _array_part("sum", arguments[0]), _array_part("count", arguments[0])
         return PartialState(parts, _LENGTHS, stored=False, element=mean)
-    term = _number(arguments[0])
-    parts = _total(term, arguments[0].type), _count_of(term)
+    parts = _total(_number(arguments[0]), arguments[0].type), _count_of(_number(arguments[0]))
     return PartialState(parts, "CAST({0} AS DOUBLE) / nullif({1}, 0)")
 
 
@@ -514,7 +515,7 @@ COUNTED_ROWS = PartialState((ROWS,), _COUNTED)
 
 SUM = Aggregation(
     "sum", "mergeable", ("sum",), "numbers", _or_array_of(_sum_type),
-    _or_element_wise("list_sum", _sum_type, _sum_of(_number)), by_element="sum", state=_sum_state(_number),
+    _or_element_wise("list_sum", _sum_type, _sum_of(summand)), by_element="sum", state=_sum_state(summand),
 )  # fmt: skip
 COUNT = Aggregation("count", "mergeable", ("count",), "anything", _int64, _call("count({0})"), state=_count_state)
 AVG = Aggregation(
@@ -566,10 +567,10 @@ PRODUCT = Aggregation(
     state=_product_state,
 )  # fmt: skip
 SUM_PRODUCT = Aggregation(
-    "sum_product", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(_number), factors=2, state=_sum_state(_number)
+    "sum_product", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(summand), factors=2, state=_sum_state(summand)
 )
 SQUARE_SUM = Aggregation(
-    "square_sum", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(_number), power=2, state=_sum_state(_number)
+    "square_sum", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(summand), power=2, state=_sum_state(summand)
 )
 LONG = Aggregation("long", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(_above), state=_sum_state(_above))
 SHORT = Aggregation("short", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(_below), state=_sum_state(_below))
@@ -649,5 +650,4 @@ def array_formula(kind: str, of: str, type_: DataType, option: object) -> str:
     argument = quote(str(option)) if kind == "array_scale" else "" if option is None else f"{option}"
     text = f"{kind}({', '.join([quote(of), *([argument] if argument else [])])})"
     # Integers add up to int64, in an array as everywhere else.
-    whole = kind == "array_sum" and type_.element.family == "integer"
-    return f"CAST({text} AS BIGINT)" if whole else text
+    return f"CAST({text} AS BIGINT)" if kind == "array_sum" and type_.element.family == "integer" else text

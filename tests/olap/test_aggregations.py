@@ -141,6 +141,30 @@ def test_every_aggregation_takes_the_ends_of_narrow_types(
         assert same(cube.query_sync(query).rows[0], [expected[[*measures].index(name)] for name in stored])
 
 
+@pytest.mark.parametrize("kind", ["ubigint", "hugeint", "uhugeint"])
+def test_sums_of_wide_integers_keep_digits_that_a_double_lacks(kind: str) -> None:
+    """From rows, over nodes, and from an aggregate. `af verify` has no objection."""
+    measures: dict[str, Mapping[str, object]] = {
+        "sum": {"sum": "x"},
+        "long": {"long": "x"},
+        "products": {"sum_product": ["x", "one"]},
+        "most": {"max": "x"},
+        "per shop": {"per": ["shop"], "aggregate": "sum", "of": "most"},
+        "arrays": {"sum": "xs"},
+        "elements": {"array_sum": "arrays"},
+    }
+    definition = CubeDefinition.of("c", base="t", dimensions={"Shop": ["shop"]}, measures=measures)
+    rows = [{"x": value, "xs": [value], "one": 1, "shop": shop} for shop, value in enumerate([2**53 + 1, 2])]
+    query, expected = CubeQuery(measures=[*measures.keys() - {"most", "arrays"}]), (2**53 + 3,) * 5
+    columns = {"x": kind, "xs": f"{kind}[]", "one": kind, "shop": "integer"}
+    with split_table(definition, columns, rows, range(2)) as split:
+        cube = split.whole
+        assert cube.query_sync(query).rows[0] == split.query(query).rows[0] == expected
+        verify(cube, questions_max=10)
+        cube.aggregates.build(cube.aggregates.shape(["shop"])).result()
+        assert cube.query_sync(CubeQuery(measures=["sum", "long", "products"])).rows[0] == expected[:3]
+
+
 def _is_stored(known: Aggregation, kind: str) -> bool:
     arguments = [Argument("x", DataType.parse(kind))] * (1 + len(known.columns))
     state = known.state(arguments, [0.5] * len(known.fractions)) if known.state else None
