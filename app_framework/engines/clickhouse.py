@@ -158,7 +158,7 @@ def _calculated(node: exp.Binary) -> exp.Expr:
         raise UntranslatableError("a calculation with times")
     if isinstance(node, exp.Sub) and all(has_type(each, {"DATE"}) for each in sides):
         return call("dateDiff", "day", sides[1], sides[0])
-    if all(map(_is_whole, sides)):
+    if all(has_type(each, INTEGERS) for each in sides):
         return call("toInt64", type(node)(this=exp.cast(sides[0], EXACT), expression=exp.cast(sides[1], EXACT)))
     if any(map(_is_large_decimal, sides)) and all(_is_whole(each) or _is_decimal(each) for each in sides):
         return type(node)(this=_widened(sides[0]), expression=sides[1])
@@ -166,7 +166,7 @@ def _calculated(node: exp.Binary) -> exp.Expr:
 
 
 def _negative(node: exp.Neg) -> exp.Expr:
-    if isinstance(node.this, exp.Literal) or not _is_whole(node.this):
+    if isinstance(node.this, exp.Literal) or not has_type(node.this, INTEGERS):
         return node
     return call("toInt64", exp.Neg(this=exp.cast(node.this, EXACT)))
 

@@ -149,6 +149,14 @@ def test_means_of_large_numbers_do_not_overflow(duckdb: ApplicationContext, clic
     assert are_equal(asked(duckdb, **question), asked(clickhouse, **question))
 
 
+@pytest.mark.parametrize("term", ["{} - 1", "1 + {}", "{} * 2", "-{}"])
+def test_decimals_without_a_scale_are_calculated_beyond_int64(
+    duckdb: ApplicationContext, clickhouse: ApplicationContext, term: str
+) -> None:
+    question = {"measures": ["s"], "define": {"s": {"sum": term.format("CAST(large AS DECIMAL(38,0))")}}}
+    assert asked(clickhouse, **question) == asked(duckdb, **question)
+
+
 @pytest.mark.parametrize("measure", ["large", "large * large", "id * 9223372036854775807"])
 def test_an_overflow_names_the_measure(clickhouse: ApplicationContext, measure: str) -> None:
     with pytest.raises(MeasureOverflowError, match="measure 's' cannot be computed"):
