@@ -136,8 +136,8 @@ FROM json_each(?) ids CROSS JOIN documents d ON d.id=ids.value"""
 _REVISION = "key, vector, origin, modified, collection, body, metadata, reason"
 _INSERT_REVISION = f"INSERT INTO revisions(sequence, {_REVISION}) VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?)"
 _NEW_REVISIONS = f"SELECT {_REVISION} FROM revisions WHERE sequence>? ORDER BY sequence"  # noqa: S608 (a constant)
-_REVISIONS_OF = f"""SELECT {_REVISION} FROM revisions
-WHERE key=? ORDER BY modified DESC, vector DESC LIMIT ? OFFSET ?"""  # noqa: S608 (a constant)
+_REVISIONS_OF = f"""SELECT {_REVISION} FROM revisions WHERE key=? AND vector NOT IN (SELECT value FROM json_each(?))
+ORDER BY modified DESC, vector DESC LIMIT ? OFFSET ?"""  # noqa: S608 (a constant)
 
 
 @dataclass(frozen=True, slots=True)
@@ -890,6 +890,7 @@ class DatabaseFile:
         *,
         limit: int,
         offset: int = 0,
+        without: Iterable[ChangeVector] = (),
         chars_max: int = 32 << 20,
         connection: sqlite3.Connection | None = None,
     ) -> list[Revision]:
@@ -899,16 +900,15 @@ class DatabaseFile:
             key: the id of the document.
             limit: the number of revisions.
             offset: the number that is left out at the beginning.
+            without: the vectors of revisions that are neither returned nor counted.
             chars_max: the size of all bodies after which the list ends early.
             connection: a snapshot to read from.
         """
         found: list[Revision] = []
-        for key_, vector, origin, *columns, reason in (connection or self._reader).execute(
-            _REVISIONS_OF, (key, limit, offset)
-        ):
+        rows = (connection or self._reader).execute(_REVISIONS_OF, (key, write([*map(str, without)]), limit, offset))
+        for key_, vector, origin, *columns, reason in rows:
             found.append(Revision(key_, _version((vector, *columns)), ChangeVector.parse(origin), reason))
-            chars_max -= len(found[-1].version.body or "")
-            if chars_max <= 0:
+            if (chars_max := chars_max - len(found[-1].version.body or "")) <= 0:
                 break
         return found
 

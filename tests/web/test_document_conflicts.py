@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Iterator
+from itertools import product
 from typing import Any
 
 import pytest
@@ -158,6 +159,17 @@ def test_the_latest_version_wins_and_the_other_one_stays_as_a_revision(nodes: Do
         assert node.http.get("/databases/Latest/docs/users/1").json()["Name"] == "Doe"
         (lost,) = node.http.get("/databases/Latest/revisions", params={"id": "users/1"}).json()
         assert (lost["document"], lost["flags"]) == ({"Name": "John"}, ["Conflicted"])
+
+
+def test_pages_of_revisions_are_parts_of_the_whole_list(nodes: DocumentCluster) -> None:
+    """The version that has lost is listed once, although it is also a revision of the node that wrote it."""
+    nodes.create("Paged", "a", "b", settings={"conflicts": {"default": "latest"}, "revisions": {"default": 10}})
+    for name in ("first", "second"):
+        nodes["a"].http.put("/databases/Paged/docs/users/1", json={"Name": name}, headers={"X-Wait-Replicas": "1"})
+    nodes.conflict("Paged", "users/1", {"Name": "John"}, {"Name": "Doe"})
+    for node, limit, offset in product(nodes.values(), (1, 2, 5), range(5)):
+        page = node.http.get("/databases/Paged/revisions", params={"id": "users/1", "limit": limit, "offset": offset})
+        assert [each["document"]["Name"] for each in page.json()] == ["John", "Doe", "second", "first"][offset:][:limit]
 
 
 @pytest.mark.parametrize("database", ["Manual", "Latest"])

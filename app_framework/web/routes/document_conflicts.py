@@ -287,11 +287,10 @@ def revisions_of(database: DocumentDatabase, id_: str, limit: int, offset: int =
                 for version in sorted(stored.versions, key=lambda version: -version.modified_ms)
                 if version.body != body
             ]
-        shown = lost[offset : offset + limit]
-        kept = database.file.revisions(
-            id_, limit=limit - len(shown), offset=max(0, offset - len(lost)), connection=connection
+        shown, listed = lost[offset : offset + limit], [each.version.vector for each in lost]
+        return shown + database.file.revisions(
+            id_, limit=limit - len(shown), offset=max(0, offset - len(lost)), without=listed, connection=connection
         )
-    return [*shown, *(each for each in kept if each.version.vector not in {one.version.vector for one in lost})]
 
 
 def revision_entry(revision: Revision) -> dict[str, Any]:
