@@ -368,8 +368,8 @@ def errors_page() -> str:
     intro = (
         "An error over HTTP is `application/problem+json` (RFC 9457) with `type`, `title`, `status`, `detail`, `code` "
         "and `errors`. Each entry of `errors` has a `code`, the `field` of the request, a `detail`, and `near`: what "
-        "was probably meant. The `code` of the whole problem is that of its only entry, or `INVALID_QUERY` if there "
-        "are several."
+        "was probably meant. The `code` of the whole problem is that of its entries, or `INVALID_QUERY` if they "
+        "differ."
     )
     codes = "## Codes\n\n" + _table(("code", "status", "title", "Python"), rows)
     more = "## What a problem may add\n\n" + _table(("field", "meaning"), facts)
