@@ -52,7 +52,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApplicationContex
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_a_cell_has_the_number_of_its_own_query(page: Page, node: ApplicationContext, seed: int) -> None:
+def test_a_cell_has_the_number_of_its_own_query(node: ApplicationContext, page: Page, seed: int) -> None:
     """Totals too; an empty cell is one without rows."""
     choice = random.Random(seed)
     levels = choice.sample(LEVELS, choice.randint(1, 4))
