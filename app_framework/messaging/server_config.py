@@ -157,18 +157,15 @@ def _cluster(settings: NatsServerSettings) -> Mapping[str, Any]:
         # A silent server is detected within 15 seconds instead of one and a half minutes.
         "ping_interval": "5s",
         "ping_max": 2,
+        "connect_retries": 120,  # to servers known through others, whose name may have its old address for a while
         "authorization": {"user": route.name, "password": route.password, "timeout": 5},
         "routes": [f"nats-route://{route.name}:{route.password}@{address}" for address in settings.routes],
     }
     if settings.route_advertise:
         document["cluster_advertise"] = settings.route_advertise
     if (tls := settings.route_tls) is not None:
-        document["tls"] = {
-            "cert_file": str(tls.certificate),
-            "key_file": str(tls.private_key or tls.certificate),
-            "ca_file": str(tls.authorities),
-            "timeout": 5,
-        }
+        own = {"cert_file": str(tls.certificate), "key_file": str(tls.private_key or tls.certificate)}
+        document["tls"] = {**own, "ca_file": str(tls.authorities), "timeout": 5}
     return document
 
 

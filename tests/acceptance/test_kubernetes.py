@@ -170,7 +170,8 @@ def wait(pods: Pods, what: str, condition: Callable[[], bool], more: Callable[[]
     """Wait for a condition in the network of the pods. If it takes too long, the message has the state of all."""
 
     def state() -> str:
-        return "\n".join([more(), f"{pods}", *(f"{explain(pod)}\n{pod.log()[-2000:]}" for pod in pods)])
+        servers = (f"{path}\n{path.read_text()[-8000:]}" for pod in pods for path in pod.volume.rglob("nats.log"))
+        return "\n".join([more(), f"{pods}", *(f"{explain(pod)}\n{pod.log()[-2000:]}" for pod in pods), *servers])
 
     pods.thread(lambda: until(condition, what, state, STEP_S)).result()
 

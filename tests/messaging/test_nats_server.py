@@ -13,6 +13,8 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from contextlib import AsyncExitStack, closing, suppress
+from functools import partial
 from pathlib import Path
 
 import nats
@@ -226,6 +228,49 @@ def test_servers_with_routes_are_one_and_a_stranger_is_not_admitted(tmp_path: Pa
         for client in clients:
             await client.close()
         await asyncio.gather(*(server.stop() for server in servers))
+
+    asyncio.run(story())
+
+
+def test_servers_meet_although_their_addresses_lead_nowhere_at_first(tmp_path: Path) -> None:
+    """Two servers know each other only through a third one. The name of a new pod has its old address for a while."""
+
+    async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with closing(writer), suppress(ConnectionError):
+            while data := await reader.read(1 << 16):
+                writer.write(data)
+
+    async def relay(port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        far_reader, far_writer = await asyncio.open_connection("127.0.0.1", port)
+        await asyncio.gather(copy(reader, far_writer), copy(far_reader, writer))
+
+    def has_failed() -> bool:
+        return any("Error trying to connect to route" in (tmp_path / name / "nats.log").read_text() for name in "bc")
+
+    async def story() -> None:
+        ports: list[int] = []
+        for _ in range(5):
+            ports.append(free_port(ports))
+        own, advertised = ports[1:3], ports[3:]
+        known = server_in(tmp_path, "a", cluster_name="c", route_port=ports[0])
+        settings = {"cluster_name": "c", "routes": (known.route,)}
+        others = [
+            server_in(tmp_path, name, route_port=port, route_advertise=f"127.0.0.1:{address}", **settings)
+            for name, port, address in zip("bc", own, advertised, strict=True)
+        ]
+        async with AsyncExitStack() as stack:
+            for server in (known, *others):
+                await server.start()
+                stack.push_async_callback(server.stop)
+            await eventually(has_failed)
+            for port, address in zip(own, advertised, strict=True):
+                stack.callback((await asyncio.start_server(partial(relay, port), "127.0.0.1", address)).close)
+            sender, receiver = [await stack.enter_async_context(await client_of(each.connection())) for each in others]
+            news = await receiver.subscribe("news")
+            async with asyncio.timeout(30):
+                while not news.pending_msgs:  # a message takes one route at most
+                    await sender.publish("news", b"!")
+                    await asyncio.sleep(0.01)
 
     asyncio.run(story())
 
