@@ -151,7 +151,7 @@ def test_several_values_and_levels_of_columns_have_headings(pivot: Pivot) -> Non
     assert cells[2] == [["lines", 1, 1], ["amount", 1, 1]] * 7
 
 
-def test_numbers_that_a_browser_would_round_are_exact(page: Page, others: str) -> None:
+def test_numbers_that_a_browser_would_round_are_exact(others: str, page: Page) -> None:
     """As values, in their order, as members and in filters."""
     pivot = Pivot(page, others, "numbers").open(rows=["id"], values=["most"], top=2)
     rows = [(str(LARGE_ID + 1), f"{LARGE_ID + 1:,}.00"), (str(LARGE_ID), f"{LARGE_ID:,}.00"), ("Others", "3.00")]
@@ -164,7 +164,7 @@ def test_numbers_that_a_browser_would_round_are_exact(page: Page, others: str) -
     pivot.shows(("Total", f"{LARGE_ID + 1:,}.00"), rows[0])
 
 
-def test_formats_orders_and_captions_are_those_of_the_model(page: Page, others: str) -> None:
+def test_formats_orders_and_captions_are_those_of_the_model(others: str, page: Page) -> None:
     """As a text table of Python writes them; the size of a shirt is no letter of the alphabet."""
     pivot = Pivot(page, others, "shirts").open(rows=["size"], values=["part", "cost"])
     pivot.shows(
@@ -583,7 +583,7 @@ def test_two_measures_share_one_zero_line_and_every_bar_has_its_name(pivot: Pivo
         assert download.value.path().read_bytes().startswith(beginning)
 
 
-def test_text_stays_text_in_a_spreadsheet(page: Page, others: str) -> None:
+def test_text_stays_text_in_a_spreadsheet(others: str, page: Page) -> None:
     """What begins like a formula gets an apostrophe; numbers stay."""
     Pivot(page, others, "formulas").open(rows=["item"], values=["amount"])
     page.get_by_role("button", name="Export").click()
@@ -634,7 +634,7 @@ def test_a_number_shows_its_rows(pivot: Pivot) -> None:
 # ---- what the cube computes for the page -----------------------------------------------------------------------------
 
 
-def test_a_measure_is_shown_along_time(page: Page, others: str) -> None:
+def test_a_measure_is_shown_along_time(others: str, page: Page) -> None:
     """A month has the value of its last day. It needs no date among the rows."""
     pivot = Pivot(page, others, "stock").open(rows=["year", "month"], values=["pieces"])
     for choice in ("Add running total", "Add last 7 days", "Add on the last day"):
@@ -777,7 +777,7 @@ def test_a_chart_draws_the_cells_and_no_total(pivot: Pivot, chart: str) -> None:
     expect(marks.first).to_contain_text("cup")
 
 
-def test_a_large_table_has_the_part_that_is_looked_at(page: Page, others: str) -> None:
+def test_a_large_table_has_the_part_that_is_looked_at(others: str, page: Page) -> None:
     """Every cell is where the arrow keys and the scroll bars lead, with its own number."""
     pivot = Pivot(page, others, "large").open(rows=["row"], columns=["part"], values=["amount"])
     expect(pivot.table).to_have_attribute("aria-rowcount", "402")
@@ -800,7 +800,7 @@ def test_a_large_table_has_the_part_that_is_looked_at(page: Page, others: str) -
     assert pivot.rows[-1] == ["399", f"{399_000 * 80 + 79 * 40:,}"]
 
 
-def test_members_that_cannot_be_added_up_have_no_total(page: Page, others: str) -> None:
+def test_members_that_cannot_be_added_up_have_no_total(others: str, page: Page) -> None:
     """Plan and facts of a budget: a table without this level shows the default member alone."""
     pivot = Pivot(page, others, "budget").open(rows=["item"], columns=["version"], values=["amount"])
     pivot.shows(("Total", "10", "12"), ("cup", "3", "4"), ("pot", "7", ""), ("tea", "", "8"))
