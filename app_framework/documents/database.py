@@ -235,7 +235,7 @@ class DocumentDatabase:
         if self.is_leaving:
             others = tuple(member.node for member in self.record.members if member.node != self.node)
             raise DatabaseUnavailableError(self.name, "its copy here is being removed", others)
-        if len(changes) == 1 and not replicas:
+        if len(changes) == 1 and not replicas and not self.file.is_closed:
             return [await self._queue.write(changes[0])]
         now_ms = self._now_ms()
 
@@ -333,6 +333,8 @@ class DocumentDatabase:
 
     def in_transaction(self, work: Callable[[], T]) -> asyncio.Future[T]:
         """Run a function that writes into the file, inside a transaction, see `CommitQueue.run`."""
+        if self.file.is_closed:  # the caller has waited for something else meanwhile
+            raise DatabaseUnavailableError(self.name, "its copy here has just been closed")
         return self._queue.run(work)
 
     async def leave(self) -> ChangeVector:
@@ -499,7 +501,7 @@ class DocumentDatabase:
             self.file.renew_mark()
             with suppress(DatabaseWriteError):  # without it, a copy that is made now counts as the newest one
                 await self.in_transaction(lambda: None)
-            await self._queue.close()
+        await self._queue.close()
         self.file.close()
 
     def __repr__(self) -> str:

@@ -285,7 +285,7 @@ class DatabaseFile:
         self._counts: Counter[str] = Counter()
         self._cleaned = 0
         self._idle: list[sqlite3.Connection] = []
-        self._is_closed = False
+        self.is_closed = False
 
     @classmethod
     def create(cls, path: Path, *, log: str, is_durable: bool = True) -> DatabaseFile:
@@ -950,19 +950,15 @@ class DatabaseFile:
         except BaseException:
             connection.close()
             raise
-        if self._is_closed or len(self._idle) >= IDLE_MAX:
+        if self.is_closed or len(self._idle) >= IDLE_MAX:
             connection.close()
         else:
             self._idle.append(connection)
 
     def close(self) -> None:
         """Close the file. A second call does nothing."""
-        self._is_closed = True
-        for connection in (
-            self._reader,
-            *self._idle,
-            self._writer,
-        ):  # the last one to close writes the log into the file
+        self.is_closed = True
+        for connection in (self._reader, *self._idle, self._writer):  # the last one writes the log into the file
             connection.close()
 
     def versions_of(self, connection: sqlite3.Connection, key: str) -> Versions:

@@ -14,7 +14,7 @@ from app_framework.documents import cluster_transactions, compare_exchange
 from app_framework.documents.attachments import Attachment, attachments_of
 from app_framework.documents.cluster_transactions import ClusterTransactions, ExchangeValue
 from app_framework.documents.compare_exchange import CompareExchange, TransactionTooLargeError
-from app_framework.documents.database_file import Change
+from app_framework.documents.database_file import Change, Page
 from app_framework.documents.document import change_of
 from app_framework.documents.errors import (
     CompareExchangeError,
@@ -152,6 +152,36 @@ async def test_a_transaction_counts_on_every_node_although_the_first_one_ends(no
         async with nodes.node("a") as a:
             await until(lambda: "Spade" in a and body(a) == body(b) == '{"Name":"Bea"}')
         following.cancel()
+
+
+@virtually
+async def test_a_node_goes_on_although_its_copy_is_replaced_during_a_transaction(nodes: Nodes) -> None:
+    """The closed copy refuses what still arrives, and the new one gets the next transaction."""
+    async with nodes.node("a") as a, nodes.node("b") as b:
+        await a.create("Spade", nodes=["a", "b"])
+        await until(lambda: "Spade" in b)
+        former, apply = b["Spade"], b["Spade"].apply
+
+        async def apply_late(page: Page) -> int:
+            former.replace_file()
+            await until(lambda: former.file.is_closed)
+            return await apply(page)
+
+        nodes.network.hold("a", "b")
+        following = asyncio.create_task(ClusterTransactions(b).run())
+        with mock.patch.object(former, "apply", apply_late):
+            await ClusterTransactions(a).execute("Spade", [], [ADA])
+            await until(lambda: "Spade" in b and b["Spade"] is not former)
+        nodes.network.release("a", "b")
+        await until(lambda: b["Spade"].read("users/1") is not None)
+        nodes.network.hold("a", "b")  # the next document comes from the consensus store only
+        await ClusterTransactions(a).execute("Spade", [], [change_of("users/2", b"{}")])
+        await until(lambda: following.done() or b["Spade"].read("users/2") is not None)
+        assert not following.done()
+        with pytest.raises(DatabaseUnavailableError, match="has just been closed"):
+            await former.write([ADA])
+        following.cancel()
+        nodes.network.release("a", "b")
 
 
 @pytest.mark.parametrize("is_used", [True, False])
