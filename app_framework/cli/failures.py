@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING
 import click
 
 from app_framework.cli.output import say
-from app_framework.disk import is_full
 from app_framework.errors import UserError
 
 if TYPE_CHECKING:
@@ -71,6 +70,8 @@ def report(error: Exception, *, debug: bool) -> int:
 
 
 def _words(error: Exception) -> tuple[str, str]:
+    from app_framework.disk import is_full  # it loads asyncio, which would be a fifth of the time of `af --help`
+
     if isinstance(error, CommandError):
         return error.description, error.action
     if isinstance(error, click.ClickException):
@@ -81,10 +82,8 @@ def _words(error: Exception) -> tuple[str, str]:
         return str(error), "Correct it and try again."
     if isinstance(error, OSError) and is_full(error):
         place = f" for {error.filename}" if error.filename else ""
-        return (
-            f"A disk is full: there is no space{place}.",
-            "Free space on the disks of this folder and of app.data-dir.",
-        )
+        action = "Free space on the disks of this folder and of app.data-dir."
+        return f"A disk is full: there is no space{place}.", action
     if isinstance(error, OSError) and error.filename:
         return f"{error.filename}: {error.strerror}.", "Choose another place, or change its permissions."
     return f"{type(error).__name__}: {error}", "Run it again with --debug to see where it was raised."

@@ -21,7 +21,17 @@ from app_framework.cli.program import COMMANDS, program
 from app_framework.testing import GoldenFiles
 from tests.cli.conftest import Af
 
-HEAVY = {"pydantic", "yaml", "fastapi", "duckdb", "dependency_injector", "uvicorn", "pyarrow", "app_framework.boot"}
+HEAVY = {
+    "asyncio",
+    "pydantic",
+    "yaml",
+    "fastapi",
+    "duckdb",
+    "dependency_injector",
+    "uvicorn",
+    "pyarrow",
+    "app_framework.boot",
+}
 
 
 @pytest.mark.parametrize("words", ["--help", "--version", "run --help", "config --help"])
