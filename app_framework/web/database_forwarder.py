@@ -95,9 +95,10 @@ class OutgoingRequest:
     @property
     def patience_s(self) -> float | None:
         """The time in which a node must begin to answer while another one could do it; None without a limit."""
+        if self.is_safe:
+            return PATIENCE_S
         waits = "x-wait-replicas" in self.request.headers or route_template(self.request.scope) == BATCH_ROUTE
-        limit_s = PATIENCE_S if self.is_safe else None if waits else WRITE_S
-        return limit_s if self.is_complete else None
+        return WRITE_S if self.is_complete and not waits else None
 
     def replay(self) -> Request:
         """Return the request with its whole body, for a handler of this node."""
