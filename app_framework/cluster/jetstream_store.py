@@ -123,7 +123,7 @@ class JetStreamConsensusStore(ConsensusStore):
     @override
     async def entries(self, prefix: str = "") -> tuple[Entry, ...]:
         # All entries are of one moment after the call began.
-        listing, _ = await self._listing(prefix)
+        listing, _ = await self._listing(prefix, await self.barrier())
         return tuple(
             Entry(key, each.data, each.revision) for key, each in sorted(listing.items()) if not each.is_deletion
         )
@@ -377,26 +377,25 @@ class JetStreamConsensusStore(ConsensusStore):
                 # Another mark for the same entry is being written. Without a majority that does not end.
                 await backoff.pause(NoQuorumError("the voting servers do not confirm what was read"))
 
-    async def _listing(self, prefix: str) -> tuple[dict[str, Stored], int]:
-        """Write a mark. Return the newest message of every key at one later moment, and the position of that moment.
+    async def _listing(self, prefix: str, mark: int) -> tuple[dict[str, Stored], int]:
+        """Return the newest message of every key at one moment not before a mark, and the position of that moment.
 
-        Any replica may answer. Until the mark arrives, each message renews the time limit: a large store takes long.
+        Any replica may answer. The listing is complete when no message is pending, and new enough when it contains the
+        mark.
         """
         found: dict[str, Stored] = {}
-        mark, follower = await self.barrier(), self._follower((*self._subjects(prefix), self._marks))
+        follower = self._follower((*self._subjects(prefix), self._marks))
         try:
-            async with asyncio.timeout(self.timeout_s) as limit, aclosing(follower.messages()) as messages:
+            async with asyncio.timeout(self.timeout_s), aclosing(follower.messages()) as messages:
                 async for delivered in messages:
                     if delivered is None:
                         continue
                     if self._is_below(prefix, delivered.stored.subject):
                         found[self._key(delivered.stored.subject)] = delivered.stored
-                    if follower.last < mark:
-                        limit.reschedule(asyncio.get_running_loop().time() + self.timeout_s)
-                    elif delivered.pending == 0:
+                    if delivered.pending == 0 and follower.last >= mark:
                         break
         except TimeoutError:
-            raise NoQuorumError(f"the listing of the entries has stalled for {self.timeout_s:g} s") from None
+            raise NoQuorumError(f"the entries could not be listed within {self.timeout_s:g} s") from None
         return found, follower.last
 
     async def _missed(self, prefix: str, progress: WatchProgress) -> tuple[Change, ...]:
@@ -405,9 +404,10 @@ class JetStreamConsensusStore(ConsensusStore):
         Without a majority there are none now, and the next listing finds them.
         """
         try:
-            return progress.missed(*await self._listing(prefix))
+            listing, position = await self._listing(prefix, await self.barrier())
         except NoQuorumError:
             return ()
+        return progress.missed(listing, position)
 
     def _entry(self, key: str, stored: Stored | None) -> Entry | None:
         return None if stored is None or stored.is_deletion else Entry(key, stored.data, stored.revision)

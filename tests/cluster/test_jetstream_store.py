@@ -247,29 +247,6 @@ def test_a_listing_tells_what_a_watch_has_missed(server: NatsCluster) -> None:
     run(server, use, replicas=0, relist_s=0)
 
 
-def test_a_listing_may_take_long_but_must_not_stall(server: NatsCluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A slow connection delivers one entry at a time. Only one that delivers nothing counts as a lost majority."""
-    ask_for_more, delay_s = stream_follower.StreamFollower._ask_for_more, 0.1
-
-    async def ask_slowly(follower: stream_follower.StreamFollower, name: str, inbox: str) -> None:
-        await asyncio.sleep(delay_s)
-        await ask_for_more(follower, name, inbox)
-
-    async def use(store: JetStreamConsensusStore, _: Messenger) -> None:
-        nonlocal delay_s
-        for number in range(15):
-            await store.create(f"k{number}", b"")
-        monkeypatch.setattr(stream_follower, "BATCH", 1)
-        monkeypatch.setattr(stream_follower.StreamFollower, "_ask_for_more", ask_slowly)
-        store.timeout_s = 1.0
-        assert len(await store.entries()) == 15
-        delay_s = DEADLINE_S
-        with pytest.raises(NoQuorumError, match="has stalled for 1 s"):
-            await store.entries()
-
-    run(server, use)
-
-
 def test_two_clusters_may_share_servers(server: NatsCluster) -> None:
     """Each has its own stream and subjects."""
 
