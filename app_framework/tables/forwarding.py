@@ -69,7 +69,7 @@ class ForwardingEngine(TableEngine):
             if loop.time() > began_s + SILENCE_S and self.order_of(self.registry.record(table), number) == order:
                 break  # this attempt took long, because the owner cannot reach the other copies, and so would the next
             self.registry.refresh(table)
-            await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(RETRY_S if (rest_s := end_s - loop.time()) > 3 * RETRY_S else rest_s)
         if is_unclear:
             raise UnclearOutcomeError(table, number)
         raise PartitionUnavailableError(table, number, node, self.reason(self.registry.record(table), number, node))

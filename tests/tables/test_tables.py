@@ -198,7 +198,7 @@ def test_without_copies_the_keys_of_a_dead_node_are_unavailable_and_not_missing(
     simulate(main)
 
 
-@pytest.mark.parametrize(("timeout_s", "waited_s"), [(None, 5.0), (0.1, 0.1), (0, 0)])
+@pytest.mark.parametrize(("timeout_s", "waited_s"), [(None, 5.0), (1.23, 1.23), (0.1, 0.1), (0, 0.05)])
 def test_operations_wait_for_an_owner_as_long_as_they_may(tmp_path: Path, timeout_s: float, waited_s: float) -> None:
     """A short time limit still permits one attempt."""
 
@@ -215,7 +215,7 @@ def test_operations_wait_for_an_owner_as_long_as_they_may(tmp_path: Path, timeou
             began_s = loop.time()
             with pytest.raises(PartitionUnavailableError):
                 await a.execute("entries", [{"do": "get", "key": keys["c"]}], timeout_s=timeout_s)
-            assert began_s + waited_s <= loop.time() < began_s + waited_s + 0.1
+            assert loop.time() - began_s == pytest.approx(waited_s, abs=1e-6)
 
     simulate(main)
 
