@@ -157,7 +157,7 @@ def _cluster(settings: NatsServerSettings) -> Mapping[str, Any]:
         # A silent server is detected within 15 seconds instead of one and a half minutes.
         "ping_interval": "5s",
         "ping_max": 2,
-        "connect_retries": 120,  # to servers known through others, whose name may have its old address for a while
+        "connect_retries": 120,  # for discovered servers: the name of a new pod may still have the old address
         "authorization": {"user": route.name, "password": route.password, "timeout": 5},
         "routes": [f"nats-route://{route.name}:{route.password}@{address}" for address in settings.routes],
     }

@@ -276,7 +276,7 @@ def _sum_of(term: Callable[[Argument], str]) -> Callable[[Sequence[Argument], Se
 
 
 def summand(argument: Argument) -> str:
-    """Return a number or an array in a type that DuckDB adds up exactly. It would add uint128 as doubles."""
+    """Return the SQL of a number or an array to add up. DuckDB adds uint128 as doubles, so it becomes int128."""
     kind = argument.type.sql
     return f"CAST({argument.sql} AS {kind.removeprefix('U')})" if kind.startswith("UHUGEINT") else _number(argument)
 
