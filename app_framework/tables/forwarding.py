@@ -48,26 +48,32 @@ class ForwardingEngine(TableEngine):
         """Run operations on the first node that accepts them, and look for another one until the time is over."""
         loop, table, number = asyncio.get_running_loop(), record.name, request.number
         end_s, node = loop.time() + (TIMEOUT_S if timeout_s is None else max(timeout_s, RETRY_S)), self.nodes.name
-        reads = all(each["do"] in READS for each in request.operations)
+        kinds = {each["do"] for each in request.operations}
         # With an id, the owner knows whether it has done the request.
-        can_repeat = bool(request.id) or all(each["do"] in self.repeatable for each in request.operations)
-        is_unclear = False
+        can_repeat = bool(request.id) or kinds.issubset(self.repeatable)
+        is_unclear = is_repeated = False
         while (began_s := loop.time()) < end_s:
             left_s = max(end_s - began_s, 2 * RETRY_S)  # with less time, the outcome might remain unclear
             newest = self.registry.record(table)
-            if newest.settings != record.settings:
+            if newest is not record and newest.settings != record.settings:
                 break  # it was deleted, and created again with other partitions
             order = self.order_of(newest, number)
             for place, node in enumerate(order):
                 wait_s = left_s if place == len(order) - 1 or not can_repeat else min(left_s, SILENCE_S)
-                outcome, result = await self._ask(node, request, wait_s, can_repeat=can_repeat)
+                if node != self.nodes.name:
+                    outcome, result = await self._ask(node, request, wait_s, can_repeat=can_repeat)
+                elif is_repeated:
+                    outcome, result = await self._execute_within(left_s, newest, request)
+                else:  # the time limit is for missing nodes, not for a slow disk
+                    outcome, result = await self.execute(newest, request)
                 if outcome == "ok":
                     return result
-                is_unclear = is_unclear or (outcome == "unknown" and not reads)
+                is_unclear = is_unclear or (outcome == "unknown" and not kinds.issubset(READS))
                 if is_unclear and not can_repeat:
                     raise UnclearOutcomeError(table, number)
-            if loop.time() > began_s + SILENCE_S and self.order_of(self.registry.record(table), number) == order:
-                break  # this attempt took long, because the owner cannot reach the other copies, and so would the next
+            is_repeated, took_long = can_repeat, loop.time() > began_s + SILENCE_S
+            if took_long and not can_repeat and self.order_of(self.registry.record(table), number) == order:
+                break  # the owner cannot reach the other copies, so another attempt would end late or unclear
             self.registry.refresh(table)
             await asyncio.sleep(RETRY_S if (rest_s := end_s - loop.time()) > 3 * RETRY_S else rest_s)
         if is_unclear:
@@ -83,10 +89,14 @@ class ForwardingEngine(TableEngine):
         request = TableRequest(record.name, record.partition_of(key), [{"do": "get", "key": key}])
         return await self.run(record, request, COPY_AFTER_S)
 
+    async def _execute_within(self, timeout_s: float, record: TableRecord, request: TableRequest) -> Outcome:
+        try:
+            return await asyncio.wait_for(self.execute(record, request), timeout_s)
+        except TimeoutError:
+            return "unknown", None
+
     async def _ask(self, node: str, request: TableRequest, timeout_s: float, *, can_repeat: bool) -> Outcome:
-        """Let a node run operations. If they can be repeated, stop waiting when the partition gets another owner."""
-        if node == self.nodes.name:
-            return await self.execute(self.registry.record(request.table), request)
+        """Let another node run operations. If they can be repeated, stop waiting when the owner changes."""
         if (messenger := self.nodes.messenger) is None:
             return "refused", None
         limit = asyncio.timeout(None)

@@ -28,14 +28,9 @@ from app_framework.messaging.service import Service
 from app_framework.storage.folder_age import FolderAge
 from app_framework.tables.changes import Changes, TableChanges
 from app_framework.tables.engine import Keys
-from app_framework.tables.errors import (
-    PartitionUnavailableError,
-    UnclearOutcomeError,
-    UnknownTableError,
-    UnstableTableError,
-)
+from app_framework.tables.errors import PartitionUnavailableError, UnknownTableError, UnstableTableError
 from app_framework.tables.file import TableFile
-from app_framework.tables.forwarding import READS, RETRY_S, ForwardingEngine
+from app_framework.tables.forwarding import RETRY_S, ForwardingEngine
 from app_framework.tables.nodes import Sizes, TableNodes
 from app_framework.tables.operations import read_result, result_of, work_of
 from app_framework.tables.partition import FeedPosition, PartitionRecord, Row, next_record, without_older_copy
@@ -287,19 +282,6 @@ class OwnedTables(ForwardingEngine):
         if number >= len(record.partitions):  # the table was deleted, and created again with fewer partitions
             raise UnknownTableError(record.name)
         return [record.partitions[number].owner[0]]
-
-    async def run(self, record: TableRecord, request: TableRequest, timeout_s: float | None = None) -> Any:
-        """Run operations here if this node owns the partition, and otherwise on its owner."""
-        replicas = self._replicas.get(record.name)
-        # The most frequent case
-        if replicas is not None and request.operations[0]["do"] not in READS and replicas.owns(request.number):
-            work = work_of(request.operations, self.nodes.clock.now_ms(), request.id)
-            outcome, result = await replicas.execute(request.number, work)
-            if outcome == "ok":
-                return result
-            if outcome == "unknown" and not request.id:
-                raise UnclearOutcomeError(record.name, request.number)
-        return await super().run(record, request, timeout_s)
 
     async def execute(self, record: TableRecord, request: TableRequest) -> Outcome:
         """Run operations on the replica of this node, which refuses them if it is not the owner."""

@@ -202,10 +202,6 @@ class TableReplicas(StoredPartitions):
         self._tasks = BackgroundTasks(f"table file {file.path.stem}")
         self._tasks.start(self._tick(), "partitions")
 
-    def owns(self, number: int) -> bool:
-        """Return whether this node owns a partition, as far as it knows."""
-        return number in self._serving
-
     def serves(self, number: int) -> bool:
         """Return whether no other node can own a partition now."""
         serving = self._serving.get(number)

@@ -36,6 +36,8 @@ class Hive:
         self.members: list[str] = []
         self.outdated: set[str] = set()
         self.starting: set[str] = set()
+        self.is_electing = False
+        """Whether the voters of the store choose a leader. Meanwhile, no node can use the store."""
         self.nodes: dict[str, KeyedTables] = {}
         self.messengers: dict[str, Messenger] = {}
         self.databases: dict[str, DocumentDatabases] = {}
@@ -82,7 +84,7 @@ class Hive:
 
     def store_for(self, node: str) -> CutStore:
         """Return the consensus store as a node reaches it."""
-        return CutStore(self.store, lambda: self.has_majority(node))
+        return CutStore(self.store, lambda: not self.is_electing and self.has_majority(node))
 
     def has_majority(self, node: str) -> bool:
         """Whether a node reaches more than half of all members. Of two nodes, the first one has the store."""

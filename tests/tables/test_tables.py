@@ -14,12 +14,13 @@ import pytest
 
 from app_framework.cluster.local_store import LocalConsensusStore
 from app_framework.documents.errors import DatabaseWriteError
-from app_framework.tables.errors import PartitionUnavailableError, SeveralPartitionsError
+from app_framework.tables.errors import PartitionUnavailableError, SeveralPartitionsError, UnclearOutcomeError
 from app_framework.tables.keyed_tables import KeyedTables
 from app_framework.tables.record import TableSettings
+from app_framework.tables.replicas import TICK_S
 from app_framework.testing.virtual_time import LoopClock
 from tests.examples import sample
-from tests.tables.hive import do, hive, simulate, value
+from tests.tables.hive import Hive, do, hive, simulate, value
 from tests.tables.simulation import QUIET_S, TableSimulation
 
 
@@ -232,6 +233,57 @@ def test_a_node_that_is_cut_off_does_not_say_of_itself_that_it_does_not_answer(t
             await asyncio.sleep(10)
             with pytest.raises(PartitionUnavailableError, match="'a', which cannot reach the other nodes that have it"):
                 await do(a, "get", key)
+
+    simulate(main)
+
+
+async def owner_without_its_copy(nodes: Hive) -> str:
+    """Cut off the other copy of a key of node a, while the store cannot remove that copy. Return the key."""
+    a = nodes.nodes["a"]
+    await do(a, "put", "k", value=1)
+    await nodes.until(nodes.is_stable)
+    record = a.records["entries"]
+    copies = {f"k{n}": record.partitions[record.partition_of(f"k{n}")].nodes for n in range(99)}
+    key = next(key for key, names in copies.items() if names == ("a", "c"))
+    await do(a, "put", key, value=1)
+    nodes.is_electing = True
+    nodes.network.split("ab", "c", silent=True)
+    await asyncio.sleep(1.5)  # the lease for reads is over
+    return key
+
+
+@pytest.mark.parametrize("asked", ["a", "b"], ids=["the owner", "another node"])
+@pytest.mark.parametrize(
+    ("operation", "request_id", "error", "waited_s"),
+    [
+        ({"do": "add", "value": 1}, "once", UnclearOutcomeError, 5.0),
+        ({"do": "get"}, "", PartitionUnavailableError, 5.0),
+        ({"do": "add", "value": 1}, "", UnclearOutcomeError, 4.0),  # nobody may send it again
+        ({"do": "insert", "value": 1}, "", PartitionUnavailableError, 4.0),  # the key exists, so nothing was written
+    ],
+)
+def test_an_owner_that_lacks_a_copy_says_in_time_whether_a_change_may_count(
+    tmp_path: Path, asked: str, operation: dict[str, Any], request_id: str, error: type[Exception], waited_s: float
+) -> None:
+    async def main() -> None:
+        async with hive(tmp_path, copies=2) as nodes:
+            key, loop = await owner_without_its_copy(nodes), asyncio.get_running_loop()
+            began_s = loop.time()
+            with pytest.raises(error):
+                await nodes.nodes[asked].execute("entries", [{**operation, "key": key}], request_id=request_id)
+            assert waited_s - 1e-6 <= loop.time() - began_s <= min(waited_s + TICK_S, 5.0) + 1e-6
+
+    simulate(main)
+
+
+@pytest.mark.parametrize("asked", ["a", "b"], ids=["the owner", "another node"])
+def test_a_change_with_an_id_outlasts_an_election_that_ends_in_its_last_second(tmp_path: Path, asked: str) -> None:
+    async def main() -> None:
+        async with hive(tmp_path, copies=2) as nodes:
+            key = await owner_without_its_copy(nodes)
+            asyncio.get_running_loop().call_later(4.4, setattr, nodes, "is_electing", False)
+            await nodes.nodes[asked].execute("entries", [{"do": "add", "key": key, "value": 1}], request_id="once")
+            assert await value(nodes.nodes[asked], key) == 2
 
     simulate(main)
 
