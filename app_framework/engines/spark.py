@@ -73,6 +73,8 @@ def _remainder(node: exp.Mod) -> exp.Expr:
 
 def _cast(node: exp.Cast) -> exp.Expr:
     kind = node.to.this.name
+    if kind in ("INT128", "UINT128"):
+        raise UntranslatableError("cast to 128 bits")
     if isinstance(node.this, exp.Null):
         return node
     if kind in WHOLE and not has_type(node.this, WHOLE | {"BOOLEAN"}):

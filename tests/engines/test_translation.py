@@ -20,6 +20,12 @@ def test_spark_does_not_join_the_latest_row() -> None:
         Spark.translator.translate(sql, (), tables)
 
 
+@pytest.mark.parametrize("value", ["x::HUGEINT", "x::UHUGEINT", "NULL::HUGEINT"])
+def test_spark_is_not_sent_a_type_that_it_lacks(value: str) -> None:
+    with pytest.raises(UntranslatableError, match="128 bits"):
+        Spark.translator.translate(f"SELECT {value} AS m FROM sales", (), {"sales": EngineTable("sales", {"x": "INT"})})
+
+
 @pytest.mark.parametrize("kind", ["BOOLEAN", "TINYINT", "BIGINT", "DECIMAL(15,2)", "DOUBLE"])
 def test_spark_refuses_no_aggregation_but_the_product(kind: str) -> None:
     """The acceptance tests compare the answers of Spark. This needs no Spark, so it notices a refusal earlier."""
