@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import threading
 from collections.abc import Iterator
 from itertools import product
@@ -170,6 +171,16 @@ def test_pages_of_revisions_are_parts_of_the_whole_list(nodes: DocumentCluster) 
     for node, limit, offset in product(nodes.values(), (1, 2, 5), range(5)):
         page = node.http.get("/databases/Paged/revisions", params={"id": "users/1", "limit": limit, "offset": offset})
         assert [each["document"]["Name"] for each in page.json()] == ["John", "Doe", "second", "first"][offset:][:limit]
+
+
+def test_the_studio_says_when_it_shows_only_the_newest_revisions(nodes: DocumentCluster) -> None:
+    nodes.create("Revised", "a", settings={"revisions": {"default": 50}})
+    http, counts = nodes["a"].http, []
+    for number in range(23):
+        http.put("/databases/Revised/docs/users/1", json={"number": number})
+        page = http.get("/studio/databases/Revised/docs/users/1").text
+        counts += re.findall('Revisions <span class="count">(.*?)</span>', page)
+    assert counts[:21] == [*map(str, range(1, 21)), "newest 20"]
 
 
 @pytest.mark.parametrize("database", ["Manual", "Latest"])

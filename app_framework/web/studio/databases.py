@@ -241,7 +241,8 @@ def _add_documents(router: APIRouter, context: ApplicationContext) -> None:
         stored = found.read(id_)
         if stored is not None and stored.resolution.version is None:
             return await _conflict_page(context, request, found, id_, form)
-        revisions = await asyncio.to_thread(revisions_of, found, id_, REVISIONS_SHOWN)
+        revisions = await asyncio.to_thread(revisions_of, found, id_, REVISIONS_SHOWN + 1)
+        revisions, has_older = revisions[:REVISIONS_SHOWN], len(revisions) > REVISIONS_SHOWN
         version = stored.resolution.version if stored is not None else None
         if version is None or version.body is None:
             if not revisions:
@@ -267,6 +268,7 @@ def _add_documents(router: APIRouter, context: ApplicationContext) -> None:
             vector=str(version.vector) if version else "",
             modified=time_text(version.modified_ms) if version else "",
             revisions=[_shown_revision(each.version, each.reason) for each in revisions],
+            has_older=has_older,
             is_too_large=is_too_large,
         )
 
