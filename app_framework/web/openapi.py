@@ -56,6 +56,11 @@ def about(text: str, **more: Any) -> Any:
     return Field(description=text, **more)
 
 
+def header(name: str, description: str, example: str) -> dict[str, Any]:
+    """Return the description of a header of requests, for `parameters`."""
+    return {"name": name, "in": "header", "schema": TEXT, "description": description, "example": example}
+
+
 class Mistake(TypedDict):
     """One mistake in a request."""
 
@@ -110,8 +115,8 @@ def answers(
 ) -> Callable[[F], F]:
     """Describe the answers of a request handler. Write it below the decorator of the route.
 
-    A type may also be a JSON schema, or the name of a type in `schemas`, which is loaded with the first request for the
-    documentation.
+    On a class of routes, it adds codes and parameters to all of them. A type may also be a JSON schema, or the name of
+    a type in `schemas`, which is loaded with the first request for the documentation.
 
     Args:
         type_: the type of the JSON answer; None for another media type.
@@ -158,7 +163,10 @@ def complete(schema: dict[str, Any], routes: Iterable[BaseRoute], rules: AccessR
             if (path, method) in described:
                 route, marked = described[path, method]
                 _describe(route, marked, operation, types)
-                codes += marked.codes
+                for each in filter(None, (marked, mark_of(type(route), Answers))):
+                    codes += each.codes
+                    own = _load(each.parameters) if isinstance(each.parameters, str) else each.parameters
+                    operation["parameters"] = [*operation.get("parameters", ()), *own]
             needs = rules.needs(method.upper(), path) if rules else ANYONE
             _add_problems(operation, types, codes, needs)
             if rules and needs is ANYONE:
@@ -245,8 +253,6 @@ def _describe(route: APIRoute, marked: Answers, operation: dict[str, Any], types
     """Add what `answers` and the docstring say about a route."""
     summary, *rest = _SENTENCE_END.split(route.description, maxsplit=1)
     operation |= {"summary": " ".join(summary.replace("`", "").split()).removesuffix("."), "description": "".join(rest)}
-    own = marked.parameters if not isinstance(marked.parameters, str) else _load(marked.parameters)
-    operation["parameters"] = [*operation.get("parameters", ()), *own]
     answer: dict[str, Any] = {"description": HTTPStatus(marked.status).phrase}
     answer["content"] = types.content(marked.type, marked.formats)
     if marked.headers:

@@ -23,6 +23,7 @@ from app_framework.documents.record import DatabaseRecord, DatabaseReplica
 from app_framework.web.autowired import REQUEST_CONTEXT, Resolver
 from app_framework.web.database_forwarder import FORWARDED_BY, DatabaseForwarder, NodeUnavailableError, may_forward
 from app_framework.web.errors import InvalidBodyError, NoReplicaAnswersError, WrongNodeError
+from app_framework.web.openapi import answers, header
 
 if TYPE_CHECKING:
     from app_framework.web.request_middleware import RequestContext
@@ -32,6 +33,13 @@ REVISION = "X-Database-Revision"
 
 _STATES = ("member", "rehab", "promotable")
 """The states of replicas in the order in which requests are sent to them."""
+_CONSISTENCY = {
+    "name": "consistency",
+    "in": "query",
+    "schema": {"type": "string", "enum": ["stale"]},
+    "description": "`stale` permits an answer from a copy that still catches up.",
+}
+_NO_FORWARD = header("X-No-Forward", "`1`: answer 421 WRONG_NODE with the URLs, instead of forwarding.", "1")
 
 Handler = Callable[[Request], Coroutine[Any, Any, Response]]
 _find_databases = Resolver(DocumentDatabases)
@@ -53,11 +61,9 @@ class DatabaseRoute(APIRoute):
         return handle
 
 
+@answers(None, "WRONG_NODE", "UNAVAILABLE", parameters=[_CONSISTENCY, _NO_FORWARD])
 class ReplicaRoute(DatabaseRoute):
-    """A route that needs the documents of the database. Other nodes forward it to one that has them.
-
-    The query parameter `consistency=stale` permits an answer from a copy that still catches up.
-    """
+    """A route that needs the documents of the database. Other nodes forward it to one that has them."""
 
     def handler(self, handle: Handler) -> Handler:
         """Return what answers a request: the function of the route, or another node."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import socket
 import threading
 from collections.abc import Iterator
@@ -31,6 +32,19 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
         assert created.status_code == 201, created.text
         until(lambda: all("Spade" in node.databases.records for node in nodes.values()), "records on all nodes")
         yield nodes
+
+
+def test_the_api_description_names_forwarding_wherever_it_happens(nodes: Nodes) -> None:
+    http, forwarded = nodes["b"].http, 0
+    for path, methods in http.get("/openapi.json").json()["paths"].items():
+        for method in {"get", "post"} & methods.keys() if path.startswith("/databases/{database}/") else ():
+            address = re.sub("{.*?}", "x", path.replace("{database}", "Spade"))
+            is_forwarded = http.request(method, address, headers={"X-No-Forward": "1"}).status_code == 421
+            names = [each["name"] for each in methods[method]["parameters"]]
+            described = (names.count("X-No-Forward"), names.count("consistency"), "421" in methods[method]["responses"])
+            assert described == (is_forwarded,) * 3, (method, path)
+            forwarded += is_forwarded
+    assert forwarded > 15
 
 
 def test_a_node_without_the_database_reads_and_writes_it(nodes: Nodes) -> None:

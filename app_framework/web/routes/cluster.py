@@ -29,7 +29,7 @@ from app_framework.web.cluster_verdict import describe_cluster
 from app_framework.web.database_forwarder import may_forward
 from app_framework.web.encoding import dumps, loads, read_body, read_json
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.openapi import about, answers
+from app_framework.web.openapi import about, answers, header
 from app_framework.web.problems import Mistake, Problem, problem_of
 from app_framework.web.request_body import JsonBody, RequestBody
 from app_framework.web.request_middleware import reason_of
@@ -51,14 +51,7 @@ Change = Callable[..., Awaitable[NodeDocument]]
 Find = Callable[[], ClusterService]
 
 
-NO_FORWARD = [
-    {
-        "name": "X-No-Forward",
-        "in": "header",
-        "schema": {"type": "string"},
-        "description": "`1`: do not forward the request to the leader, but answer 503 NOT_LEADER with its URL.",
-    }
-]
+NO_FORWARD = [header("X-No-Forward", "`1`: answer 503 NOT_LEADER with the leader's URL, instead of forwarding.", "1")]
 
 
 class NodeUrl(RequestBody):

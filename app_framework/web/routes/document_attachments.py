@@ -54,7 +54,7 @@ _RANGE = re.compile(r"bytes=(\d{0,18})-(\d{0,18})\Z")
 
 
 @router.put("/databases/{database}/attachments/{name:path}")
-@answers(Written, "CONCURRENCY", "CONFLICT", "UNAVAILABLE", body_formats={BINARY: FILE}, parameters=WRITE_HEADERS)
+@answers(Written, "CONCURRENCY", "CONFLICT", body_formats={BINARY: FILE}, parameters=WRITE_HEADERS)
 async def write_attachment(
     database: Name, name: AttachmentName, id_: DocumentId, request: Request, databases: Databases
 ) -> Response:
@@ -75,7 +75,7 @@ async def write_attachment(
 
 
 @router.delete("/databases/{database}/attachments/{name:path}")
-@answers(Written, "CONCURRENCY", "CONFLICT", "UNAVAILABLE", parameters=WRITE_HEADERS)
+@answers(Written, "CONCURRENCY", "CONFLICT", parameters=WRITE_HEADERS)
 async def delete_attachment(
     database: Name, name: AttachmentName, id_: DocumentId, request: Request, databases: Databases
 ) -> Response:

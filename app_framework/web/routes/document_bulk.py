@@ -45,9 +45,7 @@ LOADED = {
 
 
 @router.post("/databases/{database}/bulk")
-@answers(
-    None, "CONCURRENCY", "WRONG_NODE", "UNAVAILABLE", formats={NDJSON: LOADED}, body_formats={NDJSON: DocumentEntry}
-)
+@answers(None, "CONCURRENCY", formats={NDJSON: LOADED}, body_formats={NDJSON: DocumentEntry})
 async def load_documents(
     database: Name,
     request: Request,

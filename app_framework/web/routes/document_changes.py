@@ -41,7 +41,7 @@ EVENTS = {
 
 
 @router.get("/databases/{database}/changes")
-@answers(None, "UNKNOWN_VERSION", "WRONG_NODE", "UNAVAILABLE", formats={"text/event-stream": EVENTS})
+@answers(None, "UNKNOWN_VERSION", formats={"text/event-stream": EVENTS})
 async def follow_changes(
     database: Name,
     request: Request,

@@ -112,7 +112,7 @@ TRIED = {
 
 
 @router.get("/databases/{database}/conflicts")
-@answers(list[Conflict], "WRONG_NODE", "UNAVAILABLE")
+@answers(list[Conflict])
 async def list_conflicts(
     database: Name,
     databases: Databases,
@@ -135,7 +135,7 @@ async def list_conflicts(
 
 
 @router.post("/databases/{database}/conflicts/{id:path}/resolve")
-@answers(Written, "CONCURRENCY", "WRONG_NODE", "UNAVAILABLE", takes=NewDocument, parameters=WRITE_HEADERS)
+@answers(Written, "CONCURRENCY", takes=NewDocument, parameters=WRITE_HEADERS)
 async def resolve_conflict(database: Name, id_: Id, request: Request, databases: Databases) -> Response:
     """Resolve a conflict with the right content of the document. All versions become revisions.
 
@@ -152,7 +152,7 @@ async def resolve_conflict(database: Name, id_: Id, request: Request, databases:
 
 
 @router.post("/databases/{database}/conflicts/{id:path}/try")
-@answers(TRIED, "WRONG_NODE", "UNAVAILABLE")
+@answers(TRIED)
 async def try_strategy(database: Name, id_: Id, body: JsonBody[Strategy], databases: Databases) -> Response:
     """Try a strategy on a stored conflict, without writing anything."""
     try:
@@ -172,7 +172,7 @@ async def try_strategy(database: Name, id_: Id, body: JsonBody[Strategy], databa
 
 
 @router.get("/databases/{database}/revisions")
-@answers(list[RevisionEntry], "WRONG_NODE", "UNAVAILABLE")
+@answers(list[RevisionEntry])
 async def list_revisions(
     database: Name,
     databases: Databases,

@@ -30,8 +30,6 @@ from app_framework.web.routes.document_requests import Databases, Name, Object
 
 router = APIRouter(tags=["databases"], route_class=ReplicaRoute)
 
-_CODES = ("INVALID_QUERY", "UNAVAILABLE")
-
 
 class FoundDocuments(TypedDict):
     """Documents, and what is not among them."""
@@ -59,7 +57,7 @@ INDEXES = {
 
 
 @router.post("/databases/{database}/query")
-@answers(FoundDocuments, *_CODES, takes="DocumentQuery")
+@answers(FoundDocuments, "INVALID_QUERY", takes="DocumentQuery")
 async def query_documents(database: Name, request: Request, databases: Databases) -> Response:
     """Query documents that fulfil all conditions, ordered by their ids or as requested."""
     started_s = time.monotonic()
@@ -68,7 +66,7 @@ async def query_documents(database: Name, request: Request, databases: Databases
 
 
 @router.get("/databases/{database}/query", operation_id="queryDocumentsByAddress")
-@answers(FoundDocuments, *_CODES, parameters="DOCUMENT_PARAMETERS")
+@answers(FoundDocuments, "INVALID_QUERY", parameters="DOCUMENT_PARAMETERS")
 async def query_by_address(database: Name, request: Request, databases: Databases) -> Response:
     """Query documents by an address. The answer is that of a POST. Repeat `where.NAME=VALUE` for a list of values."""
     started_s = time.monotonic()
@@ -78,7 +76,7 @@ async def query_by_address(database: Name, request: Request, databases: Database
 
 
 @router.get("/databases/{database}/indexes")
-@answers(INDEXES, "UNAVAILABLE")
+@answers(INDEXES)
 async def list_indexes(database: Name, databases: Databases) -> Response:
     """List the indexes of a database on the answering node.
 

@@ -24,7 +24,7 @@ from app_framework.web.autowired import Autowired
 from app_framework.web.encoding import dumps
 from app_framework.web.errors import InvalidBodyError
 from app_framework.web.http_headers import values_of
-from app_framework.web.openapi import TEXT, about
+from app_framework.web.openapi import about, header
 from app_framework.web.request_body import RequestBody, seconds_of
 
 NDJSON = "application/x-ndjson"
@@ -97,22 +97,13 @@ class DeletedName(TypedDict):
     deleted: str
 
 
-def _header(name: str, description: str, example: str) -> dict[str, Any]:
-    return {"name": name, "in": "header", "schema": TEXT, "description": description, "example": example}
-
-
-NO_FORWARD = _header("X-No-Forward", "`1`: answer 421 WRONG_NODE with the URLs, instead of forwarding.", "1")
 READ_HEADERS = [
-    _header(
-        "If-None-Match", "An `ETag` that the client has. The answer is 304 if it is still the present one.", '"A:7-x1"'
-    ),
-    NO_FORWARD,
+    header("If-None-Match", "An `ETag` that the client has. The answer is 304 if it is still current.", '"A:7-x1"'),
 ]
 WRITE_HEADERS = [
-    _header("If-Match", "The `ETag` that was read. Another version answers 409 CONCURRENCY.", '"A:7-x1"'),
-    _header("X-Wait-Replicas", "The number of further copies that must have the change first, or `majority`.", "1"),
-    _header("X-Wait-Timeout", "The time to wait for them, 15s unless given. The change stays in any case.", "5s"),
-    NO_FORWARD,
+    header("If-Match", "The `ETag` that was read. Another version answers 409 CONCURRENCY.", '"A:7-x1"'),
+    header("X-Wait-Replicas", "The number of further copies that must have the change first, or `majority`.", "1"),
+    header("X-Wait-Timeout", "The time to wait for them, 15s unless given. The change stays in any case.", "5s"),
 ]
 
 

@@ -145,7 +145,7 @@ async def delete_subscription(database: Name, name: SubscriptionName, subscripti
 
 
 @router.post("/databases/{database}/subscriptions/{name}/batch")
-@answers(Batch, *_CODES, "WRONG_NODE")
+@answers(Batch, *_CODES)
 async def fetch_batch(
     database: Name,
     name: SubscriptionName,
@@ -165,7 +165,7 @@ async def fetch_batch(
 
 
 @router.post("/databases/{database}/subscriptions/{name}/worker")
-@answers(Subscription, *_CODES, "WRONG_NODE")
+@answers(Subscription, *_CODES)
 async def keep_subscription(
     database: Name, name: SubscriptionName, body: JsonBody[WorkerState], subscriptions: AllSubscriptions
 ) -> Response:

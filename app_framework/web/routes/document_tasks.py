@@ -157,7 +157,7 @@ def tasks_router() -> APIRouter:
 
 
 @router.get("/databases/{database}/tasks")
-@answers(list[OngoingTask], "NO_QUORUM", "UNAVAILABLE", "WRONG_NODE")
+@answers(list[OngoingTask], "NO_QUORUM")
 async def list_tasks(database: Name, tasks: Autowired[OngoingTasks]) -> Response:
     """List the ongoing tasks of a database: who does them, when they ran, and why they wait."""
     return json_response([task.as_answer() for task in await tasks.of(database)])
@@ -224,7 +224,7 @@ async def forget_undelivered(
 
 
 @router.get("/databases/{database}/replication", operation_id="readReplicationPosition")
-@answers(ReplicationPosition, "UNAVAILABLE", "WRONG_NODE")
+@answers(ReplicationPosition)
 async def read_position(database: Name, databases: Databases) -> Response:
     """Read every change that a database knows, for another one that sends documents."""
     file = databases[database].file
@@ -232,7 +232,7 @@ async def read_position(database: Name, databases: Databases) -> Response:
 
 
 @router.post("/databases/{database}/replication", operation_id="replicateDocuments")
-@answers(ReplicationPosition, "CONCURRENCY", "WRONG_NODE", "UNAVAILABLE")
+@answers(ReplicationPosition, "CONCURRENCY")
 async def take_documents(database: Name, request: Request, databases: Databases, replica: Replica = "") -> Response:
     """Take over documents of another database with their change vectors, as a task of another cluster sends them.
 
@@ -255,7 +255,7 @@ async def take_documents(database: Name, request: Request, databases: Databases,
 
 
 @router.put("/databases/{database}/replication/attachments/{hash}", operation_id="replicateAttachment")
-@answers({"hash": str, "size": int}, "CONCURRENCY", "WRONG_NODE", "UNAVAILABLE", body_formats={BINARY: FILE})
+@answers({"hash": str, "size": int}, "CONCURRENCY", body_formats={BINARY: FILE})
 async def take_attachment(
     database: Name,
     hash: Annotated[str, Path(description="The SHA-256 of the content.", max_length=64)],  # noqa: A002

@@ -12,7 +12,7 @@ import functools
 from dataclasses import replace
 from typing import Annotated
 
-from fastapi import APIRouter, Query
+from fastapi import APIRouter
 from starlette.requests import Request
 from starlette.responses import Response
 
@@ -59,20 +59,12 @@ ENTRY_BYTES_MAX = 64 * 1024
 
 router = APIRouter(tags=["databases"], route_class=ReplicaRoute)
 
-Consistency = Annotated[
-    str | None, Query(description="`stale` permits an answer from a copy that still catches up.", pattern="^stale$")
-]
-_WRITE_CODES = ("CONCURRENCY", "WRONG_NODE", "UNAVAILABLE")
-
-
 MergePatch = Annotated[Object, about("The fields to replace.", examples=[{"Age": 37, "City": None}])]
 
 
 @router.get("/databases/{database}/docs/{id:path}")
-@answers(Document, "CONFLICT", "WRONG_NODE", "UNAVAILABLE", parameters=READ_HEADERS)
-async def read_document(
-    database: Name, id_: Id, request: Request, databases: Databases, consistency: Consistency = None
-) -> Response:
+@answers(Document, "CONFLICT", parameters=READ_HEADERS)
+async def read_document(database: Name, id_: Id, request: Request, databases: Databases) -> Response:
     """Read a document with its `@metadata`. Its change vector is the `ETag`.
 
     A document with several versions answers 409 with the entry of `GET …/conflicts`.
@@ -108,7 +100,7 @@ async def _read(found: DocumentDatabase, id_: str, request: Request) -> Response
 
 
 @router.put("/databases/{database}/docs/{id:path}")
-@answers(Written, *_WRITE_CODES, takes=NewDocument, parameters=WRITE_HEADERS)
+@answers(Written, "CONCURRENCY", takes=NewDocument, parameters=WRITE_HEADERS)
 async def write_document(database: Name, id_: Id, request: Request, databases: Databases) -> Response:
     """Insert or replace a document. This also resolves its conflict.
 
@@ -130,7 +122,7 @@ async def write_document(database: Name, id_: Id, request: Request, databases: D
 
 
 @router.post("/databases/{database}/docs/{id:path}")
-@answers(Written, *_WRITE_CODES, "ALREADY_EXISTS", status=201, takes=NewDocument, parameters=WRITE_HEADERS[1:])
+@answers(Written, "CONCURRENCY", "ALREADY_EXISTS", status=201, takes=NewDocument, parameters=WRITE_HEADERS[1:])
 async def create_document(database: Name, id_: Id, request: Request, databases: Databases) -> Response:
     """Insert a document that does not exist. An id that ends with a slash gets a number and the tag of the node."""
     found = databases[database]
@@ -139,7 +131,7 @@ async def create_document(database: Name, id_: Id, request: Request, databases: 
 
 
 @router.patch("/databases/{database}/docs/{id:path}")
-@answers(Written, *_WRITE_CODES, takes=MergePatch, parameters=WRITE_HEADERS)
+@answers(Written, "CONCURRENCY", takes=MergePatch, parameters=WRITE_HEADERS)
 async def patch_document(database: Name, id_: Id, request: Request, databases: Databases) -> Response:
     """Change some fields of a document by a JSON merge patch.
 
@@ -163,7 +155,7 @@ async def patch_document(database: Name, id_: Id, request: Request, databases: D
 
 
 @router.delete("/databases/{database}/docs/{id:path}")
-@answers(Written, *_WRITE_CODES, parameters=WRITE_HEADERS)
+@answers(Written, "CONCURRENCY", parameters=WRITE_HEADERS)
 async def delete_document(database: Name, id_: Id, request: Request, databases: Databases) -> Response:
     """Delete a document on all nodes."""
     found = databases[database]
@@ -175,7 +167,7 @@ async def delete_document(database: Name, id_: Id, request: Request, databases: 
 @router.post("/databases/{database}/docs")
 @answers(
     list[Written] | Written,
-    *_WRITE_CODES,
+    "CONCURRENCY",
     "ALREADY_EXISTS",
     takes=list[DocumentEntry] | NewDocument,
     body_formats={NDJSON: DocumentEntry},
