@@ -99,9 +99,7 @@ def _grouping(node: exp.Grouping) -> exp.Expr:
     """Return the bits of several columns. Spark has a function for one."""
     found: exp.Expr = exp.convert(0)
     for each in node.expressions:
-        found = exp.Add(
-            this=exp.Mul(this=exp.paren(found), expression=exp.convert(2)), expression=call("grouping", each)
-        )
+        found = found * 2 + call("grouping", each)
     return found
 
 
