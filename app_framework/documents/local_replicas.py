@@ -92,7 +92,7 @@ class LocalReplicas:
         self._limits = limits
         self._clock = clock
         self._threads = threads
-        self._service = ReplicaService(nodes.name, self.all, messenger, folder) if messenger else None
+        self._service = ReplicaService(nodes.name, self.all, messenger, folder, self._until_open) if messenger else None
         self._files = ReplicaFiles(
             nodes.name, folder, messenger, lambda: nodes.new_log(nodes.name), registry.change, is_durable=is_durable
         )
@@ -129,6 +129,9 @@ class LocalReplicas:
             return False
         first, *others = self._registry.records[name].members
         return first.node == self._node and not any(each.exists for each in others)
+
+    async def _until_open(self) -> None:
+        await self._registry.until(lambda: not any(map(self.is_opening, self._registry.records)))
 
     def _ends(self) -> list[int]:
         """Return the number of the last change of each file."""

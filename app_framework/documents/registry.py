@@ -169,10 +169,10 @@ class DatabaseRegistry:
                 name, f"it may exist, but this node does not know it yet: {reason}"
             ) from None
 
-    async def until(self, condition: Callable[[], bool]) -> None:
-        """Wait until something holds, at most `READY_TIMEOUT_S`. The database is usable later in any case."""
+    async def until(self, condition: Callable[[], bool], timeout_s: float = READY_TIMEOUT_S) -> None:
+        """Wait until something holds, or the time is over. The database is usable later in any case."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(READY_TIMEOUT_S):
+            async with asyncio.timeout(timeout_s):
                 while not condition():
                     self.progress.clear()
                     await self.progress.wait()

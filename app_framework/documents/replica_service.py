@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from pathlib import Path
 
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.errors import DatabaseUnavailableError
 from app_framework.documents.link import LinkState, pull_page
 from app_framework.documents.page_lines import CHUNK_BYTES, page_chunks, read_pull
-from app_framework.documents.reports import ReplicaReport, report_bytes
+from app_framework.documents.reports import report_bytes
 from app_framework.documents.subjects import subject_of
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
@@ -28,13 +28,22 @@ class ReplicaService:
         replicas: the replicas of this node by database, also those that are being removed.
         messenger: communicates with the other nodes.
         folder: the folder for files that are on their way.
+        until_open: waits for the first files of new databases, which records name before they are open.
     """
 
-    def __init__(self, node: str, replicas: Mapping[str, DocumentDatabase], messenger: Messenger, folder: Path) -> None:
+    def __init__(
+        self,
+        node: str,
+        replicas: Mapping[str, DocumentDatabase],
+        messenger: Messenger,
+        folder: Path,
+        until_open: Callable[[], Awaitable[None]],
+    ) -> None:
         self._node = node
         self._replicas = replicas
         self._messenger = messenger
         self._folder = folder
+        self._until_open = until_open
         self._services: list[Service] = []
 
     async def open(self) -> None:
@@ -56,28 +65,20 @@ class ReplicaService:
             await service.unsubscribe()
         self._services.clear()
 
-    def reports(self) -> dict[str, ReplicaReport]:
-        """Return the state of every replica by the id of its database."""
-        return {database.record.id: database.report() for database in self._replicas.values()}
-
     async def _answer_report(self, call: Call) -> bytes:
-        return report_bytes(self.reports())
+        return report_bytes({database.record.id: database.report() for database in self._replicas.values()})
 
     async def _answer_news(self, call: Call) -> bytes:
         """Return the changes that another replica lacks, or nothing if they are many and need a stream."""
         id_, _, request = call.data.partition(b"\n")
-        pull = read_pull(request)
-        database = database_of(id_.decode(), self._replicas.values())
-        async with database.answer(pull) as page:
+        async with self._database(id_.decode()).answer(read_pull(request)) as page:
             chunk = next(page_chunks(page))
             return chunk if len(chunk) < CHUNK_BYTES else b""
 
     async def _answer_pull(self, call: Call) -> AsyncIterator[bytes]:
         """Send the changes that another replica lacks."""
         id_, _, request = call.data.partition(b"\n")
-        pull = read_pull(request)
-        database = database_of(id_.decode(), self._replicas.values())
-        async with database.answer(pull) as page:
+        async with self._database(id_.decode()).answer(read_pull(request)) as page:
             chunks = page_chunks(page)
             chunk: bytes | None = next(chunks)  # most pages are one short chunk, read faster than a thread is started
             while chunk:
@@ -86,8 +87,9 @@ class ReplicaService:
 
     async def _answer_copy(self, call: Call) -> AsyncIterator[bytes]:
         """Send the whole file to a new replica."""
+        await self._until_open()
         request = json.loads(call.data)
-        database = database_of(request["id"], self._replicas.values())
+        database = self._database(request["id"])
         if database.record.logs.get(request["node"]) != request["log"]:
             # Traces of deleted documents must stay here from now on, until the new replica has them.
             raise DatabaseUnavailableError(database.name, f"this node does not know yet that {request['node']} has it")
@@ -104,24 +106,18 @@ class ReplicaService:
     def _answer_attachment(self, call: Call) -> AsyncIterator[bytes]:
         """Send the content of an attachment; nothing if it is not here."""
         id_, _, digest = call.data.decode().partition("\n")
-        return database_of(id_, self._replicas.values()).stream_content(digest)
+        return self._database(id_).stream_content(digest)
 
     async def _answer_collect(self, call: Call) -> bytes:
         """Take over the changes of a replica that was removed, and return everything that this one knows."""
         request = json.loads(call.data)
-        database = database_of(request["id"], self._replicas.values())
+        database = self._database(request["id"])
         while await pull_page(database, LinkState(request["node"]), self._messenger, self._folder):
             pass
         return str(database.pull().seen).encode()
 
-
-def database_of(id_: str, databases: Iterable[DocumentDatabase]) -> DocumentDatabase:
-    """Return the database with an id.
-
-    Raises:
-        DatabaseUnavailableError: there is none.
-    """
-    for database in databases:
-        if database.record.id == id_:
-            return database
-    raise DatabaseUnavailableError(id_, "this node does not have it")
+    def _database(self, id_: str) -> DocumentDatabase:
+        for database in self._replicas.values():
+            if database.record.id == id_:
+                return database
+        raise DatabaseUnavailableError(id_, "this node does not have it")

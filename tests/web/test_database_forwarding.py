@@ -15,8 +15,11 @@ import pytest
 
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.documents import local_replicas
+from app_framework.documents.registry import READY_TIMEOUT_S
 from app_framework.testing import ContextRunner
 from app_framework.web import WebApp, database_forwarder
+from app_framework.web.routes import document_databases
 from tests.certificates import Certificates
 from tests.web.document_nodes import DEADLINE_S, DocumentCluster, document_nodes, until
 
@@ -32,6 +35,25 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
         assert created.status_code == 201, created.text
         until(lambda: all("Spade" in node.databases.records for node in nodes.values()), "records on all nodes")
         yield nodes
+
+
+@pytest.mark.parametrize("asked", ["a", "c"])
+def test_a_database_is_created_when_all_of_its_nodes_have_a_copy(
+    nodes: Nodes, monkeypatch: pytest.MonkeyPatch, asked: str
+) -> None:
+    """So it outlives its first node. The others ask for their copies while that one still writes to its disk."""
+    registry, name = nodes["a"].databases.registry, f"New-{asked}"
+    save = registry.save_now
+
+    async def save_slowly() -> None:
+        await asyncio.sleep(0.2)
+        await save()
+
+    monkeypatch.setattr(registry, "save_now", save_slowly)
+    monkeypatch.setattr(local_replicas, "RETRY_S", DEADLINE_S)  # a refused request is not repeated in time
+    monkeypatch.setattr(document_databases, "COPIES_S", READY_TIMEOUT_S)
+    assert nodes[asked].http.post("/databases", json={"name": name, "members": ["a", "b", "c"]}).status_code == 201
+    assert [each.exists for each in nodes[asked].databases.record(name).members] == [True, True, True]
 
 
 def test_the_api_description_names_forwarding_wherever_it_happens(nodes: Nodes) -> None:

@@ -38,6 +38,8 @@ from app_framework.web.routes.document_requests import Databases, DeletedName, N
 router = APIRouter(tags=["databases"])
 records = APIRouter(tags=["databases"], route_class=DatabaseRoute)
 
+COPIES_S = 3.0
+"""The time for which the creation of a database waits for nodes that have no copy yet. They may be away."""
 _CHANGE_CODES = ("CONFLICT", "NO_QUORUM", "UNAVAILABLE")
 
 
@@ -155,6 +157,10 @@ async def create_database(body: JsonBody[NewDatabase], request: Request, databas
         nodes=[forwarder.node_named(member) for member in body.members],
         settings=body.settings,
         is_dynamic=body.dynamic_distribution,
+    )
+    # Until the others have their copies, the database would be unavailable without its first node.
+    await databases.registry.until(
+        lambda: all(each.exists for each in databases.records.get(body.name, record).members), COPIES_S
     )
     return json_response(describe_database(record, databases), 201, {"Location": f"/databases/{record.name}/topology"})
 
