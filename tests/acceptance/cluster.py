@@ -7,8 +7,11 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
+import sys
 import time
+import weakref
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -121,7 +124,7 @@ class ClusterNode:
         """Kill the node's process with -9."""
         assert self.process is not None
         self.process.kill()
-        self.process.wait()
+        self.wait()
 
     def kill_machine(self) -> None:
         """Kill the node and its servers at once."""
@@ -130,7 +133,7 @@ class ClusterNode:
         for pid in (*pids, self.process.pid):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        self.process.wait()
+        self.wait()
 
     def pause(self, *, servers: bool = True) -> None:
         """Stop it in time."""
@@ -153,9 +156,17 @@ class ClusterNode:
         return self.wait()
 
     def wait(self) -> int:
-        """Wait for its end."""
+        """Wait for its end, and keep its port for its next start."""
         assert self.process is not None
-        return self.process.wait(DEADLINE_S)
+        code = self.process.wait(DEADLINE_S)
+        # Linux gives a bound port to nobody who asks for a free one. Without a listener, connections are refused.
+        holder = socket.socket()
+        weakref.finalize(self, holder.close)
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        with contextlib.suppress(OSError):  # a test has given the port to another node
+            if sys.platform == "linux":
+                holder.bind(("127.0.0.1", self.port))
+        return code
 
     def log(self) -> str:
         """Return what it said."""
