@@ -248,7 +248,8 @@ async def owner_without_its_copy(nodes: Hive) -> str:
     await do(a, "put", key, value=1)
     nodes.is_electing = True
     nodes.network.split("ab", "c", silent=True)
-    await asyncio.sleep(1.5)  # the lease for reads is over
+    replicas = a._owned._replicas["entries"]
+    await nodes.until(lambda: not replicas.serves(record.partition_of(key)))  # the lease for reads is over
     return key
 
 

@@ -17,6 +17,7 @@ from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.local_store import LocalConsensusStore
 from app_framework.documents import local_replicas
 from app_framework.documents.registry import READY_TIMEOUT_S
+from app_framework.documents.subjects import subject_of
 from app_framework.testing import ContextRunner
 from app_framework.web import WebApp, database_forwarder
 from app_framework.web.routes import document_databases
@@ -43,10 +44,14 @@ def test_a_database_is_created_when_all_of_its_nodes_have_a_copy(
 ) -> None:
     """So it outlives its first node. The others ask for their copies while that one still writes to its disk."""
     registry, name = nodes["a"].databases.registry, f"New-{asked}"
-    save = registry.save_now
+    save, began_s = registry.save_now, nodes.network.transcript[-1].time_s
+
+    def asking_for_copies() -> set[str]:
+        messages = (each for each in nodes.network.transcript if each.time_s > began_s)
+        return {each.sender for each in messages if each.subject == subject_of("a", "copy")}
 
     async def save_slowly() -> None:
-        await asyncio.sleep(0.2)
+        await asyncio.to_thread(until, lambda: asking_for_copies() == {"b", "c"}, "requests for copies")
         await save()
 
     monkeypatch.setattr(registry, "save_now", save_slowly)
