@@ -11,6 +11,7 @@ ROOTS = (
     *(
         "background",
         "clock",
+        "deprecation",
         "disk",
         "errors",
         "features",

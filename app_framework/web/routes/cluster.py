@@ -109,7 +109,7 @@ class MemberDocument(TypedDict):
     version: NotRequired[
         Annotated[
             str | None,
-            about("Version of app-framework; missing if nothing has been heard of the node.", examples=["0.2.0"]),
+            about("Version of app-framework; missing if nothing has been heard of the node.", examples=["0.3.0"]),
         ]
     ]
 
