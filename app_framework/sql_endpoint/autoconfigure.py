@@ -131,6 +131,7 @@ class SqlEndpointAutoConfiguration:
             events,
             address=_address(properties, http, environment, secured=authenticator is not None),
             port=properties.port,
+            may_move=not environment.contains(f"{SECTION}.port"),
             connections_max=properties.max_connections,
             drain_s=max(phase_s - DRAIN_MARGIN_S, phase_s / 2),
             tls=properties.tls(http.ssl),

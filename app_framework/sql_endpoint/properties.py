@@ -23,7 +23,12 @@ class SqlEndpointProperties(ConfigProperties, prefix=SECTION):
         description="Address to listen on. Unless set, that of `server.address`. Anything but loopback needs users or "
         "tokens; without, it is 127.0.0.1.",
     )
-    port: int = Field(default=5432, ge=0, le=65535, description="Port to listen on; 0 takes any free one.")
+    port: int = Field(
+        default=5432,
+        ge=0,
+        le=65535,
+        description="Port to listen on; 0 takes any free one. Unless set, a free port is used if 5432 is taken.",
+    )
     ssl: SslProperties | None = Field(
         default=None,
         description="Certificate. Unless set, that of `server.ssl`. Other machines cannot log in without one.",

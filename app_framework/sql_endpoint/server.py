@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import hmac
+import logging
+import socket
 import ssl
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeAlias
@@ -11,11 +13,14 @@ from typing import TYPE_CHECKING, TypeAlias
 from app_framework.boot import AddressBound, Events, Lifecycle
 from app_framework.security.tls import RenewedCertificate, TlsFiles
 from app_framework.sql_endpoint.errors import INTERRUPTED, TOO_MANY_CONNECTIONS, SqlError
+from app_framework.web.errors import PortInUseError
 from app_framework.web.server import PHASE, bind, in_url
 
 if TYPE_CHECKING:  # every node imports this module, and only those that listen need the libraries of the others
     from app_framework.sql_endpoint.connection import ConnectionList, SqlConnection
     from app_framework.sql_endpoint.startup import CancelRequest
+
+_logger = logging.getLogger(__name__)
 
 Connect: TypeAlias = "Callable[[asyncio.StreamReader, asyncio.StreamWriter, ConnectionList], SqlConnection]"
 
@@ -31,6 +36,7 @@ class SqlServer(Lifecycle):
         events: publishes the address.
         address: the address to listen on.
         port: 0 takes any free one.
+        may_move: whether to take a free port if `port` is in use.
         connections_max: the most users that are connected, and the most clients that are logging in.
         drain_s: the time that running statements have when the server stops.
         tls: the files of its certificate; None without encryption.
@@ -49,6 +55,7 @@ class SqlServer(Lifecycle):
         *,
         address: str = "127.0.0.1",
         port: int = 5432,
+        may_move: bool = False,
         connections_max: int = 100,
         drain_s: float = 30.0,
         tls: TlsFiles | None = None,
@@ -59,6 +66,7 @@ class SqlServer(Lifecycle):
         self._events = events
         self._address = address
         self._port = port
+        self._may_move = may_move
         self._connections_max = connections_max
         self._drain_s = drain_s
         self._tls_files = tls
@@ -90,7 +98,7 @@ class SqlServer(Lifecycle):
         """
         if self._tls_files is not None:
             self.tls = RenewedCertificate(self._tls_files).context
-        listener = bind(self._address, self._port, "sql-endpoint")
+        listener = self._bind()
         self._port = listener.getsockname()[1]
         self._server = await asyncio.get_running_loop().create_server(lambda: _Protocol(self._serve), sock=listener)
         self.url = f"postgresql://{in_url(self._address)}:{self._port}"
@@ -129,6 +137,21 @@ class SqlServer(Lifecycle):
             key = connection.key
             if key.process == request.process and hmac.compare_digest(key.secret, request.secret):
                 connection.interrupt(SqlError("The statement was cancelled.", INTERRUPTED))
+
+    def _bind(self) -> socket.socket:
+        try:
+            return bind(self._address, self._port, "sql-endpoint")
+        except PortInUseError:
+            if not self._may_move:
+                raise
+        listener = bind(self._address, 0, "sql-endpoint")
+        _logger.warning(
+            "port %d is in use, so the SQL endpoint listens on port %d. Set sql-endpoint.port to get the same port at "
+            "every start",
+            self._port,
+            listener.getsockname()[1],
+        )
+        return listener
 
     def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> SqlConnection:
         connection = self._connect(reader, writer, self)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -17,9 +18,11 @@ from app_framework.client import Client, ProblemError
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
+from app_framework.sql_endpoint import server
 from app_framework.sql_endpoint.autoconfigure import SqlEndpointAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
+from app_framework.web.server import bind
 from tests.mcp.test_mcp import MODEL, ROWS, RULES
 
 AUTO = [
@@ -97,3 +100,33 @@ def test_statements_over_http_need_a_login(node: ApplicationContext) -> None:
 def test_a_node_without_the_endpoint_does_not_listen(tmp_path: Path) -> None:
     with ContextRunner(AUTO).directory(tmp_path).properties({"server.port": 0}).run() as context:
         assert "postgresql" not in context.addresses
+
+
+@pytest.fixture
+def taken_port(monkeypatch: pytest.MonkeyPatch) -> Iterator[int]:
+    """A port in use that stands for 5432, which may belong to a real database on this machine."""
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        taken = other.getsockname()[1]
+        monkeypatch.setattr(server, "bind", lambda host, port, name: bind(host, taken if port == 5432 else port, name))
+        yield taken
+
+
+def test_a_free_port_is_used_if_the_default_is_taken(
+    tmp_path: Path, taken_port: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    settings = {"server.port": 0, "sql-endpoint.enabled": True}
+    (tmp_path / "sales.csv").write_text(ROWS)
+    (tmp_path / "application.yml").write_text(MODEL)
+    with ContextRunner(AUTO).directory(tmp_path).properties(settings).run() as context:
+        port = int(context.addresses["postgresql"].rpartition(":")[2])
+        assert port not in (5432, taken_port)
+        assert rows(context, "SELECT 1", "none") == [(1,)]
+    assert f"port 5432 is in use, so the SQL endpoint listens on port {port}" in caplog.text
+
+
+def test_a_configured_port_is_never_replaced(tmp_path: Path, taken_port: int) -> None:
+    settings = {"server.port": 0, "sql-endpoint.port": 5432}
+    runner = ContextRunner(AUTO).directory(tmp_path).properties(settings)
+    with pytest.raises(Exception, match="'sql_server' .* could not be started") as failure, runner.run():
+        pass
+    assert f"{taken_port}" in str(failure.value.__cause__)
