@@ -38,8 +38,10 @@ from app_framework.boot.definition import (
     Parameter,
     UnresolvableHintError,
     locate,
+    read_annotations,
     read_hints,
     read_parameter,
+    read_signature,
     type_name,
 )
 from app_framework.boot.ordering import order_auto_configurations
@@ -150,8 +152,7 @@ class Assembly:
         cls = get_origin(wanted) or wanted
         found = [each for each in late if getattr(cls, "__qualname__", "") in _returned(each.target)]
         if not found and not self.definitions.providing(wanted):
-            package = f"{getattr(cls, '__module__', '')}".rpartition(".")[0]
-            found = [each for each in late if getattr(each.target, "__module__", "").rpartition(".")[0] == package]
+            found = [each for each in late if _package_of(each.target) == _package_of(cls)]
         return found
 
     def with_late(self, environment: Environment) -> Assembly:
@@ -252,7 +253,7 @@ def method_requirements(component: Definition, cls: type, name: str, mark: Metho
     if code is None or code.co_argcount + code.co_kwonlyargcount <= 1 + mark.given:
         return []
     hints, asker, place = read_hints(method), f"method {component.name}.{name}", str(locate(method))
-    parameters = list(inspect.signature(method).parameters.values())[1 + mark.given :]
+    parameters = list(read_signature(method).parameters.values())[1 + mark.given :]
     return [
         Requirement(hints.get(each.name), asker, place, each.name, each.default is not each.empty, component)
         for each in parameters
@@ -488,10 +489,16 @@ def _required_types(assembly: Assembly) -> Iterator[Any]:
     yield from (each.parameter.type for each in assembly.requirements)
 
 
+def _package_of(target: object) -> str:
+    """Return the package of a class or function. The sub-packages of a framework package count as that package."""
+    parts = str(getattr(target, "__module__", "")).split(".")[:-1]
+    return ".".join(parts[:2] if parts[:1] == __name__.split(".")[:1] else parts)
+
+
 @cache
 def _returned(factory: Any) -> frozenset[str]:
     """Return the words of a factory's return annotation, among them the name of its class."""
-    return frozenset(re.findall(r"\w+", str(factory.__annotations__.get("return"))))
+    return frozenset(re.findall(r"\w+", str(read_annotations(factory).get("return"))))
 
 
 def _models_of(
@@ -507,7 +514,7 @@ def _models_in_hints(target: type) -> Iterator[type[ConfigProperties]]:
     """Yield the property models in the type hints of a class, without loading the other types."""
     functions = (each for base in target.__mro__ for each in vars(base).values() if isinstance(each, FunctionType))
     for function in functions:
-        for hint in function.__annotations__.values():
+        for hint in read_annotations(function).values():
             words = re.findall(r"\w+", hint) if isinstance(hint, str) else ()
             for found in (hint, *get_args(hint), *(function.__globals__.get(word) for word in words)):
                 if _is_model(found):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import builtins
 import inspect
 import sys
 import types
@@ -191,8 +190,10 @@ class Definitions(dict[str, Definition]):
         """Return the definitions that satisfy a type, or a class that is named as ``module:Class``."""
         if wanted in _BY_METHODS:
             return [each for each in self.values() if each.satisfies(wanted)]
-        cls = typing.get_origin(wanted) or wanted
-        name = wanted.partition(":")[2] if isinstance(wanted, str) else getattr(cls, "__qualname__", "")
+        if isinstance(wanted, str):
+            name = getattr(_loaded_class(wanted), "__qualname__", wanted.partition(":")[2])
+        else:
+            name = getattr(typing.get_origin(wanted) or wanted, "__qualname__", "")
         return [self[found] for found in self._by_class.get(name, ()) if self[found].satisfies(wanted)]
 
     def matching(self, parameter: Parameter, besides: Definition | None = None) -> tuple[Definition, ...]:
@@ -217,9 +218,17 @@ class Definitions(dict[str, Definition]):
 
 
 def _is_named(cls: type, wanted: str) -> bool:
-    """Return whether a class has this name. The module is that of the class, or the package that exports it."""
+    """Return whether a class has this name. The module is its own, a package above it, or one that exports it."""
     module, _, name = wanted.partition(":")
-    return cls.__qualname__ == name and module in (cls.__module__, cls.__module__.rpartition(".")[0])
+    if cls.__qualname__ != name:
+        return _loaded_class(wanted) is cls
+    return f"{cls.__module__}.".startswith(f"{module}.") or getattr(sys.modules.get(module), name, None) is cls
+
+
+def _loaded_class(wanted: str) -> object:
+    """Return the class that ``module:Class`` names, if it is loaded. It may have another name where it is defined."""
+    module, _, name = wanted.partition(":")
+    return getattr(sys.modules.get(module), "__dict__", {}).get(name)
 
 
 @dataclass(eq=False)
@@ -250,29 +259,38 @@ def read_hints(target: Callable[..., Any], *, bring: bool = True) -> dict[str, A
     function = inspect.getattr_static(target, "__init__") if isinstance(target, type) else target
     if function is object.__init__:
         return {}
-    names = _LazyNames(function) if bring else {}
-    try:
-        return typing.get_type_hints(function, localns=names, include_extras=True)
-    except NameError as error:
-        raise UnresolvableHintError(target, error.name or str(error), function.__module__) from error
-
-
-class _LazyNames(dict[str, Any]):
-    """Names for reading type hints. A name that the module lacks is requested from the module's ``__getattr__``."""
-
-    def __init__(self, function: Callable[..., Any]) -> None:
-        super().__init__()
-        self._module: Mapping[str, Any] = getattr(inspect.unwrap(function), "__globals__", {})
-
-    def __missing__(self, name: str) -> Any:
-        load = self._module.get("__getattr__")
-        if load is None or name in self._module or hasattr(builtins, name):
-            raise KeyError(name)
+    module: dict[str, Any] = getattr(inspect.unwrap(function), "__globals__", {})
+    written = types.SimpleNamespace(__annotations__=read_annotations(function))
+    names = {each.__name__: each for each in getattr(function, "__type_params__", ())}
+    while True:
         try:
-            value = self[name] = load(name)
-        except AttributeError:
-            raise KeyError(name) from None
-        return value
+            return typing.get_type_hints(written, module, names, include_extras=True)
+        except NameError as error:
+            name = error.name or str(error)
+            try:
+                if not bring or name in names or "__getattr__" not in module:
+                    raise AttributeError(name)
+                names[name] = module["__getattr__"](name)
+            except AttributeError:
+                raise UnresolvableHintError(target, name, function.__module__) from error
+
+
+def read_annotations(function: Callable[..., Any]) -> dict[str, Any]:
+    """Return the annotations of a function as they are written. Undefined names stay forward references."""
+    if sys.version_info >= (3, 14):
+        import annotationlib
+
+        return annotationlib.get_annotations(function, format=annotationlib.Format.FORWARDREF)
+    return dict(getattr(function, "__annotations__", {}))
+
+
+def read_signature(function: Callable[..., Any]) -> inspect.Signature:
+    """Return the signature of a function, also if its annotations contain undefined names."""
+    if sys.version_info >= (3, 14):
+        import annotationlib
+
+        return inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
+    return inspect.signature(function)
 
 
 def read_parameters(target: Callable[..., Any], hints: Mapping[str, Any]) -> tuple[Parameter, ...]:
@@ -280,7 +298,7 @@ def read_parameters(target: Callable[..., Any], hints: Mapping[str, Any]) -> tup
     if isinstance(target, type) and inspect.getattr_static(target, "__init__") is object.__init__:
         return ()
     found = []
-    for parameter in inspect.signature(target).parameters.values():
+    for parameter in read_signature(target).parameters.values():
         if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
             continue
         has_default = parameter.default is not parameter.empty
