@@ -29,6 +29,7 @@ from app_framework.web.autowired import HandlerComponents
 from app_framework.web.exception_handlers import ExceptionHandlers
 from app_framework.web.problems import Mistake, Problem, ProblemPages, explained, problem_of
 from app_framework.web.request_middleware import MiddlewareSettings, RequestMiddleware
+from app_framework.web.request_scope.router_layer import wrap_routers
 from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, is_at_root, open_all, usable
 
 STATIC = Path(__file__).parent / "static"
@@ -101,6 +102,7 @@ def build_api(
             mounted.exception_handlers.setdefault(error, handler)
     at_root = [*(Mount("", mounted) for mounted in applications), *filter(is_at_root, context.all(BaseRoute))]
     api.router.routes.extend([*map(_SharedMount, at_root[:-1]), *at_root[-1:]])
+    wrap_routers(api.router)
     api.openapi = partial(_openapi, api, api.openapi, settings.authorization)  # type: ignore[method-assign]
     return api
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Iterable, Iterator
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 from app_framework.boot import ApplicationContext, RequestScope, Requirement
@@ -111,7 +112,9 @@ class HandlerComponents:
                 return parameter.default
         wiring = self._context.wiring
         if any(wiring.definitions[name].scope == "request" or name in wiring.looked_up for name in binding.names):
-            return await self.request_scope(request).value_of(binding)
+            components = self.request_scope(request)
+            request[REQUEST_CONTEXT].scoped.use_here(after_yield=_is_used_after_yield(resolver, request))
+            return await components.value_of(binding)
         store = self._context.store
         value = self.found[resolver] = store.argument(binding, store.get)
         return value
@@ -127,10 +130,40 @@ class HandlerComponents:
 
 def _parameter_of(resolver: Resolver, request: Scope) -> inspect.Parameter:
     """Return the parameter of the current handler, or of one of its dependencies, that a resolver is for."""
-    included = request.get("fastapi", {}).get("effective_route_context")
-    dependant = getattr(included or request.get("route"), "dependant", None)
+    dependant = _dependant_of(request)
     found = (parameter for each, parameter in _resolvers(dependant) if each is resolver) if dependant else iter(())
     return next(found, _UNNAMED)
+
+
+def _dependant_of(request: Scope) -> Dependant | None:
+    """Return the current handler with its dependencies, also those of the routers that include it."""
+    included = request.get("fastapi", {}).get("effective_route_context")
+    return getattr(included or request.get("route"), "dependant", None)
+
+
+def _is_used_after_yield(resolver: Resolver, request: Scope) -> bool:
+    """Return whether a dependency with `yield` may get what a resolver finds, also through other dependencies."""
+    handler = _dependant_of(request)
+    uses = list(_uses(resolver, handler, ())) if handler is not None else []
+    # A resolver that the route does not know belongs to a function in `dependency_overrides`.
+    return not uses or any(_has_yield(call) for users in uses for call in users)
+
+
+def _uses(resolver: Resolver, dependant: Dependant, users: tuple[object, ...]) -> Iterator[tuple[object, ...]]:
+    """Yield the dependencies between a handler and each use of a resolver."""
+    for each in dependant.dependencies:
+        if each.call is resolver:
+            yield users
+        elif each.dependencies:
+            yield from _uses(resolver, each, (*users, each.call))
+
+
+def _has_yield(call: Any) -> bool:
+    """Return whether a function or callable object is a generator, also behind decorators and `partial`."""
+    while isinstance(call, partial):
+        call = call.func
+    forms = (call, inspect.unwrap(call), inspect.unwrap(type(call).__call__))
+    return any(inspect.isgeneratorfunction(each) or inspect.isasyncgenfunction(each) for each in forms)
 
 
 _UNNAMED = inspect.Parameter("_", inspect.Parameter.KEYWORD_ONLY)

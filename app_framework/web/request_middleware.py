@@ -17,14 +17,11 @@ import re
 import secrets
 import time
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import AsyncExitStack
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from types import TracebackType
 from typing import TYPE_CHECKING, Protocol
 from weakref import ReferenceType, ref
 
-from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from starlette.websockets import WebSocket, WebSocketDisconnect
@@ -58,6 +55,7 @@ from app_framework.web.errors import (
 )
 from app_framework.web.guard import SAFE_METHODS, RequestGuard
 from app_framework.web.problems import Problem, explained, problem_of, refuse_websocket
+from app_framework.web.request_scope.scoped_answer import ScopedAnswer
 from app_framework.web.server import OpenRequests
 
 if TYPE_CHECKING:
@@ -189,7 +187,7 @@ class RequestContext:
         error: the error that was answered with a problem.
         is_complete: whether all of the answer was sent, or the handler of a WebSocket knows that its connection ended.
         refusal: the reason of the refusal for the access log.
-        scope: the ASGI scope of the request while it is answered; None for a WebSocket.
+        scope: the ASGI scope of the request until its route has answered; None for a WebSocket.
         scoped: delays the answer if the request has components of its own.
         reads: the reads of cubes, for the audit log.
     """
@@ -231,7 +229,7 @@ class RequestContext:
     async def send(self, message: Message) -> None:
         """Send a message. If the request has components of its own, the message may wait until they are closed."""
         if self.scoped is not None:
-            await self.scoped.send(message)
+            await self.scoped.send(message, self._send_now)
         else:
             await self._send_now(message)
 
@@ -261,12 +259,13 @@ class RequestContext:
             components = RequestScope(context.store, context.wiring, context.binding_of)
             for name, value in of_request(scope, self.principal).items():
                 components.give(name, value)
-            self.scoped = ScopedAnswer(components, self._send_now, scope)
+            self.scoped = ScopedAnswer(components)
+        self.scoped.watch(scope)
         return self.scoped.components
 
     def defer(self, call: Callable[[], object]) -> bool:
         """Make a call when the request has succeeded. False if it has ended, or is a WebSocket without components."""
-        if self.scoped is None and self.scope is not None and not self.is_complete:
+        if self.scope is not None and not self.is_complete:
             components: HandlerComponents | None = getattr(self.scope["app"].state, "components", None)
             if components is not None:
                 components.request_scope(self.scope)
@@ -378,7 +377,7 @@ class RequestMiddleware:
                             await context.scoped.fail(error)
                         raise
                     if context.scoped is not None:
-                        await context.scoped.finish()
+                        await context.scoped.finish(context._send_now, is_outermost=True)
         except ClientDisconnect:
             _logger.debug("%s %s: the client went away", scope["method"], _shown_path(scope))
         except Exception as error:
@@ -535,7 +534,7 @@ class RequestMiddleware:
         deadline, context.deadline = context.deadline, None
         if isinstance(error, TimeoutError) and deadline is not None and deadline.expired():
             if self._open.closing and context.is_event_stream:
-                await context.send({"type": "http.response.body", "body": b"", "more_body": False})
+                await context._send_now({"type": "http.response.body", "body": b"", "more_body": False})
                 return
             error = StoppingError() if self._open.closing else RequestTimeoutError(self._settings.timeout_s)
         context.error = error
@@ -556,7 +555,7 @@ class RequestMiddleware:
         if problem.code == "INTERNAL":
             problem = _with_id(problem, context.request_id)
         response = await self._answer_of_application(scope, receive, error) or self._answer(scope, error, problem)
-        await response(scope, _receive_disconnect, context.send)
+        await response(scope, _receive_disconnect, context._send_now)
 
     def _answer(self, scope: Scope, error: Exception, problem: Problem) -> Response:
         """Return the answer for a problem. A browser that has to log in is led to the login page."""
@@ -728,102 +727,3 @@ def _shown_path(scope: Scope) -> str:
 
 async def _receive_disconnect() -> Message:
     return {"type": "http.disconnect"}
-
-
-class ScopedAnswer:
-    """Delays an answer until the components of its request are closed.
-
-    A stream needs the components, so only its last message is delayed. Components are closed in the task that created
-    them, because their context variables and cancel scopes require it. The stream may be sent by another task.
-
-    Args:
-        components: the components of the request.
-        send: sends a message to the client.
-        scope: the ASGI scope of the request, from inside its route.
-    """
-
-    def __init__(self, components: RequestScope, send: Send, scope: Scope) -> None:
-        self.components = components
-        self._send = send
-        self._failure: BaseException | None = None
-        self._ended = False
-        self._head: Message | None = None
-        self._last: Message | None = None
-        self._answers = scope["type"] == "http"
-        # FastAPI closes this stack with the handler's exception, before it converts the exception to an answer. Other
-        # handlers have no such stack.
-        self._stack: AsyncExitStack | None = scope.get("fastapi_function_astack")
-        if self._stack is not None:
-            self._stack.push_async_exit(self._after_handler)
-
-    async def send(self, message: Message) -> None:
-        """Send a message of the answer, or keep it until the components are closed.
-
-        Raises:
-            BaseException: if closing a component failed. Nothing of the answer has been sent then.
-        """
-        if self._ended or not self._answers:
-            await self._send(message)
-        elif message["type"] == "http.response.start" and _is_whole(message):
-            self._head = message
-        elif message["type"] != "http.response.body" or message.get("more_body", False):
-            await self._send_head()
-            await self._send(message)
-        elif self._head is None:
-            self._last = message
-        else:
-            has_failed = self._stack is None and self._head["status"] >= 400
-            await self._end(HTTPException(self._head["status"]) if has_failed else None)
-            await self._send_head()
-            await self._send(message)
-
-    async def finish(self) -> None:
-        """Close the components after a stream, and send its last message.
-
-        Raises:
-            BaseException: if closing a component failed. The stream is left incomplete, which shows the client an
-                error.
-        """
-        if self._ended:
-            return
-        if self._last is None:
-            await self._end(ClientDisconnect())  # the stream was interrupted
-        else:
-            await self._end(None)
-            await self._send(self._last)
-
-    async def fail(self, error: BaseException) -> None:
-        """Close the components, if this has not happened yet, because of an error after the handler.
-
-        Raises:
-            BaseException: the error of a component that replaces `error`.
-        """
-        if not self._ended:
-            await self._end(error)
-        elif self._failure is not None and error.__cause__ is self._failure:
-            raise self._failure  # Starlette would treat the delayed answer as one that has begun
-
-    async def _after_handler(
-        self, _kind: type[BaseException] | None, error: BaseException | None, _traceback: TracebackType | None
-    ) -> None:
-        """Close the components after the handler. A WebSocket has no answer that would have to wait."""
-        if error is not None or not self._answers:
-            await self._end(error)
-
-    async def _end(self, error: BaseException | None) -> None:
-        self._ended = True
-        try:
-            await self.components.end(error)
-        except BaseException as raised:
-            self._failure = raised
-            raise
-
-    async def _send_head(self) -> None:
-        head, self._head = self._head, None
-        if head is not None:
-            await self._send(head)
-
-
-def _is_whole(head: Message) -> bool:
-    """Return whether the body has a known length. Streams have to send their head early."""
-    return head["status"] in (204, 304) or any(name.lower() == b"content-length" for name, _ in head.get("headers", ()))

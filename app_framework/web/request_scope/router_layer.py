@@ -1,0 +1,87 @@
+"""The layer directly around each router, in which the components of a request end before middleware sees the answer.
+
+Further out, a whole answer cannot be told from a stream: `BaseHTTPMiddleware` sends every answer in pieces, and its
+status before it knows whether the route succeeds.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from fastapi.routing import iter_route_contexts
+from starlette.applications import Starlette
+from starlette.routing import Host, Mount, Router
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from app_framework.web.autowired import REQUEST_CONTEXT
+
+if TYPE_CHECKING:
+    from app_framework.web.request_middleware import RequestContext
+
+WRAPPERS_MAX = 64
+"""The most middleware that is searched for the application behind a mount."""
+
+
+def wrap_routers(router: Router) -> None:
+    """Put the layer around the routes of a router, and around those of all applications that are mounted in it."""
+    waiting, seen = [router], {id(router)}
+    while waiting:
+        each = waiting.pop()
+        if not isinstance(each.middleware_stack, RouterLayer):
+            each.middleware_stack = RouterLayer(each.middleware_stack)
+        for route in iter_route_contexts(each.routes):
+            inner = _router_behind(route.original_route)
+            if inner is not None and id(inner) not in seen:
+                seen.add(id(inner))
+                waiting.append(inner)
+
+
+def _router_behind(route: object) -> Router | None:
+    """Return the router of a mounted application. By convention, middleware keeps what it wraps in `app`."""
+    route = getattr(route, "_mount", route)
+    if not isinstance(route, Mount | Host):
+        return None
+    app: object = route.app
+    for _ in range(WRAPPERS_MAX):
+        if isinstance(app, Starlette | Router):
+            return app if isinstance(app, Router) else app.router
+        app = getattr(app, "app", None)
+    return None
+
+
+class RouterLayer:
+    """Lets the answers of a router wait for the components of their requests.
+
+    It keeps nothing of an application, so a router can be served by several, and by none.
+
+    Args:
+        app: gives requests to the routes.
+    """
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request."""
+        if scope["type"] != "http" or REQUEST_CONTEXT not in scope:
+            await self._app(scope, receive, send)
+            return
+        context: RequestContext = scope[REQUEST_CONTEXT]
+        context.scope = scope  # middleware may have copied it
+
+        async def send_or_hold(message: Message) -> None:
+            if context.scoped is not None:
+                await context.scoped.send(message, send)
+                return
+            if message["type"] == "http.response.body" and not message.get("more_body"):
+                context.scope = None  # later calls with `@after_commit` have nothing to wait for
+            await send(message)
+
+        try:
+            await self._app(scope, receive, send_or_hold)
+        except BaseException as error:
+            if context.scoped is not None:
+                await context.scoped.fail(error)
+            raise
+        if context.scoped is not None:
+            await context.scoped.finish(send)

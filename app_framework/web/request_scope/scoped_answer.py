@@ -1,0 +1,195 @@
+"""An answer that waits until the components of its request are closed, so that a success status means committed.
+
+The order for a whole answer is: dependencies with `yield` that use a component, the components, status and body,
+background tasks. A stream or a file needs its components while it is sent, so only its end waits.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack
+from types import TracebackType
+
+from starlette.exceptions import HTTPException
+from starlette.requests import ClientDisconnect
+from starlette.types import Message, Scope, Send
+
+from app_framework.boot import RequestScope
+
+DEPENDENCIES = "fastapi_inner_astack"
+"""The key of the ASGI scope under which FastAPI keeps the open dependencies. It has no public name for them."""
+
+_HEAD, _BODY, _FILE = "http.response.start", "http.response.body", "http.response.pathsend"
+
+
+class ScopedAnswer:
+    """Delays an answer until the components of its request are closed.
+
+    The answer passes one layer for each router on its way out, and last the request middleware. It waits in the first
+    of them, which is inside of all other middleware. Layers are told apart by the function with which they send.
+
+    Components are closed in the task that created them, because their context variables and cancel scopes require it.
+    Streams and files may be sent by another task.
+
+    Args:
+        components: the components of the request.
+    """
+
+    def __init__(self, components: RequestScope) -> None:
+        self.components = components
+        self._layer: Send | None = None  # the layer in which the answer waits
+        self._task: asyncio.Task[object] | None = None  # the task that creates the components
+        self._dependencies: AsyncExitStack | None = None  # None unless the handler is one of FastAPI
+        self._closes_dependencies = False
+        self._status = 0
+        self._missing_bytes: int | None = None  # of the body; None if its length is unknown
+        self._held: list[Message] = []
+        self._has_begun = False  # whether a part of the answer has left its layer
+        self._is_complete = False  # whether the handler has given all of it
+        self._has_ended = False
+        self._failure: BaseException | None = None
+        self._is_void = False  # whether the request failed after its answer had begun
+
+    def watch(self, scope: Scope) -> None:
+        """Learn of the handler's error before FastAPI converts it to an answer.
+
+        Dependencies that receive a component are entered later, so they are closed while it is still open.
+        """
+        if self._dependencies is None and DEPENDENCIES in scope:
+            self._dependencies = scope[DEPENDENCIES]
+            scope[DEPENDENCIES].push_async_exit(
+                self._after_handler if scope["type"] == "http" else self._after_websocket
+            )
+
+    def use_here(self, *, after_yield: bool) -> None:
+        """Note that the current task takes a component, and whether a dependency may use it after its `yield`."""
+        self._task = self._task or asyncio.current_task()
+        self._closes_dependencies |= after_yield
+
+    async def send(self, message: Message, layer: Send) -> None:
+        """Send a message of the answer, or keep it until the components are closed.
+
+        Raises:
+            BaseException: if closing a dependency or a component failed. The client has no whole answer then.
+        """
+        if self._is_void:
+            # Middleware takes the end of a broken stream for the end of the answer, and would complete it.
+            self._is_void = message["type"] != _HEAD or message["status"] < 400
+            if not self._is_void:
+                await layer(message)
+            return
+        self._layer = self._layer or layer
+        if self._has_ended or layer != self._layer:
+            await layer(message)
+        elif message["type"] == _HEAD:
+            self._status, self._missing_bytes = message["status"], _length_of(message)
+            self._held.append(message)
+            if self._missing_bytes is None:
+                await self._release()
+        elif message["type"] in (_BODY, _FILE):
+            await self._send_body(message)
+        elif self._held:
+            self._held.append(message)
+        else:
+            await layer(message)
+
+    async def finish(self, layer: Send, *, is_outermost: bool = False) -> None:
+        """Close the components when the route has returned, and send the end of its stream or file.
+
+        Raises:
+            BaseException: if closing a component failed. A stream is left incomplete, which shows the client an error.
+        """
+        if layer != self._layer and not is_outermost:
+            return
+        if not self._has_ended and not self._is_complete:
+            await self._end(ClientDisconnect())
+        elif not self._has_ended:
+            await self._end(self._error_of_status())
+            await self._release()
+        elif self._failure is not None and (self._is_void or self._held):
+            self._held.clear()
+            raise self._failure  # a dependency or middleware has suppressed it
+
+    async def fail(self, error: BaseException) -> None:
+        """Close the components, if this has not happened yet, because of an error that no handler has answered.
+
+        Raises:
+            BaseException: the error that replaces `error`, such as that of a component.
+        """
+        was_held, self._held = bool(self._held) and not self._has_begun, []
+        cause = error.__cause__ if was_held and _is_too_late(error) else None
+        if not self._has_ended:
+            await self._end(cause or error)
+        if cause is not None:
+            raise cause  # exception handlers can still answer it, because nothing was sent
+
+    async def _send_body(self, message: Message) -> None:
+        self._held.append(message)
+        self._is_complete = not message.get("more_body", False)
+        if self._missing_bytes is not None:
+            self._missing_bytes -= len(message.get("body", b""))
+        if not self._is_complete:
+            if self._missing_bytes is None or self._missing_bytes > 0:  # the last byte would complete the answer
+                await self._release()
+        elif self._status and not self._has_begun and self._task in (None, asyncio.current_task()):
+            await self._close_dependencies()
+            await self._end(self._error_of_status())
+            await self._release()
+
+    async def _close_dependencies(self) -> None:
+        if not self._closes_dependencies or self._dependencies is None:
+            return
+        try:
+            await self._dependencies.aclose()
+        except BaseException as error:
+            if not self._has_ended:
+                await self._end(error)
+            raise
+        if self._failure is not None:
+            raise self._failure  # another dependency has suppressed it
+
+    async def _after_handler(
+        self, _kind: type[BaseException] | None, error: BaseException | None, _traceback: TracebackType | None
+    ) -> None:
+        if error is None and self._layer is None:
+            error = RuntimeError("a dependency with `yield` has suppressed the error of the handler")
+        if error is not None and not self._has_ended:
+            await self._end(error)
+
+    async def _after_websocket(
+        self, _kind: type[BaseException] | None, error: BaseException | None, _traceback: TracebackType | None
+    ) -> None:
+        await self._end(error)
+
+    def _error_of_status(self) -> HTTPException | None:
+        """Return the failure that an error status stands for, if the handler's errors cannot be watched."""
+        return HTTPException(self._status) if self._dependencies is None and self._status >= 400 else None
+
+    async def _end(self, error: BaseException | None) -> None:
+        self._has_ended, self._failure = True, error
+        try:
+            await self.components.end(error)
+        except BaseException as raised:
+            self._failure = raised
+            raise
+        finally:
+            self._is_void = self._failure is not None and self._has_begun and self._status < 400
+
+    async def _release(self) -> None:
+        assert self._layer is not None
+        held, self._held, self._has_begun = self._held, [], True
+        for message in held:
+            await self._layer(message)
+
+
+def _length_of(head: Message) -> int | None:
+    """Return the length of the body, or None for a stream, which has to send its head early."""
+    if head["status"] in (204, 304):
+        return 0
+    lengths = (value for name, value in head.get("headers", ()) if name.lower() == b"content-length")
+    return next((int(value) for value in lengths if value.isdigit()), None)
+
+
+def _is_too_late(error: BaseException) -> bool:
+    """Return whether Starlette has refused to answer an error, because it takes the answer for begun."""
+    return type(error) is RuntimeError and "response already started" in str(error)
