@@ -26,6 +26,7 @@ from app_framework.security.tls import TlsFiles
 from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.disconnect import while_connected
 from app_framework.web.guard import SAFE_METHODS
+from app_framework.web.pages import PREFIX_HEADER
 from app_framework.web.request_middleware import RequestContext, route_template
 
 if TYPE_CHECKING:
@@ -202,6 +203,8 @@ class DatabaseForwarder:
             headers.append(("content-length", length))
         if "accept-encoding" not in request.headers:
             headers.append(("accept-encoding", "identity"))
+        if prefix := request.scope.get("root_path"):
+            headers.append((PREFIX_HEADER, prefix))
         return [*headers, ("x-request-id", context.request_id.decode()), (FORWARDED_BY, self.find().view().node_id)]
 
     def _client(self, url: str) -> tuple[str, httpx.AsyncClient]:

@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from starlette.responses import Response
+from starlette.datastructures import Headers
+from starlette.responses import RedirectResponse, Response
+from typing_extensions import override
 
 from app_framework.web.encoding import dumps
 
 if TYPE_CHECKING:
     from jinja2 import Environment
+    from starlette.requests import Request
+    from starlette.types import Receive, Scope, Send
 
 CONTENT_SECURITY_POLICY = "; ".join(
     [
@@ -31,17 +37,52 @@ HEADERS = {
     "Referrer-Policy": "same-origin",
     "Cache-Control": "no-store",
 }
+PREFIX_HEADER = "x-page-prefix"
+"""The header in which a node that forwards a request passes on the path prefix of its proxy."""
+_PREFIX = re.compile(r"(/[A-Za-z0-9._~-]+)+")
 
 
-def render(template: str, **values: object) -> Response:
+def render(template: str, **values: object) -> Page:
     """Return an HTML page.
 
     Args:
-        template: a file in ``templates``.
+        template: a file in ``templates``. It begins each path of this node with ``{{ root }}``.
         **values: the variables of the template; they are escaped.
     """
-    html = _templates().get_template(template).render(**values)
-    return Response(html, headers=HEADERS, media_type="text/html")
+    return Page(template, values)
+
+
+class Page(Response):
+    """An HTML page that is rendered when it is sent, because its links depend on the path prefix of the request."""
+
+    media_type = "text/html"
+
+    def __init__(self, template: str, values: Mapping[str, object]) -> None:
+        super().__init__(headers=HEADERS)
+        self._template = template
+        self._values = values
+
+    def render_below(self, root: str) -> bytes:
+        """Return the body for a path prefix, and set its length."""
+        self.body = _templates().get_template(self._template).render(root=root, **self._values).encode()
+        self.headers["content-length"] = str(len(self.body))
+        return self.body
+
+    @override
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        self.render_below(path_prefix(scope))
+        await super().__call__(scope, receive, send)
+
+
+def path_prefix(scope: Scope) -> str:
+    """Return the path below which the browser sees this node, such as ``/shop``; empty without a proxy."""
+    passed_on = Headers(scope=scope).get(PREFIX_HEADER, "")
+    return passed_on if _PREFIX.fullmatch(passed_on) else str(scope.get("root_path", ""))
+
+
+def redirect(request: Request, path: str, status: int = 303) -> Response:
+    """Return the redirect to a path of this node."""
+    return RedirectResponse(path_prefix(request.scope) + path, status)
 
 
 def with_forms_to(page: Response, site: str) -> Response:
@@ -62,10 +103,17 @@ def _templates() -> Environment:
     from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
     folder = Path(__file__).parent / "templates"
-    return Environment(
+    templates = Environment(
         loader=FileSystemLoader(folder),
         autoescape=True,
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,
     )
+    templates.filters["below"] = _put_below
+    return templates
+
+
+def _put_below(url: str, root: str) -> str:
+    """Put a path of this node below a prefix. Sections of the application may also link to other sites."""
+    return root + url if url.startswith("/") and not url.startswith("//") else url

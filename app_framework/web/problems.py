@@ -318,7 +318,7 @@ class ProblemPages:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
         if scope["type"] == "http" and scope["method"] == "GET" and _wants_html(scope):
-            send = _Page(send).send
+            send = _Page(scope, send).send
         await self._app(scope, receive, send)
 
 
@@ -330,7 +330,9 @@ def _wants_html(scope: Scope) -> bool:
 class _Page:
     """Holds a problem back until it is complete, and passes every other answer on."""
 
-    def __init__(self, send: Send) -> None:
+    def __init__(self, scope: Scope, send: Send) -> None:
+        self._scope = scope
+        self._mounted_at: str = scope.get("root_path", "")
         self._send = send
         self._start: Message | None = None
         self._body = b""
@@ -349,11 +351,14 @@ class _Page:
         await self._send(message)
 
     async def _send_page(self, start: Message) -> None:
-        from app_framework.web.pages import render
+        from app_framework.web.pages import path_prefix, render
 
         page = render("problem.html", problem=loads(self._body))
+        # A mount, such as that of the assets, has appended its own path to `root_path`.
+        root = self._mounted_at or self._scope.get("app_root_path")
+        body = page.render_below(path_prefix(self._scope) if root is None else root)
         headers = MutableHeaders(raw=start["headers"])
         for name in ("content-type", "content-length", "content-security-policy", "referrer-policy", "cache-control"):
             headers[name] = page.headers[name]
         await self._send(start)
-        await self._send({"type": "http.response.body", "body": bytes(page.body)})
+        await self._send({"type": "http.response.body", "body": body})

@@ -162,7 +162,8 @@ async def create_database(body: JsonBody[NewDatabase], request: Request, databas
     await databases.registry.until(
         lambda: all(each.exists for each in databases.records.get(body.name, record).members), COPIES_S
     )
-    return json_response(describe_database(record, databases), 201, {"Location": f"/databases/{record.name}/topology"})
+    location = f"{request.scope.get('root_path', '')}/databases/{record.name}/topology"
+    return json_response(describe_database(record, databases), 201, {"Location": location})
 
 
 @records.get("/databases/{database}")

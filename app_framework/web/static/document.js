@@ -1,5 +1,5 @@
 // The editor of a document and of a merged draft: checks the JSON, and never replaces a version that was not read.
-import { request } from "./request.js";
+import { addressOfPath, request } from "./request.js";
 
 const form = document.querySelector("[data-editor]");
 const outcome = document.querySelector("[data-outcome]");
@@ -83,7 +83,7 @@ const send = async (method, body) => {
     }
     saved.text = text.value;
     const id = told["@id"].split("/").map(encodeURIComponent).join("/");
-    location.assign(method === "DELETE" ? `/studio/databases/${encodeURIComponent(form.dataset.database)}` : page + id);
+    location.assign(addressOfPath(method === "DELETE" ? `/studio/databases/${encodeURIComponent(form.dataset.database)}` : page + id));
   } catch {
     say("The node did not answer. Your text is still here; try again.");
   }

@@ -39,7 +39,7 @@ const take = (html) => {
 
 export const refresh = async () => {
   try {
-    const address = location.pathname + location.search;
+    const address = location.origin + location.pathname + location.search;
     const answer = await request(address, { signal: AbortSignal.timeout(PATIENCE_MS), cache: "no-store" });
     if (!answer.ok) throw new Error(`it answers ${answer.status}`);
     take(await answer.text());

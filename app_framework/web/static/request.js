@@ -1,6 +1,11 @@
 // Sends the requests of the pages. If the session has ended, the user logs in again beside the page, which keeps its state.
 const CHANNEL = "login";
 
+// The path prefix of a proxy, such as "/shop". This file is always at PREFIX/assets/request.js.
+const ROOT = new URL("..", import.meta.url).pathname.slice(0, -1);
+// Returns the address of a path of this node. Any other address is returned as it is.
+export const addressOfPath = (path) => (/^\/(?!\/)/.test(path) ? ROOT + path : path);
+
 let waiting;
 const loggedIn = () => (waiting ??= new Promise((resolve) => {
   const dialog = document.createElement("dialog");
@@ -14,7 +19,7 @@ const loggedIn = () => (waiting ??= new Promise((resolve) => {
     waiting = undefined;
     resolve();
   };
-  dialog.querySelector("button").addEventListener("click", () => window.open("/login?next=/login/done&why=ended", "login", "width=480,height=640"));
+  dialog.querySelector("button").addEventListener("click", () => window.open(`${ROOT}/login?next=${ROOT}/login/done&why=ended`, "login", "width=480,height=640"));
   document.body.append(dialog);
   dialog.showModal();
 }));
@@ -27,7 +32,8 @@ export const announceLogin = () => {
   window.close();
 };
 
-export const request = async (address, options) => {
+export const request = async (path, options) => {
+  const address = addressOfPath(path);
   const answer = await fetch(address, options);
   if (answer.status !== 401) return answer;
   await loggedIn();

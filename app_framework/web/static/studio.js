@@ -1,5 +1,5 @@
 // Keeps the status in the head of every page true, and marks the current page in the navigation.
-import { announceLogin, request } from "./request.js";
+import { addressOfPath, announceLogin, request } from "./request.js";
 
 const AGAIN_MS = 5000;
 const PATIENCE_MS = 4000;
@@ -16,7 +16,7 @@ markCurrent();
 const showPages = (pages) => {
   const place = document.querySelector(".pages");
   if (place.childElementCount) return;
-  for (const { name, url } of pages) place.append(Object.assign(document.createElement("a"), { href: url, textContent: name }));
+  for (const { name, url } of pages) place.append(Object.assign(document.createElement("a"), { href: addressOfPath(url), textContent: name }));
   markCurrent();
 };
 
@@ -33,7 +33,7 @@ const tell = (isGood, text) => {
 const tellUser = (name) => {
   const link = document.querySelector("[data-user]");
   link.hidden = !name;
-  link.href = "/login/sessions";
+  link.href = addressOfPath("/login/sessions");
   link.textContent = name ?? "";
 };
 
@@ -41,7 +41,7 @@ const look = async () => {
   clearTimeout(waiting);
   if (!document.hidden) {
     try {
-      const ask = document.querySelector(".pages").childElementCount ? request : fetch; // a page about an error asks for no login
+      const ask = document.querySelector(".pages").childElementCount ? request : (path, options) => fetch(addressOfPath(path), options); // a page about an error asks for no login
       const answer = await ask("/studio/status", { cache: "no-store", signal: AbortSignal.timeout(PATIENCE_MS) });
       if (answer.status === 401 || answer.status === 403) {
         document.querySelector("[data-status]").hidden = true; // this reader may not know
@@ -59,7 +59,7 @@ const look = async () => {
   }
   waiting = setTimeout(look, AGAIN_MS);
 };
-if (location.pathname === "/login/done") announceLogin();
+if (location.pathname === addressOfPath("/login/done")) announceLogin();
 if (document.querySelector("[data-status]")) {
   look();
   document.addEventListener("visibilitychange", () => document.hidden || look());

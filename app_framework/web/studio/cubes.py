@@ -9,7 +9,7 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Body
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
-from starlette.responses import RedirectResponse, Response, StreamingResponse
+from starlette.responses import Response, StreamingResponse
 
 from app_framework.boot import ApplicationContext
 from app_framework.errors import ServiceUnavailableError
@@ -21,7 +21,7 @@ from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.disconnect import while_connected
 from app_framework.web.encoding import dumps
-from app_framework.web.pages import json_page, render
+from app_framework.web.pages import json_page, redirect, render
 from app_framework.web.request_body import JsonBody
 from app_framework.web.studio.perspective_layout import describe_columns, level_names, read_queries
 from app_framework.web.studio.properties import StudioProperties
@@ -68,7 +68,7 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
         if form == "json":
             return json_page({**describe_node(context), "cubes": [_link(manager, name) for name in names]})
         if names:
-            return RedirectResponse(cube_url(names[0]), 307)
+            return redirect(request, cube_url(names[0]), 307)
         return render("no_cubes.html", node=describe_node(context))
 
     @router.get(CUBES_PAGE + "/{cube}")

@@ -10,14 +10,14 @@ from typing import Annotated, Any
 
 from fastapi import APIRouter, Query
 from starlette.requests import Request
-from starlette.responses import RedirectResponse, Response
+from starlette.responses import Response
 
 from app_framework.boot import ApplicationContext, Status
 from app_framework.boot.management.availability import ReadinessState
 from app_framework.boot.management.health_service import HealthService
 from app_framework.security.sessions import Sessions
 from app_framework.web.access import AccessCheck, access_of, principal_of
-from app_framework.web.pages import json_page, render
+from app_framework.web.pages import json_page, redirect, render
 from app_framework.web.studio.section import StudioPage, StudioSection
 
 Format = Annotated[str, Query(alias="format", max_length=10)]
@@ -33,9 +33,9 @@ def studio_router(context: ApplicationContext, sections: Sequence[StudioSection]
     ordered = sorted(sections, key=lambda section: section.order)
 
     @router.get("/")
-    async def root() -> Response:
+    async def root(request: Request) -> Response:
         """Redirect to the start page."""
-        return RedirectResponse("/studio", 307)
+        return redirect(request, "/studio", 307)
 
     @router.get("/studio")
     async def start(request: Request, form: Format = "html") -> Response:
@@ -77,9 +77,9 @@ def docs_router(context: ApplicationContext) -> APIRouter:
     router = APIRouter(include_in_schema=False)
 
     @router.get("/docs", name="docs")
-    async def show_docs(request: Request) -> Response:
+    async def show_docs() -> Response:
         """Return the page."""
-        return render("docs.html", node=describe_node(context), root=request.scope.get("root_path", ""))
+        return render("docs.html", node=describe_node(context))
 
     return router
 

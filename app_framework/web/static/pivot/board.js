@@ -1,7 +1,7 @@
 // Several named views on one page, with filters that they share. The address holds the views and the filters:
 //
 //   #show=flights/Delays,flights/By+month&where={"month":[1,2]}
-import { request } from "../request.js";
+import { addressOfPath, request } from "../request.js";
 import { answerOf, describeLeftOut, describeMissing } from "./answer.js";
 import { drawChart } from "./chart.js";
 import { copyText, el, one, openMenu } from "./dom.js";
@@ -70,7 +70,7 @@ class Card {
     const known = Object.entries(where).filter(([level]) => this.cube.fields.has(level));
     const others = Object.keys(where).length - known.length;
     const layout = { ...this.layout, where: { ...this.layout.where, ...Object.fromEntries(known) } };
-    this.link.href = `/studio/cubes/${encodeURIComponent(this.view.cube)}${toHash({ ...layout, view: this.view.name })}`;
+    this.link.href = addressOfPath(`/studio/cubes/${encodeURIComponent(this.view.cube)}${toHash({ ...layout, view: this.view.name })}`);
     const own = Object.entries({ ...this.layout.where, ...this.layout.having }).filter(([name]) => !(name in where));
     this.filters.replaceChildren(...own.map(([name, filter]) => {
       const field = this.cube.fields.get(name) ?? { caption: name, type: "" };
@@ -166,7 +166,7 @@ const acts = {
     await listed;
     const others = views.filter((view) => !chosen.includes(keyOf(view)));
     const choices = others.map((view) => [`${view.name} (${view.cube})`, () => show([...chosen, keyOf(view)], where)]);
-    openMenu(button, "Views", choices.length ? choices : [["Open a cube to save a view of it", () => location.assign("/studio/cubes")]]);
+    openMenu(button, "Views", choices.length ? choices : [["Open a cube to save a view of it", () => location.assign(addressOfPath("/studio/cubes"))]]);
   },
   link: async () => {
     await copyText(location.href);

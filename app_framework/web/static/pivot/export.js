@@ -1,6 +1,6 @@
 // Takes the table out of the page: as a file, as copied cells, and as an address that a spreadsheet reads again. What leaves
 // the page is what it shows: its rows, columns and order, with all digits of its numbers.
-import { request } from "../request.js";
+import { addressOfPath, request } from "../request.js";
 import { describeLeftOut, describeMissing } from "./answer.js";
 import { measuresOf } from "./derived.js";
 import { describeFilter } from "./filter.js";
@@ -117,7 +117,7 @@ export const addressOf = (cube, { layout, rows }, format) => {
   const lists = { measures: query.measures, levels: query.levels, order: by, "all-members": query["all-members"] };
   const documents = ["where", "having", "top", "define"].filter((name) => query[name]).map((name) => [name, toJson({ [name]: query[name] }, cube).slice(name.length + 4, -1)]);
   const given = [...Object.entries(lists).map(([name, names]) => [name, names?.join(",")]), ...documents, ...["unavailable", "limit", "time-zone", "timeout"].map((name) => [name, query[name]]), ["format", format]];
-  return `${location.origin}/cubes/${encodeURIComponent(cube.name)}/query?${given.filter(([, value]) => value).map(([name, value]) => `${name}=${encodeURIComponent(value).replaceAll("%2C", ",")}`).join("&")}`;
+  return `${location.origin}${addressOfPath("/cubes")}/${encodeURIComponent(cube.name)}/query?${given.filter(([, value]) => value).map(([name, value]) => `${name}=${encodeURIComponent(value).replaceAll("%2C", ",")}`).join("&")}`;
 };
 
 // ---- the clipboard ------------------------------------------------------------------------------------------------------

@@ -3,6 +3,7 @@
 // The page follows one small query with the filters of its layout. Each message about a newer version is a reason to
 // ask for the whole table again.
 
+import { addressOfPath } from "../request.js";
 import { baseOf } from "./derived.js";
 
 const RETRY_MS = [250, 500, 1000, 2000, 5000];
@@ -41,7 +42,7 @@ export class Follower {
 
   #connect() {
     clearTimeout(this.retry);
-    const address = new URL(`/cubes/${encodeURIComponent(this.cube.name)}/stream`, location.href.replace(/^http/, "ws"));
+    const address = new URL(addressOfPath(`/cubes/${encodeURIComponent(this.cube.name)}/stream`), location.href.replace(/^http/, "ws"));
     const socket = (this.socket = new WebSocket(address));
     socket.onopen = () => {
       this.isOpen = true;

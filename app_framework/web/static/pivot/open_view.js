@@ -1,4 +1,5 @@
 // The saved view that is open: its name in the head of the page, with what can be done with it.
+import { addressOfPath } from "../request.js";
 import { el, one, openForm, openMenu } from "./dom.js";
 import { fromHash, toHash } from "./layout.js";
 import { TakenError, deleteView, listViews, saveView } from "./views.js";
@@ -85,7 +86,7 @@ export class OpenView {
       ...(views.length ? [null] : []),
       ["Save this view\u2026", () => this.saveAs()],
       ...(views.length ? [["Delete a view\u2026", remove]] : []),
-      ["Several on one page", () => location.assign("/studio/views")],
+      ["Several on one page", () => location.assign(addressOfPath("/studio/views"))],
     ]);
   }
 }

@@ -1,5 +1,5 @@
 // The pivot of a cube: shows one answer of the query API for the layout in the address, and nothing else.
-import { request } from "../request.js";
+import { addressOfPath, request } from "../request.js";
 import { answerOf, describeAway, describeLeftOut, describeMissing } from "./answer.js";
 import { copyText, el, one, openMenu, rove } from "./dom.js";
 import { addressOf, cellsOf, copyTable, fileOf, proofOf, save, toCsv, workbookOf, XLSX } from "./export.js";
@@ -278,7 +278,7 @@ const explain = async () => {
     ...part(`Plan \u00b7 ${answers[at].elapsed_ms.toFixed(1)} ms`, answers[at].plan),
     ...part("SQL", answers[at].sql),
     ...(answers[at].parameters.length ? part("Bound values", JSON.stringify(answers[at].parameters)) : []),
-    ...part("On the command line", `curl ${location.origin}/cubes/${encodeURIComponent(cube.name)}/query -d '${JSON.stringify(query).replaceAll("'", "\\u0027")}'`),
+    ...part("On the command line", `curl ${location.origin}${addressOfPath("/cubes")}/${encodeURIComponent(cube.name)}/query -d '${JSON.stringify(query).replaceAll("'", "\\u0027")}'`),
   ]);
   one("explained").querySelector("[data-told]").replaceChildren(...parts);
   one("explained").showModal();

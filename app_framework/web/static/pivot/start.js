@@ -1,5 +1,5 @@
 // Shows the saved views of each cube on the start page.
-import { request } from "../request.js";
+import { addressOfPath, request } from "../request.js";
 import { el } from "./dom.js";
 import { listViews } from "./views.js";
 
@@ -9,6 +9,6 @@ const views = answer.ok ? await listViews(await answer.json(), [...places.keys()
 for (const { name, cube, layout, old } of views) {
   if (old) continue; // the page of the cube converts it
   const address = `/studio/cubes/${encodeURIComponent(cube)}${layout}&view=${encodeURIComponent(name)}`;
-  places.get(cube).append(el("li", {}, el("a", { href: address }, name)));
+  places.get(cube).append(el("li", {}, el("a", { href: addressOfPath(address) }, name)));
   places.get(cube).hidden = false;
 }
