@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from functools import wraps
@@ -29,6 +28,7 @@ from app_framework.client.errors import ProblemError, problem_error
 from app_framework.client.frames import read_arrow
 from app_framework.client.query_document import Names, Order, Where, json_value, names, query_document
 from app_framework.client.text import terminal_width
+from app_framework.deprecation import renamed_argument
 from app_framework.errors import plain_words
 from app_framework.format import seconds_of
 
@@ -96,11 +96,9 @@ class Cubes(Mapping[str, "Cube"]):
             raise AttributeError(str(problem)) from problem
         return cube
 
-    def get(self, name: str = "", default: Any = None, *, key: str | None = None) -> Any:
-        """Return a cube, or the default if it does not exist. `key` is the former name of `name`."""
-        if key is not None:
-            warnings.warn("cubes.get(key=…) is now cubes.get(name=…)", DeprecationWarning, stacklevel=2)
-            name = key
+    @renamed_argument("key", to="name")
+    def get(self, name: str = "", default: Any = None) -> Any:
+        """Return a cube, or the default if it does not exist."""
         return self[name] if self.__contains__(name) else default
 
     def __contains__(self, name: object) -> bool:

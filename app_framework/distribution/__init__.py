@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from app_framework.deprecation import renamed_exports
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
@@ -65,4 +66,5 @@ _NAMES_OF = {
 }
 """The public names of each module, which is loaded when one of them is first used."""
 
-__getattr__, __dir__ = lazy_exports(__name__, _NAMES_OF)
+_get, __dir__ = lazy_exports(__name__, _NAMES_OF)
+__getattr__ = renamed_exports(_get, {"Outline": "PublishedModel", "World": "FederatedModel"})

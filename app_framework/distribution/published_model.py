@@ -19,6 +19,7 @@ from pydantic import Field
 
 from app_framework.database.datatype import DataType
 from app_framework.database.errors import ModelProblem
+from app_framework.deprecation import deprecated
 from app_framework.distribution.errors import InvalidContributionError
 from app_framework.distribution.json_documents import Text, TypeName, read_json
 from app_framework.olap.aggregation import AGGREGATIONS, FORMULA, Aggregation, Aggregations
@@ -202,6 +203,21 @@ class PublishedModel:
             name in (level, f"{hierarchy}.{level}", f"{hierarchy.partition('.')[2]}.{level}")
             for hierarchy, levels in self.concealed_hierarchies.items()
             for level in levels
+        )
+
+    @deprecated("concealed_hierarchies and concealed_measures of DataCubeDefinition")
+    def without(self, hierarchies: frozenset[str], measures: frozenset[str]) -> PublishedModel:
+        """Return the model with more parts concealed."""
+        kept = tuple(each for each in self.hierarchies if each.full_name not in hierarchies)
+        concealed = dict(each.concealed for each in self.hierarchies if each.full_name in hierarchies)
+        return replace(
+            self,
+            dimensions=tuple(each for each in self.dimensions if any(each.name == one.dimension for one in kept)),
+            hierarchies=kept,
+            measures=tuple(each for each in self.measures if each.name not in measures),
+            concealed_hierarchies={**self.concealed_hierarchies, **concealed},
+            concealed_measures=self.concealed_measures | measures,
+            columns=None,  # a column could show what is concealed now
         )
 
     def hierarchy_of(self, level: str) -> PublishedHierarchy:

@@ -19,6 +19,7 @@ from typing import Literal, TypeVar
 from app_framework.background import wait_briefly
 from app_framework.client.documents.errors import ConflictingVersion
 from app_framework.clock import Clock, SystemClock
+from app_framework.deprecation import deprecated
 from app_framework.documents.attachments import (
     PART_BYTES,
     ArrivingContent,
@@ -379,6 +380,9 @@ class DocumentDatabase:
         """
         self._check(pull.seen, pull.log)
         await self.confirm_with_others()  # before the other replica learns of later changes
+        self._record_pull(pull)
+
+    def _record_pull(self, pull: Pull) -> None:
         if self.record.logs.get(pull.node) == pull.log:
             self.seen_by[pull.node, pull.log] = pull.seen
             self._answer_waiters()
@@ -503,6 +507,23 @@ class DocumentDatabase:
                 await self.in_transaction(lambda: None)
         await self._queue.close()
         self.file.close()
+
+    # -- former names --------------------------------------------------------------------------------------------------
+
+    @deprecated("confirm_with_others")
+    async def confirm(self) -> None:
+        """Former name of `confirm_with_others`."""
+        await self.confirm_with_others()
+
+    @deprecated("admit")
+    def note(self, pull: Pull) -> None:
+        """Record what another replica knows, without the checks of `admit`."""
+        self._record_pull(pull)
+
+    @deprecated("apply")
+    async def take(self, page: Page) -> int:
+        """Former name of `apply`."""
+        return await self.apply(page)
 
     def __repr__(self) -> str:
         return f"<DocumentDatabase {self.name!r} on {self.node!r}>"

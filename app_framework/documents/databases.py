@@ -11,7 +11,7 @@ import secrets
 import shutil
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -26,6 +26,8 @@ from app_framework.cluster.errors import (
     UnknownOutcomeError,
 )
 from app_framework.cluster.store import FollowedStore
+from app_framework.cluster.view import Decision
+from app_framework.deprecation import deprecated
 from app_framework.documents.change_vector import EMPTY, ChangeVector
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.database_file import Page, Pull
@@ -46,6 +48,7 @@ from app_framework.documents.replica_service import SENDING
 from app_framework.documents.reports import request_report
 from app_framework.documents.resolver_versions import ResolverVersions
 from app_framework.documents.settings import ConflictResolver, DocumentDatabaseSettings
+from app_framework.documents.supervisor import ReplicaProposal
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.messaging.messenger import Messenger
@@ -452,6 +455,50 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
             with suppress(MessengerError, RemoteError, KeyError):
                 return (await request_report(self._messenger, node))[record.id].known
         return None
+
+    # -- former names --------------------------------------------------------------------------------------------------
+
+    @property
+    @deprecated("registry.strangers")
+    def strangers(self) -> Mapping[str, DatabaseRecord]:
+        """Former name of `registry.strangers`."""
+        return self.registry.strangers
+
+    @deprecated("registry.look_up")
+    async def look_up(self, name: str) -> None:
+        """Call `registry.look_up`, but change nothing if the consensus store does not answer."""
+        with suppress(DatabaseUnavailableError):
+            await self.registry.look_up(name)
+
+    @deprecated("registry.until")
+    async def until(self, condition: Callable[[], bool]) -> None:
+        """Former name of `registry.until`."""
+        await self.registry.until(condition)
+
+    @deprecated("registry.change")
+    async def change(self, name: str, edit: Callable[[DatabaseRecord], DatabaseRecord]) -> DatabaseRecord:
+        """Former name of `registry.change`."""
+        return await self.registry.change(name, edit)
+
+    @deprecated("registry.decide")
+    async def decide(self, proposal: ReplicaProposal, term: int) -> bool:
+        """Former name of `registry.decide`."""
+        return await self.registry.decide(proposal, term)
+
+    @deprecated("registry.decisions")
+    def decisions(self) -> list[Decision]:
+        """Former name of `registry.decisions`."""
+        return self.registry.decisions()
+
+    @deprecated("versions.settings_of")
+    def settings_of(self, settings: Mapping[str, Any]) -> DocumentDatabaseSettings:
+        """Former name of `versions.settings_of`."""
+        return self.versions.settings_of(settings)
+
+    @deprecated("local.news")
+    def news(self, name: str) -> AbstractContextManager[asyncio.Event]:
+        """Former name of `local.news`."""
+        return self.local.news(name)
 
     def __repr__(self) -> str:
         return f"<DocumentDatabases of {self.node!r}: {', '.join(self.local.served) or 'none'}>"

@@ -9,6 +9,7 @@ from app_framework.client.documents.errors import ConcurrencyError as Concurrenc
 from app_framework.client.documents.errors import DocumentConflictError as DocumentConflictError
 from app_framework.client.documents.errors import DocumentExistsError as DocumentExistsError
 from app_framework.client.documents.errors import ReplicationTimeoutError as ReplicationTimeoutError
+from app_framework.deprecation import renamed_argument
 from app_framework.errors import FrameworkError, NoSuchNameError, ServiceUnavailableError, UserError, with_near
 
 
@@ -100,13 +101,18 @@ class UnknownAttachmentError(UserError):
         return with_near(f"document {self.id!r} has no attachment {self.name!r}.", self.near)
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, init=False)
 class UnknownDocumentError(UserError):
     """Raised when the database has no such document."""
 
     code = "NOT_FOUND"
     field = "id"
     id: str
+
+    @renamed_argument("id_", to="id")
+    def __init__(self, id: str) -> None:  # noqa: A002
+        super().__init__(id)
+        self.id = id
 
     def __str__(self) -> str:
         return f"there is no document {self.id!r}"

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import threading
 import time
-import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, replace
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 
 from app_framework.database.branches import MASTER
 from app_framework.database.errors import EngineError, ResultTooLargeError, VersionGoneError
+from app_framework.deprecation import deprecated
 from app_framework.errors import near_matches
 from app_framework.features import ClusterFeatures, former_meanings
 from app_framework.olap.errors import (
@@ -202,9 +202,9 @@ class Cube:
         return Tiles(self.aggregates.advance)
 
     @property
+    @deprecated("Cube.aggregates")
     def flat(self) -> FlatFacts:
         """No flat facts. `FlatFacts` says why."""
-        warnings.warn("Cube.flat has no effect: use Cube.aggregates", DeprecationWarning, stacklevel=2)
         return FlatFacts(self.aggregates.advance)
 
     @cached_property

@@ -1,4 +1,4 @@
-"""A rolling upgrade: the nodes of the last release are replaced one after the other, while clients go on."""
+"""A rolling upgrade: the nodes of a release are replaced one after the other, while clients go on."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.new_environment import NewEnvironment
 pytestmark = pytest.mark.acceptance
 
 ROOT = Path(__file__).parents[2]
-RELEASE = "9775bd7"
+RELEASES = ("2bc56839", "9775bd7")
 ANSWERED_S = 60.0
 START_S = 180.0
 MODEL = """
@@ -38,11 +38,11 @@ tables: {stock: {copies: 2}}
 TOTAL = 1 + 10 + 100
 
 
-@pytest.fixture(scope="module")
-def former_af(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Install the last release from the history of the repository, and return its command."""
+@pytest.fixture(scope="module", params=RELEASES)
+def former_af(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Install a release from the history of the repository, and return its command."""
     folder = tmp_path_factory.mktemp("release")
-    archive = subprocess.run(["git", "-C", str(ROOT), "archive", RELEASE], capture_output=True, check=False)
+    archive = subprocess.run(["git", "-C", str(ROOT), "archive", request.param], capture_output=True, check=False)
     if archive.returncode:
         pytest.skip("needs the history of the repository: git fetch --unshallow")
     (folder / "source").mkdir()

@@ -81,7 +81,7 @@ BUILT_ON_BOOT = ("sql", "web", "login", "mcp", "sql_endpoint", "cli", "testing")
 ALONE = ("client",)
 """Packages for clients, which import no package of the server."""
 
-ALONE_MAY_IMPORT = ("background", "errors", "format", "json_text", "lazy_exports", "loopback")
+ALONE_MAY_IMPORT = ("background", "deprecation", "errors", "format", "json_text", "lazy_exports", "loopback")
 """The modules that they may import."""
 
 WITH_LATE_CIRCLES = ("boot", "olap", "web")

@@ -54,7 +54,7 @@ def test_cubes_are_listed_and_completed(client: Client) -> None:
 
 
 def test_a_cube_is_found_by_the_former_name_of_the_argument(client: Client) -> None:
-    with pytest.warns(DeprecationWarning, match=r"get\(name=…\)"):
+    with pytest.warns(DeprecationWarning, match="use name=… instead"):
         assert client.cubes.get(key="sales").name == "sales"
 
 

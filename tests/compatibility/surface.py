@@ -8,7 +8,7 @@ from __future__ import annotations
 import importlib
 import inspect
 import json
-import re
+import pkgutil
 import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -16,19 +16,13 @@ from typing import Any
 
 import click
 
-from app_framework import Application
+import app_framework
+from app_framework import Application, errors
 from app_framework.boot.config.schema import json_schema
 from app_framework.cli.program import program
+from app_framework.engines.properties import EnginesProperties
+from app_framework.sql.properties import SqlProperties
 from app_framework.testing import Client, ContextRunner
-
-REFERENCE = Path(__file__).parents[2] / "docs" / "reference" / "python.md"
-"""Names the modules that programs may import from."""
-
-DECLARATIONS = {
-    "app_framework.distribution": ["DataCubeDefinition", "Distribution", "QueryCubeDefinition"],
-    "app_framework.feeds": ["SubjectFeed"],
-}
-"""What declares distributed cubes and feeds in code; the rest of these packages is internal."""
 
 Surface = Mapping[str, Mapping[str, Any]]
 """Part (python, commands, settings, routes) to name to what may be given to it; None for what takes nothing."""
@@ -41,7 +35,7 @@ def surface() -> Surface:
     """Return what the installed version offers."""
     with ContextRunner.of(Application(name="surface")).yaml(_EVERYTHING).run() as context:
         described = Client(context).get("/openapi.json").json()
-        schema = json_schema(context.environment.models)
+        schema = json_schema([*context.environment.models, EnginesProperties, SqlProperties])
     return {
         "python": dict(_python()),
         "commands": dict(_commands(program, "af")),
@@ -94,8 +88,8 @@ def _signature(text: str) -> inspect.Signature:
 
 
 def _python() -> Iterator[tuple[str, str | None]]:
-    """Yield every public name, and of classes their public members."""
-    for package, names in (_documented() | DECLARATIONS).items():
+    """Yield every exported name, and of classes their public members, also the inherited ones."""
+    for package, names in _exported().items():
         module = importlib.import_module(package)
         for name in dict.fromkeys([*names, *_released(package)]):
             value = getattr(module, name, None)
@@ -103,9 +97,14 @@ def _python() -> Iterator[tuple[str, str | None]]:
                 continue
             yield f"{package}.{name}", _parameters(value)
             if inspect.isclass(value):
-                ours = [each for each in value.__mro__ if each.__module__.startswith("app_framework")]
-                for member in sorted({member for each in ours for member in vars(each) if not member.startswith("_")}):
+                for member in _members(value):
                     yield f"{package}.{name}.{member}", _parameters(getattr(value, member, None))
+
+
+def _members(owner: type) -> list[str]:
+    """Return the public members of a class. Those of other libraries' bases change with their versions."""
+    ours = [each for each in owner.__mro__ if each.__module__.startswith("app_framework")]
+    return sorted({member for each in ours for member in vars(each) if not member.startswith("_")})
 
 
 def _released(package: str) -> list[str]:
@@ -118,13 +117,12 @@ def _released(package: str) -> list[str]:
     return list(found)
 
 
-def _documented() -> dict[str, list[str]]:
-    """Return the modules of the reference with their names."""
-    sections = re.split(r"^## `(.+)`$", REFERENCE.read_text(encoding="utf-8"), flags=re.MULTILINE)[1:]
-    return {
-        module: re.findall(r"^\| `(\w+)`", rows, flags=re.MULTILINE)
-        for module, rows in zip(sections[::2], sections[1::2], strict=True)
-    }
+def _exported() -> dict[str, list[str]]:
+    """Return the names in `__all__` of every package, and the errors that all packages share."""
+    packages = [each.name for each in pkgutil.iter_modules(app_framework.__path__, "app_framework.") if each.ispkg]
+    found = {name: list(getattr(importlib.import_module(name), "__all__", ())) for name in ["app_framework", *packages]}
+    own = [name for name, value in vars(errors).items() if getattr(value, "__module__", "") == errors.__name__]
+    return found | {errors.__name__: [name for name in own if not name.startswith("_")]}
 
 
 def _parameters(value: object) -> str | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import json
+import os
 import subprocess
 import tarfile
 import tempfile
@@ -27,6 +28,8 @@ RELEASES = sample(1, [path.parent for path in STORED])
 
 START_DEADLINE_S = 120.0
 """Three nodes start at once, and other suites may run beside them."""
+ADMIN = {"Authorization": "Bearer token-of-the-released-test-cluster"}
+"""The token of the stored clusters that have users. The others do not look at it."""
 
 
 @pytest.fixture(params=RELEASES, ids=[path.parent.name for path in STORED])
@@ -54,8 +57,11 @@ def test_the_folders_of_three_nodes_open(release: Path, tmp_path: Path) -> None:
     """The members find each other, and cubes over all of them answer."""
     folder = unpacked(release / "three.tar.xz", tmp_path)
     folders = {name: folder / name for name in ("node-a", "node-b", "node-c")}
+    audited = {file: file.read_bytes() for file in folder.glob("node-*/state/audit/*")}
     with started(folders, "node", "start") as urls:
         assert wrong_answers(folder, urls) == []
+        for file, lines in audited.items():
+            assert any(lines in each.read_bytes() for each in file.parent.iterdir())
         assert [members(url) for url in urls.values()] == [set(folders)] * 3
 
 
@@ -76,7 +82,7 @@ def started(folders: Mapping[str, Path], *command: str) -> Iterator[dict[str, st
                 nodes[name] = subprocess.Popen(
                     [AF, *command, "--ready-file", "ready.json"],
                     cwd=folder,
-                    env=clean_environ(),
+                    env=environ_with_sql(folder),
                     stdout=output,
                     stderr=output,
                 )
@@ -89,6 +95,23 @@ def started(folders: Mapping[str, Path], *command: str) -> Iterator[dict[str, st
             node.terminate()
         for node in nodes.values():
             node.wait(60)
+
+
+def environ_with_sql(folder: Path) -> dict[str, str]:
+    """Return an environment in which the starter `sql` is installed, too."""
+    starter = folder / "starters" / "app_framework_starter_sql-0.2.0.dist-info"
+    starter.mkdir(parents=True)
+    (starter / "METADATA").write_text("Metadata-Version: 2.1\nName: app-framework-starter-sql\nVersion: 0.2.0\n")
+    (starter / "entry_points.txt").write_text(
+        "[app_framework.auto_configuration]\nsql = app_framework.sql.autoconfigure:SqlAutoConfiguration\n"
+    )
+    paths = filter(None, [os.environ.get("PYTHONPATH"), str(starter.parent)])
+    return clean_environ(PYTHONPATH=os.pathsep.join(paths)) if "\nsql:" in configuration(folder) else clean_environ()
+
+
+def configuration(folder: Path) -> str:
+    """Return the configuration of a stored node."""
+    return (folder / "application.yml").read_text(encoding="utf-8")
 
 
 def ready_url(folder: Path, node: subprocess.Popen[bytes]) -> str:
@@ -111,8 +134,8 @@ def log(folder: Path) -> str:
 
 def feed_again(folder: Path) -> None:
     """Feed a file that was fed before. It is recognised, and brings no rows."""
-    done, again = folder / "incoming" / "done" / "south.csv", folder / "incoming" / "south.csv"
-    done.rename(again)
+    done = min((folder / "incoming" / "done").glob("*.csv"))
+    done.rename(folder / "incoming" / done.name)
     until(done.exists, "the feed has seen its file again", lambda: log(folder))
 
 
@@ -138,20 +161,40 @@ def is_answered(case: Mapping[str, Any], url: str) -> bool:
     """Send a request, and return whether the answer has the expected content. Wait for nodes that are not back yet."""
     found: dict[str, httpx.Response] = {}
 
+    headers = case.get("headers", {})
+
     def answered() -> bool:
-        found["last"] = httpx.request(case["method"], f"{url}{case['path']}", json=case.get("body"), timeout=30)
+        found["last"] = httpx.request(
+            case["method"],
+            f"{url}{case['path']}",
+            json=case.get("body"),
+            headers=headers if "Cookie" in headers else ADMIN | headers,
+            timeout=30,
+        )
         return found["last"].status_code != httpx.codes.SERVICE_UNAVAILABLE
 
     until(answered, f"{case['path']} answers", lambda: found["last"].text)
-    answer = found["last"].json()
+    response = found["last"]
+    if "hex" in case:
+        return (response.status_code, response.content.hex()) == (case["status"], case["hex"])
     name, count = case.get("count", ("", 0))
     return (
-        found["last"].status_code == case["status"]
-        and all(answer.get(key) == value for key, value in case.get("answer", {}).items())
-        and (not name or len(answer[name]) == count)
+        response.status_code == case["status"]
+        and contains(response.json(), case.get("answer", {}))
+        and all(text in response.text for text in case.get("has", ()))
+        and (not name or len(response.json()[name]) == count)
     )
+
+
+def contains(answer: Any, known: Any) -> bool:
+    """Return whether an answer has the known content. Its objects may have further fields."""
+    if isinstance(known, dict):
+        return isinstance(answer, dict) and all(key in answer and contains(answer[key], known[key]) for key in known)
+    if isinstance(known, list):
+        return isinstance(answer, list) and len(answer) == len(known) and all(map(contains, answer, known))
+    return bool(answer == known)
 
 
 def members(url: str) -> set[str]:
     """Return the members of a node's cluster."""
-    return {node["_id"] for node in httpx.get(f"{url}/api/cluster", timeout=30).json()["nodes"]}
+    return {node["_id"] for node in httpx.get(f"{url}/api/cluster", headers=ADMIN, timeout=30).json()["nodes"]}

@@ -9,7 +9,11 @@ import pytest
 
 from tests.compatibility.surface import Surface, broken, surface
 
+pytestmark = pytest.mark.filterwarnings("ignore:.* is deprecated; use:DeprecationWarning")
+
 RELEASES = sorted(Path(__file__).parent.glob("*/surface.json"))
+CONTRADICTED = {"1611a89": ["python: app_framework.feeds.FeedState takes problem at another position"]}
+"""Promises that cannot be kept, because a later release has promised the same position to another argument."""
 
 
 @pytest.fixture(scope="module")
@@ -19,7 +23,8 @@ def current() -> Surface:
 
 @pytest.mark.parametrize("released", RELEASES, ids=lambda path: path.parent.name)
 def test_everything_that_a_release_offered_is_still_there(released: Path, current: Surface) -> None:
-    assert list(broken(json.loads(released.read_text(encoding="utf-8")), current)) == []
+    gone = list(broken(json.loads(released.read_text(encoding="utf-8")), current))
+    assert gone == CONTRADICTED.get(released.parent.name, [])
 
 
 @pytest.mark.parametrize(
