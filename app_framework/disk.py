@@ -12,9 +12,6 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-if sys.platform != "win32":
-    import fcntl
-
 MEGABYTE = 1 << 20
 RESERVE_BYTES_MAX = 16 * MEGABYTE
 RESERVE_PART = 16
@@ -24,6 +21,8 @@ TEMPORARY = "tmp"
 KEEP_EVERY_S = 10.0
 SETTLED_S = 1.0
 """The time that a start has after it is complete, for example to write its ready file."""
+_LOCKED_BYTE = 1 << 20
+"""The byte that is locked on Windows. Others cannot read a locked byte there, so it lies beyond the content."""
 
 
 class DiskReserve:
@@ -90,6 +89,11 @@ def temporary_files(data_folder: Path) -> Iterator[None]:
 
 @contextmanager
 def _temporary_folder(folder: Path) -> Iterator[None]:
+    try:
+        import fcntl
+    except ImportError:  # without locks on folders, the files of another process could be deleted
+        yield
+        return
     folder.mkdir(parents=True, exist_ok=True)
     opened = os.open(folder, os.O_RDONLY)
     try:
@@ -114,9 +118,31 @@ def _temporary_folder(folder: Path) -> Iterator[None]:
 def _is_ours(folder: int) -> bool:
     """Lock an open folder, and return whether no other process uses it."""
     try:
-        fcntl.flock(folder, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        return try_lock(folder)
     except OSError:
         return False
+
+
+def try_lock(file: int) -> bool:
+    """Lock an open file until it is closed. Return False if somebody else holds the lock.
+
+    Raises:
+        OSError: the file system or the platform has no locks.
+    """
+    try:
+        if sys.platform == "win32":
+            import msvcrt
+
+            os.lseek(file, _LOCKED_BYTE, os.SEEK_SET)
+            msvcrt.locking(file, msvcrt.LK_NBLCK, 1)
+        else:
+            import fcntl
+
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except (BlockingIOError, PermissionError):
+        return False
+    except ImportError:
+        raise OSError(errno.ENOLCK, "this Python cannot lock files") from None
     return True
 
 

@@ -56,13 +56,19 @@ class StopSignals:
             return
         loop, starter = asyncio.get_running_loop(), asyncio.current_task()
         assert starter is not None
-        for number in _STOPPING:
-            loop.add_signal_handler(number, self._stop, number, starter)
-        try:
-            yield
-        finally:
+
+        def stop_soon(number: int, _: object) -> None:
+            loop.call_soon_threadsafe(self._stop, number, starter)
+
+        with contextlib.ExitStack() as handlers:
             for number in _STOPPING:
-                loop.remove_signal_handler(number)
+                try:
+                    loop.add_signal_handler(number, self._stop, number, starter)
+                except NotImplementedError:  # the event loops of Windows
+                    handlers.callback(signal.signal, number, signal.signal(number, stop_soon))
+                else:
+                    handlers.callback(loop.remove_signal_handler, number)
+            yield
 
     def _stop(self, number: int, starter: asyncio.Task[object]) -> None:
         self.number = number

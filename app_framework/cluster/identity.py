@@ -7,7 +7,6 @@ the same identity.
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import secrets
@@ -17,7 +16,7 @@ from pathlib import Path
 from typing import IO, Any, Literal
 
 from app_framework.cluster.errors import ClusterDataError
-from app_framework.disk import replace_file
+from app_framework.disk import replace_file, try_lock
 
 StoreKind = Literal["sqlite", "jetstream", "memory"]
 
@@ -166,8 +165,11 @@ def cluster_folder(data_dir: Path) -> Path:
 def _locked(path: Path) -> IO[str]:
     lock = path.open("a+")
     try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
+        is_ours = try_lock(lock.fileno())
+    except OSError:
+        lock.close()
+        raise
+    if not is_ours:
         lock.seek(0)
         pid = lock.read().strip()
         lock.close()
@@ -175,7 +177,7 @@ def _locked(path: Path) -> IO[str]:
             str(path.parent),
             f"another node uses it (process {pid})" if pid else "another node uses it",
             "Stop that node, or give this one a folder of its own (app.data-dir, --data-dir)",
-        ) from None
+        )
     lock.truncate(0)
     lock.write(str(os.getpid()))
     lock.flush()

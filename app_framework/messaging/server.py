@@ -21,7 +21,7 @@ from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from app_framework.disk import replace_file, size_of
+from app_framework.disk import replace_file, size_of, try_lock
 from app_framework.messaging.connection import NatsConnection
 from app_framework.messaging.errors import NatsServerError
 from app_framework.messaging.server_binary import check_version, server_version
@@ -292,9 +292,6 @@ def _is_free(host: str, port: int) -> bool:
     return True
 
 
-if sys.platform != "win32":
-    import fcntl
-
 LOCK_WAIT_S = 5.0
 """The time to wait for the lock. A server whose parent was killed may still be ending."""
 
@@ -336,7 +333,7 @@ class ServerFolder:
         try:
             try:
                 async with asyncio.timeout(LOCK_WAIT_S):
-                    while not _taken(lock):  # noqa: ASYNC110 there is no event for this
+                    while not try_lock(lock):  # noqa: ASYNC110 there is no event for this
                         await asyncio.sleep(_POLL_S)
             except TimeoutError:
                 raise FolderInUseError(
@@ -374,15 +371,6 @@ class ServerFolder:
             return f"process {int((self.path / 'nats.pid').read_text(encoding='ascii'))}"
         except (OSError, ValueError):
             return "another process"
-
-
-def _taken(lock: int) -> bool:
-    if sys.platform != "win32":
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return False
-    return True
 
 
 def _read(path: Path, start: int) -> str:
