@@ -4,7 +4,15 @@
 SHELL := /bin/sh
 PYTHON ?= python3
 ARGS ?=
-BIN := .venv/bin
+# PYTHON=python3.14 gets an environment of its own, unless .venv is missing or has that version.
+VERSION_OF = $(shell $(1) -c 'import sys; print("%d.%d" % sys.version_info[:2])' 2>/dev/null)
+ENV := .venv
+ifneq ($(origin PYTHON),file)
+ifneq ($(filter-out $(call VERSION_OF,$(PYTHON)),$(call VERSION_OF,.venv/bin/python)),)
+ENV := .make/python$(call VERSION_OF,$(PYTHON))
+endif
+endif
+BIN := $(ENV)/bin
 USUAL := not acceptance and not soak
 PROCESSES := (browser or processes)
 # Otherwise, every process that a test or the demo starts would compile the source again.
@@ -12,10 +20,10 @@ unexport PYTHONDONTWRITEBYTECODE
 
 # A stamp is named after what was installed and where, so changing the lock or a pyproject.toml installs
 # what has changed. Only a folder that has moved needs a new environment.
-VENV := .venv/.folder-$(shell pwd | cksum | tr ' ' '-')
-LIBRARIES := .venv/.libraries-$(shell cksum < requirements.lock | tr ' ' '-')
-PEERS := .venv/.peers-$(shell cat benchmarks/requirements.lock requirements.lock | cksum | tr ' ' '-')
-READY := .venv/.ready-$(shell cat requirements.lock pyproject.toml starters/*/pyproject.toml | cksum | tr ' ' '-')
+VENV := $(ENV)/.folder-$(shell pwd | cksum | tr ' ' '-')
+LIBRARIES := $(ENV)/.libraries-$(shell cksum < requirements.lock | tr ' ' '-')
+PEERS := $(ENV)/.peers-$(shell cat benchmarks/requirements.lock requirements.lock | cksum | tr ' ' '-')
+READY := $(ENV)/.ready-$(shell cat requirements.lock pyproject.toml starters/*/pyproject.toml | cksum | tr ' ' '-')
 
 .DEFAULT_GOAL := help
 .PHONY: help demo run test test-processes check acceptance soak peers bench docs lock release clean
@@ -84,12 +92,12 @@ clean: ## remove everything that the other targets made
 $(READY): $(LIBRARIES)
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation \
 		-e . -e starters/server -e starters/test
-	@rm -f .venv/.ready-*
+	@rm -f $(ENV)/.ready-*
 	@touch $@
 
 $(LIBRARIES): $(VENV)
-	@echo "installing the libraries of requirements.lock that .venv lacks" >&2
-	@rm -f .venv/.libraries-*
+	@echo "installing the libraries of requirements.lock that $(ENV) lacks" >&2
+	@rm -f $(ENV)/.libraries-*
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check \
 		--require-hashes --only-binary :all: -r requirements.lock
 	@touch $@
@@ -98,14 +106,14 @@ $(VENV):
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \
 		echo "app-framework needs Python 3.11 or newer, and $(PYTHON) is $$($(PYTHON) --version 2>&1)." >&2; \
 		echo "Name a newer one: make PYTHON=python3.12 <target>" >&2; exit 1; }
-	@$(PYTHON) -m venv --clear .venv || { \
+	@$(PYTHON) -m venv --clear $(ENV) || { \
 		echo "$(PYTHON) cannot make a virtual environment; on Debian and Ubuntu: apt-get install python3-venv" >&2; exit 1; }
 	@touch $@
 
 # What the engine is compared with. Where it cannot be installed the lines about it say so, and the others are measured.
 $(PEERS): $(READY)
 	@echo "installing what the engine is compared with (once)" >&2
-	@rm -f .venv/.peers-*
+	@rm -f $(ENV)/.peers-*
 	@if $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps \
 		--require-hashes --only-binary :all: -r benchmarks/requirements.lock; \
 	then touch $@; else echo "it could not be installed" >&2; fi
