@@ -45,6 +45,7 @@ from app_framework.olap.errors import UNKNOWN_VERSION, QueryError, QueryProblem
 from app_framework.olap.partial.cell_merger import CellMerger
 from app_framework.olap.partial.plan_splitter import Split, resolve_defaults, split
 from app_framework.olap.query import CubeQuery
+from app_framework.olap.readable_cube import without_definitions, without_statement
 from app_framework.security.cube_rules import CubeRules, ReadablePart
 
 if TYPE_CHECKING:
@@ -737,6 +738,8 @@ class ReadableQueryCube(QueryCube):
         part: the readable part.
     """
 
+    is_part = True
+
     def __init__(self, whole: QueryCube, part: ReadablePart) -> None:
         self._whole = whole
         self._part = part
@@ -794,7 +797,7 @@ class ReadableQueryCube(QueryCube):
     def discovery(self) -> dict[str, object]:
         """Describe the readable part of the model. It is empty while nothing can be shown."""
         try:
-            return super().discovery()
+            return without_definitions(super().discovery())
         except ServiceUnavailableError:
             return {**self._nothing, "model": self.fingerprint, **self.describe()}
 
@@ -805,8 +808,9 @@ class ReadableQueryCube(QueryCube):
         return cast("dict[str, object]", _without_members(described))
 
     async def explain(self, query: CubeQuery) -> dict[str, object]:
-        """Answer a query and return how, without the members of each node."""
-        return cast("dict[str, object]", _without_members(await super().explain(query)))
+        """Answer a query and return how, without the members of each node and the definitions of the model."""
+        explained = without_statement(await super().explain(query), query)
+        return cast("dict[str, object]", _without_members(explained))
 
     async def _answered(self, query: CubeQuery, *, arrow: bool = False) -> Any:
         answered = await super()._answered(query, arrow=arrow)

@@ -5,6 +5,7 @@ A measure from which a hidden part could be read is hidden, too. So are the colu
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from copy import copy
 from dataclasses import dataclass, field, replace
@@ -42,6 +43,11 @@ from app_framework.olap.model import (
 
 if TYPE_CHECKING:
     from app_framework.olap.definition import MeasureDefinition
+
+_NAME = r'(?:\w+|"(?:[^"]|"")+")'
+_COLUMN = re.compile(rf"{_NAME}(?:\.{_NAME})*")
+_TIMES = frozenset({"date", "timestamp", "zoned"})
+"""The families of types whose values contain a day."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +169,8 @@ def _returned(model: CubeModel, measure: AggregateMeasure) -> Sequence[Level]:
     if measure.aggregation.result(VARCHAR) != VARCHAR:
         return ()
     read = (each for each in model.levels if each.expression.names & measure.columns)
-    return [level for level in read if level.type.family == measure.type.family]
+    families = _TIMES if measure.type.family in _TIMES else {measure.type.family}
+    return [level for level in read if level.type.family in families]
 
 
 def hierarchy_of(level: Level) -> str:
@@ -184,16 +191,20 @@ def _levels(
 def drillable(model: CubeModel, concealed: Concealed) -> CubeModel:
     """Return a model without its concealed parts, and without the columns that only concealed parts read.
 
-    A column of a concealed level is also left out if a visible measure reads it.
+    A column of a concealed level is also left out if visible measures or levels are computed from it.
     """
     visible = concealed.visible(model)
     shown = {name for level in visible.levels for name in level.expression.names}
     hidden = {name for level in model.levels if concealed.hides(level) for name in level.expression.names}
+    hidden -= {name for level in visible.levels if _is_column(level) for name in level.expression.names}
     measured = _measured(measure for name, measure in model.measures.items() if name in concealed.measures)
-    hidden |= measured - _measured(visible.measures.values())
-    return replace(
-        visible, joins=without_columns(model.joins, hidden - shown), keeping=MaterializationPolicy(automatic=False)
-    )
+    hidden |= measured - _measured(visible.measures.values()) - shown
+    return replace(visible, joins=without_columns(model.joins, hidden), keeping=MaterializationPolicy(automatic=False))
+
+
+def _is_column(level: Level) -> bool:
+    """Return whether the members of a level are the unchanged values of a column."""
+    return _COLUMN.fullmatch(level.expression.text.strip()) is not None
 
 
 def _measured(measures: Iterable[Measure]) -> set[object]:

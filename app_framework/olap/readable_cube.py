@@ -8,17 +8,18 @@ from typing import TYPE_CHECKING, cast
 
 from app_framework.olap.cube import Cells, Cube
 from app_framework.olap.model import MaterializationPolicy
-from app_framework.olap.readable_model import ReadableRows, readable_model
-from app_framework.olap.sql import write_sql
+from app_framework.olap.readable_model import readable_model
 from app_framework.security.cube_rules import ReadablePart
 
 if TYPE_CHECKING:
     from app_framework.olap.aggregates import AggregateStore
-    from app_framework.olap.plan import QueryPlan
     from app_framework.olap.query import CubeQuery
 
 MASK = "…"
-"""Stands in explanations for the rows that the rule leaves, because its text contains members."""
+"""Stands for a text that may contain members or hidden names."""
+
+_BLANKS = {"base": "", "expression": "", "default": None, "order": MASK}
+"""The parts of a description that quote the model, with their replacements."""
 
 
 class ReadableCube(Cube):
@@ -33,6 +34,8 @@ class ReadableCube(Cube):
     Raises:
         ModelError: the part does not fit the cube.
     """
+
+    is_part = True
 
     def __init__(self, whole: Cube, part: ReadablePart) -> None:
         self._whole = whole
@@ -63,26 +66,29 @@ class ReadableCube(Cube):
         return cells
 
     def discovery(self) -> dict[str, object]:
-        """Describe dimensions, hierarchies, levels and measures, without the columns that they read."""
-        found = super().discovery()
-        return found if self._part.hide == frozenset() else cast("dict[str, object]", _without_columns(found))
+        """Describe dimensions, hierarchies, levels and measures, without their definitions."""
+        return without_definitions(super().discovery())
 
     async def explain(self, query: CubeQuery) -> dict[str, object]:
-        """Run a query and return how it was answered, without the rule and the names in aggregates."""
-        document = await super().explain(query)
-        plan = _masked(self.plan(query))
-        return {**document, "plan": repr(plan), "sql": MASK if plan.has_functions else write_sql(plan).text}
+        """Run a query and return how long it took, without the rule and the definitions of the model."""
+        return without_statement(await super().explain(query), query)
 
 
-def _without_columns(described: object) -> object:
-    """Return a description with empty texts instead of expressions, which may name hidden columns."""
-    if isinstance(described, Mapping):
-        return {key: "" if key in ("base", "expression") else _without_columns(each) for key, each in described.items()}
-    return [_without_columns(each) for each in described] if isinstance(described, list) else described
+def without_definitions(described: dict[str, object]) -> dict[str, object]:
+    """Return the description of a cube without the texts of its model, which may name members and hidden columns."""
+
+    def strip(part: object) -> object:
+        if isinstance(part, Mapping):
+            return {
+                key: _BLANKS[key] if key in _BLANKS and each is not None else strip(each) for key, each in part.items()
+            }
+        return [strip(each) for each in part] if isinstance(part, list) else part
+
+    return cast("dict[str, object]", strip(described))
 
 
-def _masked(plan: QueryPlan) -> QueryPlan:
-    """Return a plan whose SQL does not show where the rows come from."""
-    assert isinstance(plan.tree, ReadableRows)
-    measured = tuple((level, _masked(each)) for level, each in plan.measured)
-    return replace(plan, tree=plan.tree.masked(MASK), measured=measured)
+def without_statement(explained: dict[str, object], query: CubeQuery) -> dict[str, object]:
+    """Return an explanation without plan and SQL, which have the members of the rule and those in the model."""
+    levels = f" by {', '.join(query.levels)}" if query.levels else ""
+    plan = f"{', '.join(query.measures)}{levels}. Cube rules hide the rest of the plan."
+    return {**explained, "plan": plan, "sql": MASK, "parameters": []}

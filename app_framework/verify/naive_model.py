@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 
 from app_framework.database.errors import ExpressionError
 from app_framework.database.expression import ExpressionParser, Name
+from app_framework.database.sql import quote
 from app_framework.olap.definition import CubeDefinition, LevelDefinition, MeasureDefinition
 from app_framework.verify.aggregations import AGGREGATIONS, NotVerifiedError
 from app_framework.verify.columns import Columns, NaiveColumn, local
@@ -43,6 +44,8 @@ class NaiveModel:
         definition: the definition.
         columns: the columns that levels and measures can read.
         parser: reads expressions.
+        is_part: whether cube rules show only a part of the cube. Its computed levels are then read as members, because
+            their expressions may have hidden columns and members. Parts of a readable date are still computed.
 
     Attributes:
         levels: the levels by full name.
@@ -58,7 +61,10 @@ class NaiveModel:
         definition: CubeDefinition,
         columns: Columns,
         parser: ExpressionParser,
+        *,
+        is_part: bool = False,
     ) -> None:
+        self._is_part = is_part
         self.columns: dict[str, NaiveColumn] = {}
         self.computed: dict[str, str] = {}
         self.levels: dict[str, NaiveLevel] = {}
@@ -151,9 +157,14 @@ class NaiveModel:
         unordered = "it has an order of its own" if level.order is not None else ""
         if level.of:
             return NaiveLevel(name, full, hierarchy, "", reason="its members are values of a measure")
-        expression = self._parser.read(level.text, self._name)
-        sql = without_brackets(plainly(expression.sql))
-        date, part = self._date(sql, [named(str(column)) for column in expression.names])
+        try:
+            sql, date, part = self._read_level(level.text)
+        except ExpressionError:
+            if not self._is_part:
+                raise
+            sql, date, part, unordered = "", "", "", "it is computed from a hidden column"
+        if self._is_part and not date and sql not in self.columns:
+            sql, date, part = self._read_level(quote(full))[0], "", ""
         if sql in self.columns:
             return NaiveLevel(name, full, hierarchy, sql, date, part, unordered=unordered)
         taken = {column.casefold() for column in (*self.columns, *self.computed)}
@@ -162,6 +173,12 @@ class NaiveModel:
             column = named(f"level {full}")
         self.computed[column] = sql
         return NaiveLevel(name, full, hierarchy, column, date, part, unordered=unordered)
+
+    def _read_level(self, text: str) -> tuple[str, str, str]:
+        """Return the SQL of the expression of a level, with its date and the part of it. See `_date`."""
+        expression = self._parser.read(text, self._name)
+        sql = without_brackets(plainly(expression.sql))
+        return sql, *self._date(sql, [named(str(column)) for column in expression.names])
 
     def _date(self, sql: str, columns: Sequence[str]) -> tuple[str, str]:
         """Return the date from which an expression is computed alone, and the part of it; two empty texts if none."""

@@ -19,6 +19,7 @@ from app_framework.verify.gathered_rows import gather
 
 if TYPE_CHECKING:
     from app_framework.distribution import QueryCube
+    from app_framework.olap.manager import Queryable
     from app_framework.verify.raw_rows import RawRows
 
 
@@ -101,11 +102,11 @@ class GatheredCube:
 
 
 class DrilledColumns:
-    """The columns that drillthroughs of a query cube can read."""
+    """The columns that drillthroughs of a query cube, or of the readable part of a cube, can read."""
 
     base = "came"
 
-    def __init__(self, cube: QueryCube) -> None:
+    def __init__(self, cube: Queryable) -> None:
         self._cube = cube
         self._known: dict[str, NaiveColumn] = {}
 

@@ -37,6 +37,7 @@ class RawRows:
     Args:
         definition: the definition of the cube.
         columns: the columns that levels and measures can read.
+        is_part: whether cube rules show only a part of the cube.
 
     Attributes:
         columns: the columns that levels and measures can read.
@@ -44,7 +45,7 @@ class RawRows:
         folder: the only folder with files that statements can read and write.
     """
 
-    def __init__(self, definition: CubeDefinition, columns: Columns) -> None:
+    def __init__(self, definition: CubeDefinition, columns: Columns, *, is_part: bool = False) -> None:
         self._folder = TemporaryDirectory(prefix="af-verify-")
         self.folder = Path(self._folder.name)
         self._engine = Engine(MEMORY, threads=THREADS, copies=self.folder)
@@ -52,7 +53,7 @@ class RawRows:
         self._cursor = self._engine.cursor()
         parser = ExpressionParser(self._cursor.parse, self._cursor.render)
         self.columns = columns
-        self.model = NaiveModel(definition, columns, parser)
+        self.model = NaiveModel(definition, columns, parser, is_part=is_part)
 
     @classmethod
     def of(cls, cube: Queryable) -> RawRows:
@@ -61,10 +62,12 @@ class RawRows:
         Raises:
             NotVerifiedError: the rows of the cube are not one kind of facts.
         """
+        is_part = getattr(cube, "is_part", False)
         if not isinstance(cube, Cube):
-            shared = cast("QueryCube", cube)
-            return cls(definition_of(shared), DrilledColumns(shared))
+            return cls(definition_of(cast("QueryCube", cube)), DrilledColumns(cube), is_part=is_part)
         assert cube.model.definition is not None, "every model that was built has its definition"
+        if is_part:
+            return cls(cube.model.definition, DrilledColumns(cube), is_part=True)
         tables = {name: table.columns for name, table in cube.database.tables.items()}
         definition = cube.model.definition
         return cls(definition, NaiveColumns(definition.base, tables, cube.database.references))
