@@ -141,7 +141,7 @@ def unruled_data_cubes(
             if each.application in query_cube.applications and each.cube not in rules.by_cube:
                 text = (
                     f"cube {each.cube!r} has no rules, but it has rows of query cube {query_cube.name!r}, whose rules"
-                    f" show only a part. Write rules for {each.cube!r}. To show it to everybody with a login:"
+                    f" protect them. Write rules for {each.cube!r}. To show it to everybody with a login:"
                     f" {{cube: {each.cube}, groups: '*'}}."
                 )
                 yield ModelProblem(("security", "cube-rules"), "UNRESTRICTED_CUBE", text)

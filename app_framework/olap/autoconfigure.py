@@ -30,6 +30,7 @@ from app_framework.boot import (
 from app_framework.database.autoconfigure import explain_model, located
 from app_framework.database.database import Database
 from app_framework.database.errors import ModelError, ModelProblem, path_text
+from app_framework.database.properties import DatabaseProperties
 from app_framework.errors import UserError
 from app_framework.features import ClusterFeatures
 from app_framework.olap.definition import CubeDefinition
@@ -167,6 +168,7 @@ class OlapAutoConfiguration:
     ) -> Manager:
         """The manager. Cubes from user code (components of type `CubeDefinition`) are added to those from YAML."""
         from app_framework.olap.model_reader import read_model
+        from app_framework.olap.protected_tables import table_origins
 
         bounds = properties.olap
         modeler = Modeler(
@@ -179,6 +181,7 @@ class OlapAutoConfiguration:
             cluster=cluster,
             rules=rules,
             outside=outside,
+            origins=table_origins(context.environment.bind(DatabaseProperties)) if rules else {},
         )
         catalogs, _ = modeler.apply(read_model(properties.schemas, properties.catalogs))
         manager = Manager(

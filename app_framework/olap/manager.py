@@ -155,6 +155,15 @@ class Manager:
         """Return whether this manager shows only a part of a cube."""
         return False
 
+    def _tables_behind(self, cube: str) -> set[str]:
+        """Return the tables of this node that have the data of a cube. A query cube has none."""
+        from app_framework.olap.cube import Cube
+        from app_framework.olap.protected_tables import tables_behind
+
+        found = self.cubes.get(cube)
+        origins = self._modeler.origins if self._modeler is not None else {}
+        return tables_behind(found.model, origins) if isinstance(found, Cube) else set()
+
     def explain_rules(self, cube: str, principal: Principal) -> dict[str, object]:
         """Return what a user would see of a cube, and the meaning of each rule for this user. It is for administrators.
 

@@ -23,6 +23,7 @@ from app_framework.olap.manager import Catalog, CubeSource, Queryable
 if TYPE_CHECKING:
     from app_framework.olap.model import CubeModel
     from app_framework.olap.outside_rows import OutsideTables
+    from app_framework.olap.protected_tables import Origins
     from app_framework.security.cube_rules import CubeRules
 
 DEFAULT_CATALOG = "Catalog"
@@ -71,6 +72,7 @@ class Modeler:
         cluster: knows the features of other nodes; None without a cluster.
         rules: the parts of the cubes that users may read.
         outside: knows which tables are in engines.
+        origins: the sources of the tables, by which rules also protect their copies.
 
     Attributes:
         cubes: the present cubes.
@@ -89,8 +91,10 @@ class Modeler:
         cluster: ClusterFeatures | None = None,
         rules: CubeRules | None = None,
         outside: OutsideTables | None = None,
+        origins: Origins | None = None,
     ) -> None:
         self.cubes: tuple[Cube, ...] = ()
+        self.origins = origins or {}
         self._rules = rules
         self._build = partial(
             build_cubes,
@@ -181,7 +185,7 @@ class Modeler:
             return lambda models: ()
         from app_framework.olap.readable_model import rule_problems
 
-        return partial(rule_problems, self._rules, others=_names(others))
+        return partial(rule_problems, self._rules, others=_names(others), origins=self.origins)
 
     def _source_problems(
         self, definitions: Sequence[CubeDefinition], others: Sequence[Queryable]

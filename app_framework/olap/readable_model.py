@@ -24,6 +24,7 @@ from app_framework.olap.cells import BaseRows, ConditionWriter, RowSource
 from app_framework.olap.concealment import Concealed, drillable, revealing, without_columns
 from app_framework.olap.dimension import AnyOf, Condition, Join, JoinTree, Level, Path, Predicate, levels_of
 from app_framework.olap.model import AggregateMeasure, CubeModel, FormulaMeasure, NameReader, unknown_level
+from app_framework.olap.protected_tables import Origins, unruled_cubes
 from app_framework.olap.query import FilterShapeError, In, MemberError, member_text, parse_member, read_filter
 from app_framework.security.cube_rules import CubeRules, ReadablePart, UserValues
 
@@ -33,40 +34,40 @@ if TYPE_CHECKING:
     from app_framework.olap.definition import ConfigurationPath, DimensionDefinition
 
 
-def rule_problems(rules: CubeRules, models: Sequence[CubeModel], others: Collection[str] = ()) -> list[ModelProblem]:
+def rule_problems(
+    rules: CubeRules, models: Sequence[CubeModel], others: Collection[str] = (), origins: Origins | None = None
+) -> list[ModelProblem]:
     """Return the mistakes in the cube rules of a node.
 
     Args:
         rules: the rules.
         models: the models of its cubes.
         others: the names of its cubes over several nodes, whose models change with their data cubes.
+        origins: the origins of its tables.
     """
     problems: list[ModelProblem] = []
     by_name = {model.name: model for model in models}
-    restricted: dict[str, str] = {}  # the tables of which users may read only a part, each with the cube of its rules
+    unruled = [model for model in models if model.name not in rules.by_cube]
     for cube, own in rules.by_cube.items():
+        hidden: set[str] = set()
         for rule in own:
             if cube in by_name:
                 try:
-                    readable_model(by_name[cube], rule.widest, rule.path)
+                    hidden |= _names_of(by_name[cube]) - _names_of(
+                        readable_model(by_name[cube], rule.widest, rule.path)
+                    )
                 except ModelError as error:
                     problems += error.problems
-                if rule.where or rule.hide:
-                    restricted[by_name[cube].joins.base.name] = cube
             elif cube not in others:
                 text, near = f"there is no cube {cube!r}.", near_matches(cube, by_name)
                 problems.append(ModelProblem((*rule.path, "cube"), "UNKNOWN_CUBE", text, near, word=cube))
-    for model in models:
-        read = {join.table.name for join in model.joins.joins.values()} & restricted.keys()
-        if model.name not in rules.by_cube and read:
-            table = min(read)
-            text = (
-                f"cube {model.name!r} has no rules, but it reaches the table {table!r}, of which the rules of cube"
-                f" {restricted[table]!r} show only a part. Write rules for {model.name!r}. To show it to everybody with"
-                f" a login: {{cube: {model.name}, groups: '*'}}."
-            )
-            problems.append(ModelProblem(("security", "cube-rules"), "UNRESTRICTED_CUBE", text))
+        if cube in by_name and rules.restricts(cube):
+            problems += unruled_cubes(by_name[cube], hidden, unruled, origins or {})
     return problems
+
+
+def _names_of(model: CubeModel) -> set[str]:
+    return {*model.measures, *(level.full_name for level in model.levels)}
 
 
 def readable_model(
@@ -289,12 +290,6 @@ class ReadableRows(JoinTree):
         source = rows.source(path for level in levels_of(self.rule) for path in level.joins).replace("\n", " ")
         readable = f"(SELECT {quote(base.alias)}.* FROM {source} WHERE {write_rule(self.rule, rows)})"
         return {**self._whole.sources, base.table.name: readable}
-
-    def masked(self, mask: str) -> JoinTree:
-        """Return the tree with a text instead of the SQL of the readable rows, for explanations."""
-        tree = copy(self)
-        tree.sources = {**self.sources, self.base.name: mask}
-        return tree
 
     def from_referenced(self, root: Path, joins: Iterable[Join]) -> str:
         """Return the SQL after FROM for the rows of the table at `root` that a readable row refers to.

@@ -17,9 +17,11 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from functools import cached_property
-from typing import Final, Literal, TypeAlias
+from typing import Any, Final, Literal, TypeAlias
 
+from app_framework.security.cube_rules import CubeRules
 from app_framework.security.principal import Role
+from app_framework.security.protected_data import ProtectedData
 
 
 class Anonymous(Enum):
@@ -225,8 +227,9 @@ class AccessRules:
         parts: returns the names of the data cubes that a query cube reads.
         databases: returns the names of the document databases whose documents a cube reads.
         tables: returns the names of the keyed tables whose entries a cube reads.
-        restricted: the names of the cubes of which users may read only a part. Their documents and entries need an
-            administrator, unless a rule of the application names the path.
+        restricted: the names of the cubes of which some users may read only a part, or nothing. Their documents and
+            entries need an administrator, unless a rule of the application names the database or the keyed table.
+        protected: keeps users whom cube rules restrict from the other data behind cubes.
     """
 
     def __init__(
@@ -237,7 +240,9 @@ class AccessRules:
         databases: Callable[[str], Collection[str]] = lambda cube: (),
         tables: Callable[[str], Collection[str]] = lambda cube: (),
         restricted: Collection[str] = (),
+        protected: ProtectedData | None = None,
     ) -> None:
+        self.protected = protected or ProtectedData(CubeRules(), lambda cube: ())
         self._given = tuple(own)
         self._own = tuple(rule for rule in self._given if rule.has_role)
         self._restricted = restricted
@@ -254,19 +259,29 @@ class AccessRules:
 
     def with_actuator(self, doors: Iterable[AccessRule]) -> AccessRules:
         """Return the same rules with other ones for the actuator."""
-        return AccessRules(self._given, doors, self._parts, self._databases, self._tables, self._restricted)
+        return self._with(actuator=doors)
 
     def with_parts(self, parts: Callable[[str], Collection[str]]) -> AccessRules:
         """Return the same rules for a node whose query cubes read other cubes."""
-        return AccessRules(self._given, self._actuator, parts, self._databases, self._tables, self._restricted)
+        return self._with(parts=parts)
 
     def with_databases(self, databases: Callable[[str], Collection[str]]) -> AccessRules:
         """Return the same rules for a node whose cubes read documents."""
-        return AccessRules(self._given, self._actuator, self._parts, databases, self._tables, self._restricted)
+        return self._with(databases=databases)
 
     def with_tables(self, tables: Callable[[str], Collection[str]]) -> AccessRules:
         """Return the same rules for a node whose cubes read keyed tables."""
-        return AccessRules(self._given, self._actuator, self._parts, self._databases, tables, self._restricted)
+        return self._with(tables=tables)
+
+    def with_cube_rules(self, rules: CubeRules, tables: Callable[[str], Collection[str]]) -> AccessRules:
+        """Return the same rules for a node with cube rules. `tables` returns the analytic tables behind a cube."""
+        restricted = {*self._restricted, *filter(rules.restricts, rules.by_cube)}
+        return self._with(restricted=restricted, protected=ProtectedData(rules, tables, self._given))
+
+    def _with(self, **changes: Any) -> AccessRules:
+        kept = {"parts": self._parts, "databases": self._databases, "tables": self._tables}
+        others = {"actuator": self._actuator, "restricted": self._restricted, "protected": self.protected}
+        return AccessRules(self._given, **{**kept, **others, **changes})
 
     def needs(self, method: str, path: str) -> Needs:
         """Return the role that a request needs.
@@ -334,7 +349,9 @@ class AccessRules:
             needs = self._own_needs(method, path)
             if within is None:
                 return needs
-            if self._own_rule(method, path) is None and self._feeds_restricted(within["kind"], within["name"]):
+            rule = self._own_rule(method, path)
+            is_opened = rule is not None and rule.names(within["name"])  # not by `/**`
+            if not is_opened and self._feeds_restricted(within["kind"], within["name"]):
                 return Role.ADMIN
             # A page of the Studio shows what the path without /studio returns.
             needs = _stricter(needs, self._own_needs(method, path.removeprefix("/studio")))

@@ -43,12 +43,13 @@ class Authorization:
 
         Raises:
             UnauthenticatedError: when credentials are missing or wrong.
-            ForbiddenError: when the sender does not have the role.
+            ForbiddenError: when the sender does not have the role, or a cube rule keeps the sender from the data.
             TooManyAttemptsError: when too many passwords are waiting to be checked.
         """
         needs, endpoint = self.doors.needs(method, path), f"{method} {path}"
         if authorization is None and known is None:
             if needs is ANYONE and not self.doors.missing_groups((), method, path):
+                self.doors.protected.check(None, method, path)
                 return None
             raise UnauthenticatedError(NO_CREDENTIALS, needs=needs.value, door=endpoint)
         try:
@@ -62,6 +63,7 @@ class Authorization:
             raise ForbiddenError(principal.name, needs.value, principal.roles, endpoint)
         if groups := self.doors.missing_groups(principal.groups, method, path):
             raise MissingGroupError(principal.name, groups, endpoint)
+        self.doors.protected.check(principal, method, path)
         return principal
 
     def __repr__(self) -> str:

@@ -87,8 +87,7 @@ class SecurityAutoConfiguration:
     @bean(on_missing_component(AccessRules))
     def access_rules(self, properties: SecurityProperties) -> AccessRules:
         """Return the access rules, those of the application first."""
-        restricted = {rule.cube for rule in properties.cube_rules if rule.where or rule.hide}
-        return AccessRules((each.rule() for each in properties.access_rules), restricted=restricted)
+        return AccessRules(each.rule() for each in properties.access_rules)
 
     @failure_analyzer
     def explain_rules_without_users(self, error: RulesWithoutUsersError, environment: Environment) -> FailureAnalysis:

@@ -108,6 +108,7 @@ class CubeRules:
         self.by_cube: dict[str, list[CubeRule]] = {}
         # Requests of a user come with the same principal.
         self.key = lru_cache(USERS_MAX)(self._key)
+        self.restricting = lru_cache(USERS_MAX)(self._restricting)
         for rule in rules:
             self.by_cube.setdefault(rule.cube, []).append(rule)
 
@@ -121,8 +122,10 @@ class CubeRules:
         return ReadablePart(tuple(rule.filter_for(principal) for rule in adding), adding[0].hide)
 
     def restricts(self, cube: str) -> bool:
-        """Return whether some users may read only a part of a cube."""
-        return any(rule.where or rule.hide for rule in self.by_cube.get(cube, ()))
+        """Return whether some users with a login may read only a part of a cube, or nothing of it."""
+        rules = self.by_cube.get(cube, ())
+        is_for_some = bool(rules) and not any(EVERYBODY in rule.groups for rule in rules)
+        return is_for_some or any(rule.where or rule.hide for rule in rules)
 
     def digest(self, cube: str) -> str:
         """Return a text that is the same on two nodes if their rules of a cube are. Without rules, it is empty."""
@@ -147,6 +150,11 @@ class CubeRules:
         parts = {cube: self.part(cube, principal) for cube in self.by_cube}
         texts = {cube: part and [part.rows, sorted(part.hide)] for cube, part in parts.items()}
         return json.dumps(texts, sort_keys=True, default=repr)
+
+    def _restricting(self, principal: Principal | None) -> tuple[str, ...]:
+        """Return the cubes of which a user may read only a part, or nothing."""
+        parts = {cube: self.part(cube, principal) for cube in self.by_cube}
+        return tuple(cube for cube, part in parts.items() if part is None or part.hide or all(part.rows))
 
     def __bool__(self) -> bool:
         return bool(self.by_cube)

@@ -3,7 +3,8 @@
 UserError
 ├── UnauthenticatedError    UNAUTHENTICATED: credentials are missing or wrong
 ├── ForbiddenError          FORBIDDEN: an authenticated user does not have the required role
-│   └── MissingGroupError   … is in none of the required groups
+│   ├── MissingGroupError   … is in none of the required groups
+│   └── RestrictedDataError … may reach the data only through a cube with rules
 ├── InvalidHashError        a text is not a valid password hash
 ├── InvalidPasswordError    a password is not allowed: empty or too long
 ├── SecretTooShortError     a secret could be guessed
@@ -89,6 +90,19 @@ class MissingGroupError(ForbiddenError):
 
     def __str__(self) -> str:
         return f"{self.door} is for the group {' or '.join(self.groups)}, and {self.name!r} is not in it"
+
+
+class RestrictedDataError(ForbiddenError):
+    """Raised when a user whom a cube rule restricts asks for the data behind the cube. It does not name the cube."""
+
+    def __init__(self, name: str, door: str) -> None:
+        super().__init__(name, "admin", (), door)
+
+    def __str__(self) -> str:
+        return (
+            f"{self.door} reaches data that security.cube-rules restrict for {self.name!r}. It needs a cube rule"
+            " without `where` and `hide`, the role 'admin', or an access rule that opens it"
+        )
 
 
 @dataclass(eq=False)

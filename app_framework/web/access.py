@@ -16,6 +16,7 @@ from app_framework.security import ANYONE, AccessRules, ForbiddenError, Principa
 from app_framework.security.access_rules import WEBSOCKET, Needs
 from app_framework.security.audit import AuditedRead
 from app_framework.security.credentials import NO_CREDENTIALS
+from app_framework.security.data_use import ENDPOINTS, DataUse
 from app_framework.security.errors import MissingGroupError
 from app_framework.web.autowired import REQUEST_CONTEXT
 
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from app_framework.web.request_middleware import RequestContext
 
 LogRead = Callable[[AuditedRead], None]
+_UNPROTECTED = AccessRules().protected
 
 
 class AccessCheck:
@@ -49,6 +51,7 @@ class AccessCheck:
         log: Callable[[AuditedRead], None] = lambda _: None,
     ) -> None:
         self._rules = rules
+        self._protected = rules.protected if rules else _UNPROTECTED
         self._principal = principal
         self._log = log
 
@@ -63,6 +66,7 @@ class AccessCheck:
             UnauthenticatedError: if nobody is logged in.
             ForbiddenError: if the role is missing.
         """
+        self._protected.check(self._principal, method, path)
         needs = self._rules.restriction(method, path) if self._rules else ANYONE
         groups = self._missing_groups(method, path)
         if needs is ANYONE and not groups:
@@ -83,7 +87,26 @@ class AccessCheck:
     def _meets(self, needs: Needs, method: str, path: str) -> bool:
         """Return whether the sender has a role, and a group if the request needs one."""
         has_role = needs is ANYONE or (self._principal is not None and self._principal.may(needs))
-        return has_role and not self._missing_groups(method, path)
+        is_admitted = has_role and not self._missing_groups(method, path)
+        return is_admitted and self._protected.allows(self._principal, method, path)
+
+    @property
+    def is_restricted(self) -> bool:
+        """Whether cube rules keep the sender from some data. They do not keep administrators."""
+        return bool(self._protected.restricting_cubes(self._principal))
+
+    def check_endpoint(self, method: str, path: str, endpoint: str) -> None:
+        """Refuse a request of a restricted user to an actuator endpoint that describes all data."""
+        if ENDPOINTS.get(endpoint) is DataUse.READS_EVERYTHING:
+            self._protected.check_endpoint(self._principal, method, path, endpoint)
+
+    def sees_cube(self, cube: str) -> bool:
+        """Return whether a cube exists for the sender."""
+        return self._protected.rules.part(cube, self._principal) is not None and self.allows("GET", f"/cubes/{cube}")
+
+    def may_inspect(self, cube: str) -> bool:
+        """Return whether the sender may read facts about all rows of a cube, such as the sizes of its aggregates."""
+        return cube not in self._protected.restricting_cubes(self._principal) and self.allows("GET", f"/cubes/{cube}")
 
     def check_branch(self, branch: str, method: str = "GET") -> None:
         """Refuse a request that reads or changes a protected branch, see `check`."""

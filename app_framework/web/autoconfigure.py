@@ -320,6 +320,7 @@ class WebAutoConfiguration(RequestComponents, BackupComponents):
             .with_parts(_data_cubes(context))
             .with_databases(_source_finder(context, "documents"))
             .with_tables(_source_finder(context, "table"))
+            .with_cube_rules(cube_rules or CubeRules(), _table_finder(context))
         )
         if authenticator is not None:
             _warn_of_incomplete_rules(rules)
@@ -555,6 +556,17 @@ def _data_cubes(context: ApplicationContext) -> Callable[[str], Collection[str]]
     return names
 
 
+def _table_finder(context: ApplicationContext) -> Callable[[str], Collection[str]]:
+    """Return a function that lists the analytic tables of this node behind a cube."""
+
+    def names(cube: str) -> Collection[str]:
+        managers = context.all(_manager_type())
+        found: Collection[str] = managers[0]._tables_behind(cube) if managers else ()
+        return found
+
+    return names
+
+
 def _source_finder(context: ApplicationContext, kind: str) -> Callable[[str], Collection[str]]:
     """Return a function that lists the document databases or the keyed tables whose content a cube reads.
 
@@ -563,6 +575,7 @@ def _source_finder(context: ApplicationContext, kind: str) -> Callable[[str], Co
         kind: ``documents`` or ``table``.
     """
     find = functools.cache(_distribution_finder(context))
+    tables = _table_finder(context)
     path = {"documents": "databases/", "table": "tables/"}[kind]
 
     def names(cube: str) -> Collection[str]:
@@ -575,8 +588,7 @@ def _source_finder(context: ApplicationContext, kind: str) -> Callable[[str], Co
             every += [each.feeds for each in context.all(TableTasks)]
         feeds = [feed for feeds in every for feed in feeds if kind in feed.source_name]
         sources = {feed.table: feed.source_name[kind].partition("/")[0] for feed in feeds}
-        model = getattr(context[_manager_type()].cubes.get(cube), "model", None) if sources else None
-        read = {join.table.name for join in model.joins.joins.values()} if model is not None else set()
+        read = {*tables(cube)} if sources else set()
         distribution = find()
         query_cube = distribution.query_cubes.get(cube) if distribution else None
         elsewhere = query_cube.sources if query_cube else ()  # its data cubes may be on other nodes

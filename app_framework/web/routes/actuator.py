@@ -11,8 +11,11 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from app_framework.boot import Endpoint, EndpointRegistry, EndpointRequest, EndpointResponse
+from app_framework.boot.actuator.endpoint import UnknownNameError
+from app_framework.security.data_use import HEALTH_COMPONENTS, DataUse
 from app_framework.web.access import AccessCheck, access_of, principal_of
 from app_framework.web.encoding import dumps, loads, read_json
+from app_framework.web.request_middleware import routed_path
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
@@ -96,15 +99,23 @@ def _reader(registry: EndpointRegistry, endpoint_id: str, selector: str | None =
             selector=selector or _selector(request), query=_query(request), roles=_roles(request)
         )
         access = access_of(request)
-        if "cube" in request.path_params:
-            access.check("GET", f"/cubes/{request.path_params['cube']}")
-        return _response(_allowed(await registry.read(endpoint_id, endpoint_request), access))
+        access.check_endpoint("GET", routed_path(request.scope), endpoint_id)
+        if (cube := request.path_params.get("cube")) is not None:
+            access.check("GET", f"/cubes/{cube}")
+            if not access.may_inspect(cube):
+                raise UnknownNameError("cube", cube)
+        answer = await registry.read(endpoint_id, endpoint_request)
+        if endpoint_id == HEALTH:
+            steps = (endpoint_request.selector or "").split("/")
+            return _response(replace(answer, body=_allowed_health(answer.body, steps, access)))
+        return _response(_allowed(answer, access))
 
     return read
 
 
 def _writer(registry: EndpointRegistry, endpoint_id: str) -> Handler:
     async def write(request: Request) -> Response:
+        access_of(request).check_endpoint("POST", routed_path(request.scope), endpoint_id)
         body = await request.body()
         document = read_json(body, loads) if body else None
         endpoint_request = EndpointRequest(_selector(request), _query(request), document, _roles(request))
@@ -132,8 +143,24 @@ def _allowed(answer: EndpointResponse, access: AccessCheck) -> EndpointResponse:
     cubes = body.get("cubes")
     if not isinstance(cubes, dict):
         return answer
-    shown = {name: cube for name, cube in cubes.items() if access.allows("GET", f"/cubes/{name}")}
+    shown = {name: cube for name, cube in cubes.items() if access.may_inspect(name)}
     return replace(answer, body={**body, "cubes": shown})
+
+
+def _allowed_health(report: Any, steps: Sequence[str], access: AccessCheck) -> Any:
+    """Remove the details that cube rules keep from the sender from a report, given the path of its component."""
+    if not isinstance(report, dict):
+        return report
+    shown = dict(report)
+    if "components" in shown:
+        members = shown["components"].items()
+        shown["components"] = {name: _allowed_health(each, [*steps, name], access) for name, each in members}
+    uses = {HEALTH_COMPONENTS.get(step) for step in steps}
+    if DataUse.READS_EVERYTHING in uses and access.is_restricted:
+        shown.pop("details", None)
+    elif DataUse.READS_CUBES in uses and "cubes" in shown.get("details", ()):
+        shown["details"] = {**shown["details"], "cubes": [*filter(access.sees_cube, shown["details"]["cubes"])]}
+    return shown
 
 
 def _response(answer: EndpointResponse) -> Response:

@@ -122,7 +122,7 @@ async def insert_rows(
     branch: BranchChoice = MASTER,
 ) -> Response:
     """Insert rows into a table in one commit. A row replaces an existing row with the same key."""
-    schema = _schema(database, table)
+    schema = _schema(request, database, table)
     access_of(request).check_branch(branch, "POST")
     headers = request.headers
     row_format = read_format(headers.get("content-type", ""), headers.get("content-encoding", ""))
@@ -169,7 +169,7 @@ async def delete_rows(
 ) -> Response:
     """Delete the rows that match all filters, in one commit. Older versions keep them."""
     access_of(request).check_branch(branch, "POST")
-    change = delete_where(_schema(database, table), body.where)
+    change = delete_where(_schema(request, database, table), body.where)
     commit = await while_connected(request, database.submit_commit([change], branch=branch).wait())
     answer = {"table": table, "rows": commit.rows[0], "version": commit.version}
     return _json(answer)
@@ -216,10 +216,12 @@ def _described(branch: Branch) -> dict[str, object]:
     return {"name": branch.name, "version": branch.version, "base": branch.base}
 
 
-def _schema(database: Database, table: str) -> TableSchema:
+def _schema(request: Request, database: Database, table: str) -> TableSchema:
     schema = database.tables.get(table)
     if schema is None:
-        raise UnknownTableError(table, near_matches(table, database.tables))
+        access = access_of(request)
+        known = [name for name in database.tables if access.allows("POST", f"/database/tables/{name}/rows")]
+        raise UnknownTableError(table, near_matches(table, known))
     return schema
 
 

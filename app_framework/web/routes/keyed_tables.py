@@ -278,9 +278,10 @@ _CODES = ("UNKNOWN_TABLE", "UNAVAILABLE", "CONFLICT")
 
 @router.get("/tables")
 @answers(list[Table])
-async def list_tables(tables: Tables) -> Response:
+async def list_tables(request: Request, tables: Tables) -> Response:
     """List the keyed tables of the cluster with their settings."""
-    return json_response(list(map(_described, sorted(tables.records.values(), key=lambda record: record.name))))
+    access, records = access_of(request), sorted(tables.records.values(), key=lambda record: record.name)
+    return json_response([_described(each) for each in records if access.allows("GET", f"/tables/{each.name}")])
 
 
 @router.post("/tables")

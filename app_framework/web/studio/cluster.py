@@ -85,7 +85,9 @@ def tables_page_router(context: ApplicationContext) -> APIRouter:
     @router.get("/studio/tables")
     async def show_tables(request: Request, tables: Autowired[KeyedTables], form: Format = "html") -> Response:
         """Return the page, or its content as JSON."""
-        listed = [await summary_of(tables, name) for name in sorted(tables.records)]
+        access = access_of(request)
+        shown = [name for name in sorted(tables.records) if access.allows("GET", f"/tables/{name}")]
+        listed = [await summary_of(tables, name) for name in shown]
         if form == "json":
             return json_page({**describe_node(context), "tables": listed})
         names = sorted({node for table in listed for node in table["nodes"]})
@@ -96,9 +98,9 @@ def tables_page_router(context: ApplicationContext) -> APIRouter:
             here=tables.node,
             tables=listed,
             colours=colours,
-            names=sorted({DEFAULT, *tables.records}),
+            names=sorted({DEFAULT, *shown}),
             streams=get_args(Stream),
-            may_send=access_of(request).may("POST", f"/tables/{DEFAULT}/streams/UpdateStream"),
+            may_send=access.may("POST", f"/tables/{DEFAULT}/streams/UpdateStream"),
             counted=_counted,
             sized=_sized,
         )

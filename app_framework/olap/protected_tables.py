@@ -1,0 +1,82 @@
+"""The tables behind cubes with rules, and the cubes without rules that would show the same rows."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import ModelProblem
+from app_framework.database.files.formats import SOURCES
+from app_framework.olap.calculation import Lookup
+from app_framework.olap.model import AggregateMeasure, CalculatedMeasure, CubeModel, Measure
+
+if TYPE_CHECKING:
+    from app_framework.database.properties import DatabaseProperties
+
+Origins = Mapping[str, Collection[str]]
+"""The files, collections or queries from which each table is filled. Tables that share one have the same rows."""
+
+
+def table_origins(properties: DatabaseProperties) -> Origins:
+    """Return the origins of the configured tables."""
+    found = {}
+    for name, table in properties.tables.items():
+        if table.source is not None:
+            written = table.source.model_dump(by_alias=True, exclude_defaults=True)
+            part = [written.get(key) for key in ("database", "path", "range", "sheet")]
+            found[name] = {
+                f"{kind} {part} {place}"
+                for kind in written.keys() & {*SOURCES, "documents", "engine", "sql", "table"}
+                for place in (written[kind] if isinstance(written[kind], list | tuple) else [written[kind]])
+            }
+    return found
+
+
+def tables_behind(model: CubeModel, origins: Origins) -> set[str]:
+    """Return the tables that queries of a cube can reach, and the other tables with the same rows."""
+    joined = {join.table.name for join in model.joins.joins.values()}
+    return _with_copies(joined | _looked_up(model.measures.values()), origins)
+
+
+def unruled_cubes(
+    model: CubeModel, hidden: Collection[str], others: Sequence[CubeModel], origins: Origins
+) -> Iterator[ModelProblem]:
+    """Yield a problem for each cube without rules that shows data of a cube with rules.
+
+    Both may refer to a table that only describes their rows, such as a calendar, unless something in it is hidden.
+
+    Args:
+        model: the cube with rules.
+        hidden: the full names of its levels, and the names of its measures, that some rule hides.
+        others: the cubes without rules.
+        origins: the origins of the tables.
+    """
+    aggregates = [each for each in model.measures.values() if isinstance(each, AggregateMeasure)]
+    paths = {(), *(path for measure in aggregates for path, _ in measure.columns)}
+    paths |= {path for level in model.levels if level.full_name in hidden for path in level.joins}
+    facts = {model.joins.joins[path].table.name for path in paths}
+    facts |= _looked_up(measure for name, measure in model.measures.items() if name in hidden)
+    described = {model.joins.joins[path].table.name for level in model.levels for path in level.joins}
+    described |= _looked_up(model.measures.values())
+    for other in others:
+        shared = tables_behind(other, origins) & facts or _with_copies({other.joins.base.name}, origins) & described
+        if shared:
+            table = min(shared)
+            copy = "" if table in tables_behind(other, {}) else "a table with the same source as "
+            text = (
+                f"cube {other.name!r} has no rules, but it reaches {copy}the table {table!r}, which the rules of cube"
+                f" {model.name!r} protect. Write rules for {other.name!r}. To show it to everybody with a login:"
+                f" {{cube: {other.name}, groups: '*'}}."
+            )
+            yield ModelProblem(("security", "cube-rules"), "UNRESTRICTED_CUBE", text)
+
+
+def _looked_up(measures: Iterable[Measure]) -> set[str]:
+    """Return the tables in which some measures look up values."""
+    calculations = (each.calculation for each in measures if isinstance(each, CalculatedMeasure))
+    return {each.table for each in calculations if isinstance(each, Lookup)}
+
+
+def _with_copies(tables: set[str], origins: Origins) -> set[str]:
+    places = {place for table in tables for place in origins.get(table, ())}
+    return tables | {table for table, own in origins.items() if not places.isdisjoint(own)}

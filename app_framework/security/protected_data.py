@@ -1,0 +1,93 @@
+"""Refusal of direct access to the data behind cubes for users whom a cube rule restricts.
+
+A user who can change a table can also read it: she moves the rows of others into her own region, or counts the rows
+that a delete finds. So such a user reaches the data only through the cube.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from typing import TYPE_CHECKING
+
+from app_framework.security.credentials import NO_CREDENTIALS
+from app_framework.security.cube_rules import CubeRules
+from app_framework.security.data_use import DataUse, find_route
+from app_framework.security.errors import RestrictedDataError, UnauthenticatedError
+from app_framework.security.principal import Principal, Role
+
+if TYPE_CHECKING:
+    from app_framework.security.access_rules import AccessRule
+
+_SHARED_STEPS = frozenset({"", "cubes", "databases", "studio"})
+"""The steps that administrative routes share with others, so that a rule with them is not meant for these routes."""
+
+
+class ProtectedData:
+    """Decides whether a user may reach data by another way than a cube.
+
+    Administrators may, because backups give them all data anyway. Documents and entries of keyed tables can have more
+    than their cube shows, so `AccessRules` requires an administrator for them from everybody.
+
+    Args:
+        rules: the cube rules.
+        tables: returns the names of the tables behind a cube.
+        exceptions: the access rules of the application. One that names a table or a route opens it.
+    """
+
+    def __init__(
+        self, rules: CubeRules, tables: Callable[[str], Collection[str]], exceptions: Sequence[AccessRule] = ()
+    ) -> None:
+        self.rules = rules
+        self._tables = tables
+        self._exceptions = exceptions
+
+    def restricting_cubes(self, principal: Principal | None) -> Collection[str]:
+        """Return the cubes whose data a user may reach only through the cube, or not at all."""
+        return () if principal is not None and principal.may(Role.ADMIN) else self.rules.restricting(principal)
+
+    def check(self, principal: Principal | None, method: str, path: str) -> None:
+        """Refuse a request whose declared data is behind a cube that restricts its sender.
+
+        Raises:
+            UnauthenticatedError: nobody is logged in.
+            RestrictedDataError: a rule restricts the sender.
+        """
+        if not self.allows(principal, method, path):
+            raise _refusal(principal, method, path)
+
+    def check_endpoint(self, principal: Principal | None, method: str, path: str, endpoint: str) -> None:
+        """Refuse a request to an actuator endpoint that describes all data. See `check`."""
+        if self.restricting_cubes(principal) and not self._is_opened(method, path, {endpoint}):
+            raise _refusal(principal, method, path)
+
+    def allows(self, principal: Principal | None, method: str, path: str) -> bool:
+        """Return whether `check` accepts a request."""
+        cubes = self.restricting_cubes(principal)
+        route = find_route(method, path) if cubes else None
+        if route is None:
+            return True
+        # For writes, a rule with only a role opens nothing: it is written to demand more, not to allow more.
+        groups = principal.groups if principal else ()
+        if route.use is DataUse.CHANGES_TABLE:
+            is_behind = any(route.name in self._tables(cube) for cube in cubes)
+            return not is_behind or self._is_opened(method, path, {route.name}, groups)
+        if route.use is DataUse.CHANGES_BRANCHES:  # a branch has all tables
+            return not any(map(self._tables, cubes)) or self._is_opened(method, path, {"branches"}, groups)
+        if route.use in (DataUse.READS_EVERYTHING, DataUse.CHANGES_EVERYTHING):
+            return self._is_opened(method, path, {*route.template.split("/")} - _SHARED_STEPS)
+        return True
+
+    def _is_opened(self, method: str, path: str, steps: Collection[str], groups: Collection[str] | None = None) -> bool:
+        """Return whether an access rule for a request names one of some steps, and one of some groups if given."""
+        return any(
+            rule.leads(method, path)
+            and any(map(rule.names, steps))
+            and (groups is None or not rule.groups.isdisjoint(groups))
+            for rule in self._exceptions
+        )
+
+
+def _refusal(principal: Principal | None, method: str, path: str) -> Exception:
+    if principal is None:
+        return UnauthenticatedError(NO_CREDENTIALS)
+    return RestrictedDataError(principal.name, f"{method} {path}")
