@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import threading
 from collections.abc import Callable
 from contextvars import Context
 from typing import TypeVar
+
+from app_framework.daemon_threads import DaemonThread
 
 T = TypeVar("T")
 
@@ -56,7 +57,7 @@ async def in_thread(call: Callable[[], T], context: Context, name: str) -> T:
             loop.call_soon_threadsafe(done.set_result, None)
 
     before = dict(context)
-    threading.Thread(target=run, name=f"request {name}", daemon=True).start()
+    DaemonThread(run, f"request {name}").start()
     is_cancelled = False
     try:
         await uninterrupted(done)

@@ -14,6 +14,8 @@ import traceback
 from logging import getLogger
 from types import FrameType
 
+from app_framework.daemon_threads import DaemonThread
+
 _logger = getLogger("app_framework.application")
 
 LOOK_AGAIN_S = 0.02
@@ -102,7 +104,7 @@ class ProcessEnd:
         return [
             f"thread {thread.name!r}{_place(frames[thread.ident])}"
             for thread in threading.enumerate()
-            if not thread.daemon and thread not in self._others and thread.ident in frames
+            if _is_awaited(thread) and thread not in self._others and thread.ident in frames
             if not _is_idle(thread, frames[thread.ident])
         ]
 
@@ -114,6 +116,11 @@ def _flush() -> None:
     for stream in (sys.stdout, sys.stderr):
         with contextlib.suppress(OSError, ValueError):  # the stream may be closed already
             stream.flush()
+
+
+def _is_awaited(thread: threading.Thread) -> bool:
+    """Return whether the exit of Python would wait for a thread."""
+    return thread.is_working if isinstance(thread, DaemonThread) else not thread.daemon
 
 
 def _is_idle(thread: threading.Thread, frame: FrameType) -> bool:

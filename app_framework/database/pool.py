@@ -10,6 +10,7 @@ from concurrent.futures import CancelledError, Future, ThreadPoolExecutor
 from concurrent.futures import TimeoutError as FutureTimeoutError
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
+from app_framework.daemon_threads import DaemonTimer
 from app_framework.database.errors import EngineError, EngineLostError, OverloadedError, QueryTimeoutError
 from app_framework.errors import ServiceUnavailableError
 
@@ -159,7 +160,7 @@ class PendingResult(Generic[T]):
         self._deadline = time.monotonic() + timeout_s
         self._lock = threading.Lock()
         self._running: Cursor | None = None
-        self._again: threading.Timer | None = None
+        self._again: DaemonTimer | None = None
         self._stopped = False
 
     def result(self) -> T:
@@ -222,8 +223,7 @@ class PendingResult(Generic[T]):
             if self._running is None:
                 return
             self._running.interrupt()
-            self._again = threading.Timer(INTERRUPT_AGAIN_S, self._interrupt)
-            self._again.daemon = True
+            self._again = DaemonTimer(INTERRUPT_AGAIN_S, self._interrupt, "query interrupt")
             self._again.start()
 
     def _remaining_s(self) -> float:

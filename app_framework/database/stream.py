@@ -8,6 +8,7 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, TypeVar
 
+from app_framework.daemon_threads import DaemonTimer
 from app_framework.database.errors import DatabaseError, EngineError, QueryTimeoutError
 from app_framework.database.rows import ArrowBatch, ArrowStream, Row
 from app_framework.database.sql import literal
@@ -38,10 +39,9 @@ class RowStream:
         self._overdue = False
         self._lock = threading.Lock()
         cursor.execute("BEGIN TRANSACTION")
-        self._timer: threading.Timer | None = None
+        self._timer: DaemonTimer | None = None
         if math.isfinite(timeout_s):
-            self._timer = threading.Timer(timeout_s, self._expire)
-            self._timer.daemon = True
+            self._timer = DaemonTimer(timeout_s, self._expire, "stream timeout")
             self._timer.start()
 
     @property

@@ -10,6 +10,7 @@ from functools import cached_property
 import duckdb
 import pyarrow as pa
 
+from app_framework.daemon_threads import DaemonThread
 from app_framework.sql_endpoint import catalog_tables
 from app_framework.sql_endpoint.binding import NameBinding
 from app_framework.sql_endpoint.errors import INVALID_VALUE, SqlError
@@ -55,6 +56,7 @@ class SqlCatalog:
         self._lock = threading.Lock()
         self._sets: dict[tuple[CubeTable, ...], _TableSet] = {}
         self._last_number = 0
+        self._preparing: DaemonThread | None = None
 
     @cached_property
     def _opened(self) -> tuple[duckdb.DuckDBPyConnection, catalog_tables.Names]:
@@ -76,7 +78,8 @@ class SqlCatalog:
             with self._lock:
                 _ = self._opened
 
-        threading.Thread(target=make, name="SQL catalogue", daemon=True).start()
+        self._preparing = DaemonThread(make, "SQL catalogue")
+        self._preparing.start()
 
     def cursor(self, tables: Sequence[CubeTable], user: str, database: str) -> CatalogCursor:
         """Return a connection that sees some cubes. Close it after use.
@@ -96,6 +99,8 @@ class SqlCatalog:
 
     def close(self) -> None:
         """Free the memory."""
+        if self._preparing is not None:
+            self._preparing.join()
         if "_opened" in vars(self):
             self._opened[0].close()
 

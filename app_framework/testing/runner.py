@@ -28,6 +28,7 @@ from typing import Any, TypeVar
 
 from app_framework.boot import Application, ApplicationContext, FailureReport, RunOptions
 from app_framework.boot.starters import discover_starters
+from app_framework.daemon_threads import DaemonThread
 from app_framework.errors import did_you_mean, near_matches
 
 T = TypeVar("T")
@@ -239,8 +240,8 @@ class _RunningContext:
         self._options = options
         started: Future[None] = Future()
         # A daemon, because a cached application must not keep the process alive if nobody closes the cache.
-        self._thread = threading.Thread(
-            target=lambda: asyncio.run(_live(self.context, started)), name="application under test", daemon=True
+        self._thread = DaemonThread(
+            lambda: asyncio.run(_live(self.context, started)), "application under test", self.context.request_stop
         )
         self._thread.start()
         try:
@@ -266,6 +267,10 @@ def close_cached() -> None:
     """Stop all cached applications."""
     while _CACHED:
         _CACHED.pop().stop()
+
+
+# Unlike `atexit`, this runs while thread pools still accept the work of a stop. `concurrent.futures` uses it, too.
+threading._register_atexit(close_cached)  # type: ignore[attr-defined]
 
 
 async def _live(context: ApplicationContext, started: Future[None]) -> None:

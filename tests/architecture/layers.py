@@ -11,6 +11,7 @@ ROOTS = (
     *(
         "background",
         "clock",
+        "daemon_threads",
         "deprecation",
         "disk",
         "errors",

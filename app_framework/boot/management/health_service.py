@@ -6,7 +6,6 @@ import asyncio
 import contextvars
 import inspect
 import logging
-import threading
 import time
 from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -21,6 +20,7 @@ from app_framework.boot.management.health import (
     Status,
 )
 from app_framework.boot.management.redaction import Redactor
+from app_framework.daemon_threads import DaemonThread
 
 
 @dataclass(frozen=True, slots=True)
@@ -242,11 +242,11 @@ class HealthProbe:
         return _checked(self.path, await found if inspect.isawaitable(found) else found)
 
 
-class _Call(threading.Thread):
+class _Call(DaemonThread):
     """Runs a blocking indicator in a daemon thread, so that a blocked one stops neither the event loop nor the exit."""
 
     def __init__(self, indicator: HealthIndicator, name: str) -> None:
-        super().__init__(name=name, daemon=True)
+        super().__init__(self._check, name)
         self._indicator = indicator
         self._context = contextvars.copy_context()  # so that its log records belong to this application
         self._loop = asyncio.get_running_loop()
@@ -261,7 +261,7 @@ class _Call(threading.Thread):
         self.start()
         return await self._future
 
-    def run(self) -> None:
+    def _check(self) -> None:
         found: Health | Awaitable[Health] | None = None
         failure: Exception | None = None
         try:
