@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+import re
 from base64 import b64encode
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -18,18 +19,20 @@ from app_framework.loopback import is_loopback
 Credentials: TypeAlias = "str | Callable[[], str] | None"
 """The header ``Authorization``, or a function that returns the one for the next request."""
 
+_PREFIX = re.compile(r"((/[A-Za-z0-9._~-]+)+/)?/*")
+
 
 @dataclass(frozen=True, slots=True)
 class Address:
     """The URL of a node, and the credentials in it."""
 
-    url: str  # scheme, host and port, without a slash at the end
+    url: str  # scheme, host, port and the path prefix of a proxy, without a slash at the end
     user: str | None = None  # from the text ``http://user:password@host``
     password: str | None = field(default=None, repr=False)  # the password from the same text
 
     @classmethod
     def of(cls, text: str) -> Address:
-        """Parse an address.
+        """Parse an address. A path prefix ends with a slash, so that the address of a page is not taken for one.
 
         Raises:
             AddressError: if the text is not an address.
@@ -40,10 +43,16 @@ class Address:
             host, port = parts.hostname, parts.port
         except ValueError:
             raise AddressError(_without_password(text)) from None
-        if parts.scheme not in ("http", "https") or not host or parts.path.strip("/") or parts.query or " " in given:
+        if (
+            parts.scheme not in ("http", "https")
+            or not host
+            or not _PREFIX.fullmatch(parts.path)
+            or parts.query
+            or " " in given
+        ):
             raise AddressError(_without_password(text))
         name = f"[{host}]" if ":" in host else host
-        url = f"{parts.scheme}://{name}" + (f":{port}" if port is not None else "")
+        url = f"{parts.scheme}://{name}" + (f":{port}" if port is not None else "") + parts.path.rstrip("/")
         password = unquote(parts.password) if parts.password is not None else None
         return cls(url, unquote(parts.username) if parts.username else None, password)
 
@@ -83,7 +92,7 @@ def is_same_node(one: str, other: str) -> bool:
     first, second = urlsplit(one), urlsplit(other)
     hosts = {first.hostname, second.hostname}
     named_alike = len(hosts) == 1 or ("localhost" in hosts and hosts <= {"localhost", "127.0.0.1", "::1"})
-    return named_alike and (first.scheme, first.port) == (second.scheme, second.port)
+    return named_alike and len({(each.scheme, each.port, each.path.rstrip("/")) for each in (first, second)}) == 1
 
 
 def _without_password(text: str) -> str:

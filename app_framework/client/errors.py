@@ -20,7 +20,10 @@ class AddressError(UserError):
         super().__init__(address)
 
     def __str__(self) -> str:
-        return f"{self.address!r} is no address of a node; write its URL or host and port: http://localhost:8080"
+        cure = "write its URL or host and port: http://localhost:8080"
+        if "/" in self.address.partition("://")[2].rstrip("/"):
+            cure += ". End the path prefix of a proxy with a slash: https://example.org/shop/"
+        return f"{self.address!r} is no address of a node; {cure}"
 
 
 class MissingLibraryError(UserError):

@@ -170,7 +170,7 @@ def _stored(path: Path) -> NodeTopology | None:
             names = {"name": "cluster_id", "revision": "epoch", "members": "urls"}
             document |= {"others": (), **{name: document[former] for name, former in names.items()}}
         members, others, aliases = (
-            tuple(Address.of(url).url for url in document[name][:NODES_MAX])
+            tuple(Address.of(f"{url}/").url for url in document[name][:NODES_MAX])
             for name in ("members", "others", "aliases")
         )
         revision, id_ = int(document["revision"]), str(document.get("id") or "")

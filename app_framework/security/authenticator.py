@@ -18,6 +18,17 @@ class Authenticator(ABC):
     async def authenticate(self, authorization: bytes) -> Principal:
         """Return the user or token that sent a request.
 
+        It is called again every second while a WebSocket, a stream or an SQL connection is open. The connection ends
+        if the credentials are refused then, or if the principal has changed.
+
         Raises:
             UnauthenticatedError: when the credentials are wrong or of an unsupported kind.
         """
+
+    def session_version(self, name: str) -> str:
+        """Return a text that changes when the sessions of a user have to end, as after a new password or new groups.
+
+        A session does not keep the password, so it cannot repeat `authenticate`. The text must be the same on all
+        nodes, and does not leave them. This is called for every request with a session, so it must not wait.
+        """
+        return ""

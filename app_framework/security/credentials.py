@@ -12,12 +12,15 @@ import base64
 import binascii
 import hashlib
 import hmac
+import json
 import re
 import secrets
 import threading
 from collections.abc import Iterable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
+
+from typing_extensions import override
 
 from app_framework.recent import RecentValues
 from app_framework.security.authenticator import Authenticator
@@ -78,6 +81,8 @@ class User:
         roles: the roles: reader, writer or admin.
         groups: the groups.
         attributes: the values that cube rules refer to.
+        is_hash_stable: whether the hash is the same on every node and after every start, until the password changes.
+            Only then does a new hash end the sessions of the user.
     """
 
     name: str
@@ -85,6 +90,7 @@ class User:
     roles: tuple[str, ...]
     groups: tuple[str, ...] = ()
     attributes: Mapping[str, tuple[object, ...]] = field(default_factory=dict)
+    is_hash_stable: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,6 +137,7 @@ class Credentials(Authenticator):
     ) -> None:
         self._key = secrets.token_bytes(32)
         self._users = {user.name: user for user in users}
+        self._versions = {name: _session_version(user) for name, user in self._users.items()}
         self._tokens = {self._digest(hash_token(token.token).encode()): _principal(token) for token in tokens}
         costs = [user.password.cost for user in self._users.values()] or [STRONG]
         self._decoys = tuple(PasswordHash.decoy(cost) for cost in costs)
@@ -161,6 +168,10 @@ class Credentials(Authenticator):
         """Return a user with the present rights, None if there is none of this name."""
         user = self._users.get(name)
         return _principal(user) if user is not None else None
+
+    @override
+    def session_version(self, name: str) -> str:
+        return self._versions.get(name, "")
 
     def close(self) -> None:
         """Cancel waiting checks and stop the threads."""
@@ -232,6 +243,10 @@ def _name_and_password(encoded: bytes) -> tuple[str, str]:
     if not colon:
         raise UnauthenticatedError(UNREADABLE)
     return name, password
+
+
+def _session_version(user: User) -> str:
+    return json.dumps([str(user.password) if user.is_hash_stable else "", sorted(set(user.groups))])
 
 
 def _principal(known: User | Token) -> Principal:

@@ -69,13 +69,13 @@ class PasswordHash:
     digest: bytes
 
     @classmethod
-    def of(cls, password: str, cost: Cost = STRONG) -> PasswordHash:
-        """Return the hash of a password with a new salt.
+    def of(cls, password: str, cost: Cost = STRONG, *, salt: bytes = b"") -> PasswordHash:
+        """Return the hash of a password, by default with a new salt.
 
         Raises:
             InvalidPasswordError: when the password is empty, too long, or contains a NUL character.
         """
-        salt = secrets.token_bytes(_SALT_BYTES)
+        salt = salt or secrets.token_bytes(_SALT_BYTES)
         return cls(cost, salt, _scrypt(check_password(password), salt, cost, _HASH_BYTES))
 
     @classmethod

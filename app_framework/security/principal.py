@@ -7,6 +7,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -35,12 +36,14 @@ class Principal:
         roles: all roles, including implied ones: an admin has every role.
         groups: the groups, by which cube rules and access rules apply.
         attributes: the values that cube rules refer to, such as the regions of a user.
+        expires_s: the time at which the token expires, in seconds since 1970. Open connections end then.
     """
 
     name: str
     roles: frozenset[str]
     groups: frozenset[str] = field(default=frozenset(), repr=False)
     attributes: Mapping[str, tuple[object, ...]] = field(default_factory=dict, repr=False, hash=False)
+    expires_s: float = field(default=math.inf, repr=False, compare=False)
 
     @classmethod
     def of(

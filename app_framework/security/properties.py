@@ -6,6 +6,7 @@ import logging
 import re
 from collections.abc import Collection, Iterable
 from datetime import timedelta
+from hashlib import sha256
 from typing import Annotated, Any, Literal
 from urllib.parse import unquote, urlsplit
 
@@ -31,6 +32,7 @@ TOKEN_CHARS_MAX = 1024
 PASSWORD_CHARS_ADVISED = 8
 
 _TOKEN = re.compile(r"[A-Za-z0-9._~+/=:-]+\Z")
+_DOMAIN = re.compile(r"[\w-]+(\.[\w-]+)+\Z")
 _METHODS = (*sorted(READS), "CONNECT", "DELETE", "PATCH", "POST", "PUT", WEBSOCKET)
 _NAME = re.compile(r"[^:\x00-\x1f\x7f]+\Z")
 
@@ -71,6 +73,13 @@ def _safe_issuer(address: str) -> str:
     if parts.scheme != "https" and not (parts.scheme == "http" and parts.hostname in LOOPBACK):
         raise ValueError("must be an https address: over http, anybody on the way could log in as anybody")
     return address.removesuffix("/")
+
+
+def _good_domains(domains: tuple[str, ...]) -> tuple[str, ...]:
+    for domain in domains:
+        if not _DOMAIN.match(domain) and domains != (EVERYBODY,):
+            raise ValueError(f"must be domains such as example.com, or only *, and {domain!r} is not one")
+    return tuple(domain.lower() for domain in domains)
 
 
 def _whole_days(time: timedelta | None) -> timedelta | None:
@@ -254,6 +263,11 @@ class OidcProperties(ConfigProperties):
     groups_claim: str = Field(default="groups", description="Claim with the groups, such as `realm_access.roles`.")
     attributes: Names = Field(default=(), description="Claims to which cube rules refer as attributes of the user.")
     scopes: Names = Field(default=(), description="Scopes to request in addition to `openid profile`.")
+    allowed_domains: Annotated[Names, AfterValidator(_good_domains)] = Field(
+        default=(),
+        description="Domains of the verified email addresses that may log in, such as `example.com`. `*` accepts "
+        "every account of the provider, as an empty list does, and without a warning.",
+    )
 
     @model_validator(mode="after")
     def _tokens_for_the_api(self) -> OidcProperties:
@@ -341,7 +355,7 @@ class SecurityProperties(ConfigProperties, prefix="security"):
     def known_users(self) -> list[User]:
         """Return the users. Plain passwords are hashed here, which takes 40 ms each."""
         return [
-            User(name, _hash(name, user), self._roles_of(user), user.groups, user.attributes)
+            User(name, _hash(name, user), self._roles_of(user), user.groups, user.attributes, is_hash_stable=True)
             for name, user in self.users.items()
         ]
 
@@ -368,4 +382,5 @@ def _hash(name: str, user: UserProperties) -> PasswordHash:
         _logger.warning(
             "the password of user %r has fewer than %d characters; it can be guessed", name, PASSWORD_CHARS_ADVISED
         )
-    return PasswordHash.of(text, QUICK)
+    # The salt is the same on every node and after every start, so that a changed hash means a changed password.
+    return PasswordHash.of(text, QUICK, salt=sha256(f"app-framework user {name}".encode()).digest()[:16])

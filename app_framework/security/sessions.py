@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 
+from app_framework.security.authorization import Authorization
 from app_framework.security.principal import Principal
 
 PROGRAM = b"Bearer session-"
@@ -17,6 +18,21 @@ def proof_of_session(authorization: bytes | None, cookies: bytes | None) -> byte
     return authorization if authorization.startswith(PROGRAM) else None
 
 
+async def admit(
+    authorization: Authorization,
+    sessions: Sessions | None,
+    method: str,
+    path: str,
+    credentials: bytes | None,
+    cookies: bytes | None = None,
+) -> Principal | None:
+    """Return the sender of a request, by its credentials or its session. See `Authorization.admit`."""
+    proof = proof_of_session(credentials, cookies)
+    if sessions is None or proof is None:
+        return await authorization.admit(method, path, credentials)
+    return await authorization.admit(method, path, None, await sessions.identify(proof))
+
+
 class Sessions(ABC):
     """Recognises the user of a browser by the cookies of a request."""
 
@@ -24,9 +40,17 @@ class Sessions(ABC):
     def principal(self, proof: bytes) -> Principal | None:
         """Return the user of a session that is open, else None."""
 
+    async def identify(self, proof: bytes) -> Principal | None:
+        """Return the user like `principal`, and ask the cluster for a session that this node does not know yet."""
+        return self.principal(proof)
+
+    def authorization_of(self, cookies: bytes) -> bytes | None:
+        """Return the header ``Authorization`` with which another node recognises the session in some cookies."""
+        return None
+
     @abstractmethod
     def login_url(self, next_url: str, cookies: bytes) -> str:
-        """Return the address of the login page, which leads to another page of the node afterwards.
+        """Return the path and query of the login page, which leads to another page of the node afterwards.
 
         Args:
             next_url: the path and query of that page.

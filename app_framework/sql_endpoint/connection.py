@@ -11,10 +11,10 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from types import MappingProxyType
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from app_framework.sql_endpoint import messages
-from app_framework.sql_endpoint.client_stream import STARTUP_BYTES_MAX, ClientStream, StreamLimits
+from app_framework.sql_endpoint.client_stream import ClientStream, StreamLimits
 from app_framework.sql_endpoint.commands import read_command
 from app_framework.sql_endpoint.cursors import AnswerMemory
 from app_framework.sql_endpoint.errors import (
@@ -38,6 +38,9 @@ from app_framework.sql_endpoint.statement import StatementReader
 SHORT_ROWS = 1000
 """The most rows that are converted on the event loop, because a thread would take longer."""
 
+PASSWORD_BYTES_MAX = 65_535
+"""The longest password, as in PostgreSQL. A token with 200 groups has more than 10 kB."""
+
 _COUNTED = frozenset({"SELECT", "FETCH", "COPY"})
 """The commands whose clients are told the number of rows."""
 
@@ -60,6 +63,14 @@ class Login(Protocol):
         Raises:
             SqlError, ForbiddenError, TooManyAttemptsError: the user may not connect.
         """
+
+
+@runtime_checkable
+class WatchedReader(Protocol):
+    """A reader of statements whose user's login can end while the connection is open."""
+
+    def watch_login(self, on_end: Callable[[], None]) -> None:
+        """Call a function when the login has ended, unless the reader is closed before."""
 
 
 class ConnectionList(Protocol):
@@ -128,6 +139,7 @@ class SqlConnection:
         self._interruption: SqlError | None = None  # the reason to end the present statement
         self._end: SqlError | None = None  # the reason to end the connection
         self._has_left = False
+        self._has_login_ended = False
 
     async def serve(self) -> None:
         """Serve the client until it leaves."""
@@ -162,11 +174,21 @@ class SqlConnection:
 
     def end(self, *, at_once: bool = False) -> None:
         """End the connection, when its present statement is answered or at once."""
-        self._end = SqlError("The node is stopping.", STOPPING, "Connect again.")
+        self._end = self._end or SqlError("The node is stopping.", STOPPING, "Connect again.")
         if at_once:
             self.interrupt(self._end)
         if self._wait is not None and not self._wait.expired() and (self.is_idle or at_once):
             self._wait.reschedule(0)
+
+    def _end_with_login(self) -> None:
+        """End the connection at once. A client that does not read the reason is cut off with the next call."""
+        if self._has_login_ended:
+            self.abort()
+            return
+        self._has_login_ended = True
+        ended = "The login has ended: its token has expired, the user has logged out, or the rights have changed."
+        self._end = SqlError(ended, "28000", "Log in again.")
+        self.end(at_once=True)
 
     async def _log_in(self) -> bool:
         """Let a user log in. False if the client only wanted to cancel a statement.
@@ -191,6 +213,9 @@ class SqlConnection:
                 raise
             raise sql_error_of(error) from error
         self._connections.admit(self)
+        self._wait = None
+        if isinstance(self._reader, WatchedReader):
+            self._reader.watch_login(self._end_with_login)
         settings = ConnectionSettings(startup.settings, startup.user)
         self._session = SqlSession(self._reader, settings, self._setup.memory, self._setup.limits)
         self._stream.send(messages.AUTHENTICATION_OK, messages.backend_key(self.key.process, self.key.secret))
@@ -202,7 +227,7 @@ class SqlConnection:
             raise SqlError("Passwords are only read from encrypted connections.", "28000", hint)
         self._stream.send(messages.ASK_FOR_PASSWORD)
         await self._stream.flush()
-        kind, body = await self._stream.receive(STARTUP_BYTES_MAX)
+        kind, body = await self._stream.receive(PASSWORD_BYTES_MAX)
         if kind != b"p":
             raise messages.malformed()
         return MessageReader(body).text()
@@ -221,7 +246,7 @@ class SqlConnection:
                 await self._answer(kind, MessageReader(body))
 
     async def _receive(self) -> tuple[bytes, bytes]:
-        if self._end is not None and self.is_idle:
+        if self._end is not None and (self.is_idle or self._has_login_ended):
             raise self._end
         try:
             async with asyncio.timeout(None) as self._wait:

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import base64
+from collections.abc import Awaitable, Callable
 from functools import partial
+
+from typing_extensions import override
 
 from app_framework.boot import Lazy
 from app_framework.olap import Manager
@@ -15,6 +18,9 @@ from app_framework.security import (
     UnauthenticatedError,
 )
 from app_framework.security.audit import log_session
+from app_framework.security.credentials import NO_CREDENTIALS
+from app_framework.security.login_watch import LoginWatch
+from app_framework.security.sessions import Sessions, admit
 from app_framework.sql_endpoint.catalog import SqlCatalog
 from app_framework.sql_endpoint.cube_statements import CubeStatements
 from app_framework.sql_endpoint.errors import WRONG_PASSWORD, SqlError
@@ -26,11 +32,13 @@ from app_framework.web.request_middleware import MiddlewareSettings
 METHOD = "SQL"
 """The value that stands for the method of a request in the audit log."""
 
+LoginCheck = Callable[[], Awaitable[Principal]]
+
 
 class CubeLogin:
     """Lets users read the cubes that they may read over HTTP.
 
-    A token is accepted as the password of any user.
+    A token, also that of `af login`, is accepted as the password of any user.
 
     Args:
         manager: finds the cubes.
@@ -51,6 +59,7 @@ class CubeLogin:
         self._authenticator = authenticator
         self._rules = settings.access_rules
         self._audit = settings.audit
+        self._sessions = settings.sessions
 
     @property
     def needs_password(self) -> bool:
@@ -65,35 +74,65 @@ class CubeLogin:
             ForbiddenError: the user may not read cubes.
             TooManyAttemptsError: too many passwords are waiting to be checked.
         """
-        principal = None
+        principal, check = None, None
         if self._authenticator is not None:
             authorization = Authorization(self._authenticator, self._rules)
-            principal = await _authenticated(authorization, startup.user, password, source)
+            principal, check = await _authenticated(authorization, self._sessions, startup.user, password, source)
         name = principal.name if principal else ""
         access = AccessCheck(self._rules, principal, partial(self._audit.read, name, source, METHOD, ""))
-        return CubeStatements(
+        statements = _UserStatements(
             self._manager.get().seen_by(principal),
             access,
             name or startup.user,
             catalog=self._catalog,
             database=startup.database,
         )
+        if principal is not None and check is not None:
+            statements.login = (principal, check)
+        return statements
 
 
-async def _authenticated(authorization: Authorization, user: str, password: str, source: str) -> Principal:
-    token = f"Bearer {password}".encode()
-    basic = b"Basic " + base64.b64encode(f"{user}:{password}".encode())
+class _UserStatements(CubeStatements):
+    """The statements of a connection that ends with the login of its user. See `WatchedReader`."""
+
+    login: tuple[Principal, LoginCheck] | None = None
+    _watch: LoginWatch | None = None
+
+    def watch_login(self, on_end: Callable[[], None]) -> None:
+        """Call a function when the login has ended."""
+        if self.login is not None:
+            self._watch = LoginWatch(*self.login, on_end)
+
+    @override
+    def close(self) -> None:
+        if self._watch is not None:
+            self._watch.cancel()
+        super().close()
+
+
+async def _authenticated(
+    authorization: Authorization, sessions: Sessions | None, user: str, password: str, source: str
+) -> tuple[Principal, LoginCheck]:
+    """Return the user, and the check that has admitted them."""
+
+    async def check(credentials: bytes) -> Principal:
+        principal = await admit(authorization, sessions, "POST", "/cubes/query", credentials)
+        if principal is None:  # a session that has ended, where anyone may query over HTTP
+            raise UnauthenticatedError(NO_CREDENTIALS)
+        return principal
+
+    credentials = f"Bearer {password}".encode()
     try:
         try:
-            principal = await authorization.admit("POST", "/cubes/query", token)
+            principal = await check(credentials)
         except UnauthenticatedError:
-            principal = await authorization.admit("POST", "/cubes/query", basic)
+            credentials = b"Basic " + base64.b64encode(f"{user}:{password}".encode())
+            principal = await check(credentials)
     except (UnauthenticatedError, ForbiddenError) as error:
         log_session("refused login", error.name, source, "sql")
         if isinstance(error, UnauthenticatedError):
             hint = "A token is accepted as the password of any user."
             raise SqlError("Wrong name or password.", WRONG_PASSWORD, hint) from None
         raise
-    assert principal is not None, "credentials were given"
     log_session("login", principal.name, source, "sql")
-    return principal
+    return principal, partial(check, credentials)

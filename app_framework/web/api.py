@@ -180,7 +180,7 @@ async def _answer_http(request: Request, error: Exception) -> Response:
         path = request.scope["path"]
         detail = f"There is nothing at {request.method} {path}."
         open_all(request.app.routes)
-        near = near_matches(path, _plain_paths(request.app.routes))
+        near = near_matches(path.removeprefix(request.scope.get("root_path", "")), _plain_paths(request.app.routes))
         problem = Problem("NOT_FOUND", detail, (Mistake("NOT_FOUND", detail, "path", near),))
         return explained(problem, request.scope).response()
     if problem.status == 405:

@@ -203,6 +203,9 @@ class DatabaseForwarder:
             headers.append(("content-length", length))
         if "accept-encoding" not in request.headers:
             headers.append(("accept-encoding", "identity"))
+        cookies = request.headers.get("cookie", "").encode("latin-1")
+        if context.sessions is not None and (session := context.sessions.authorization_of(cookies)):
+            headers.append(("authorization", session.decode("latin-1")))  # the other cookies stay here
         if prefix := request.scope.get("root_path"):
             headers.append((PREFIX_HEADER, prefix))
         return [*headers, ("x-request-id", context.request_id.decode()), (FORWARDED_BY, self.find().view().node_id)]

@@ -19,6 +19,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Protocol
 from weakref import ReferenceType, ref
 
@@ -43,7 +44,8 @@ from app_framework.security import (
 )
 from app_framework.security.access_rules import WEBSOCKET
 from app_framework.security.audit import REFUSALS, AuditedRead
-from app_framework.security.sessions import Sessions, proof_of_session
+from app_framework.security.login_watch import LoginWatch
+from app_framework.security.sessions import Sessions, admit
 from app_framework.web.autowired import REQUEST_CONTEXT, HandlerComponents
 from app_framework.web.errors import (
     BodyTooLargeError,
@@ -54,6 +56,7 @@ from app_framework.web.errors import (
     UnsupportedMediaTypeError,
 )
 from app_framework.web.guard import SAFE_METHODS, RequestGuard
+from app_framework.web.logins.guarded_socket import GuardedSocket
 from app_framework.web.problems import Problem, explained, problem_of, refuse_websocket
 from app_framework.web.request_scope.scoped_answer import ScopedAnswer
 from app_framework.web.server import OpenRequests
@@ -135,10 +138,6 @@ def is_unanswered() -> bool:
     return context is not None and not context.status
 
 
-def _always() -> bool:
-    return True
-
-
 class RequestTimer(Protocol):
     """Records the duration of requests, for example a `Timer` of the application's metrics."""
 
@@ -183,7 +182,9 @@ class RequestContext:
 
     Attributes:
         principal: the sender of the request; None without a login.
-        is_logged_in: returns whether the session of a browser is still open.
+        login: ends the request when its login does; None without a login.
+        sessions: recognises the session in the cookies; None if the request has other credentials.
+        socket: the messages of a WebSocket; None for other requests.
         error: the error that was answered with a problem.
         is_complete: whether all of the answer was sent, or the handler of a WebSocket knows that its connection ended.
         refusal: the reason of the refusal for the access log.
@@ -200,13 +201,15 @@ class RequestContext:
         "deadline",
         "error",
         "is_complete",
-        "is_logged_in",
+        "login",
         "principal",
         "reads",
         "refusal",
         "request_id",
         "scope",
         "scoped",
+        "sessions",
+        "socket",
         "status",
     )
 
@@ -217,7 +220,9 @@ class RequestContext:
         self.deadline: asyncio.Timeout | None = None
         self.principal: Principal | None = None
         self.reads: list[AuditedRead] = []
-        self.is_logged_in: Callable[[], bool] = _always
+        self.login: LoginWatch | None = None
+        self.sessions: Sessions | None = None
+        self.socket: GuardedSocket | None = None
         self.error: Exception | None = None
         self.refusal = ""
         self._send = send
@@ -286,6 +291,23 @@ class RequestContext:
         """Stop answering, as after a timeout."""
         if self.deadline is not None and not self.deadline.expired():
             self.deadline.reschedule(0)
+
+    @property
+    def has_login_ended(self) -> bool:
+        """True if the login has ended since the request was admitted."""
+        return self.login is not None and self.login.has_ended
+
+    def end_with_login(self) -> None:
+        """Stop answering, because the login has ended. A change that was accepted is still made and acknowledged."""
+        if self.socket is not None:
+            self.socket.close()
+        elif self.scope is not None and not self.is_complete and (self.status or self.scope["method"] in SAFE_METHODS):
+            self.end()
+
+    def stop_watching(self) -> None:
+        """Stop checking the login."""
+        if self.login is not None:
+            self.login.cancel()
 
     def abort(self) -> None:
         """Abort the connection if the server allows it. Data that the client has not read yet is lost."""
@@ -381,8 +403,10 @@ class RequestMiddleware:
         except ClientDisconnect:
             _logger.debug("%s %s: the client went away", scope["method"], _shown_path(scope))
         except Exception as error:
+            context.stop_watching()
             await self._fail(scope, receive, context, error)
         finally:
+            context.stop_watching()
             context.scope = None
             self._open.discard(context)
             self._report(scope, context, time.perf_counter() - started_s)
@@ -399,24 +423,11 @@ class RequestMiddleware:
         token = request_log_context(request_id=context.request_id.decode(), **_trace(headers))
         self._open.sockets.add(context)
         CURRENT_WORK.set(ref(context))
-
-        # A handler that learns of the end of its connection may take its time to clean up.
-        async def receive_or_end() -> Message:
-            message = await receive()
-            context.is_complete = message["type"] == "websocket.disconnect"
-            return message
-
-        async def send_or_end(message: Message) -> None:
-            try:
-                await send(message)
-            except OSError:
-                context.is_complete = True
-                raise
-
+        socket = context.socket = GuardedSocket(context, receive, send)
         try:
             with _traced(headers):
                 async with asyncio.timeout(None) as context.deadline:
-                    await (self._outer or self._enter)(scope, receive_or_end, send_or_end)
+                    await (self._outer or self._enter)(scope, socket.receive, socket.send)
         except (WebSocketDisconnect, ExceptionGroup) as error:  # tasks of a handler end with a group
             if isinstance(error, ExceptionGroup) and error.split(WebSocketDisconnect)[1] is not None:
                 raise
@@ -424,15 +435,18 @@ class RequestMiddleware:
         except TimeoutError:
             if context.deadline is None or not context.deadline.expired():
                 raise
-            if context.is_complete:
+            if context.is_complete and not context.has_login_ended:
                 _logger.warning(
                     "%s: the handler was cancelled, because it held the stop of the server. One of its tasks noticed"
                     " the end of the connection; end the others then, for example with asyncio.TaskGroup.",
                     _shown_path(scope),
                 )
         finally:
+            context.stop_watching()
+            context.deadline = None
             self._open.sockets.discard(context)
             reset_request_log_context(token)
+            await socket.wait_closed()
 
     async def _enter(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Check host, origin and login of a request that other middleware may have changed, and pass it on."""
@@ -461,13 +475,15 @@ class RequestMiddleware:
         headers: dict[bytes, bytes],
         context: RequestContext,
     ) -> Principal | None:
-        """Return the sender of a request, by its credentials or the cookie of a session."""
+        """Return the sender of a request, by its credentials or the cookie of a session, and watch that login."""
         credentials, sessions = headers.get(b"authorization"), self._settings.sessions
-        proof = proof_of_session(credentials, headers.get(b"cookie"))
-        if sessions is None or proof is None:
-            return await authorization.admit(method, path, credentials)
-        context.is_logged_in = lambda: sessions.principal(proof) is not None
-        return await authorization.admit(method, path, None, sessions.principal(proof))
+        check = partial(admit, authorization, sessions, method, path, credentials, headers.get(b"cookie"))
+        principal = await check()
+        context.stop_watching()  # middleware of the application may pass a request on twice
+        if principal is not None:
+            context.login = LoginWatch(principal, check, context.end_with_login)
+            context.sessions = sessions if credentials is None else None
+        return principal
 
     async def _may_open(self, scope: Scope, headers: dict[bytes, bytes], context: RequestContext) -> bool:
         """Return whether a WebSocket may be opened. If not, the reason is in the context of the request."""
@@ -533,10 +549,12 @@ class RequestMiddleware:
         """
         deadline, context.deadline = context.deadline, None
         if isinstance(error, TimeoutError) and deadline is not None and deadline.expired():
-            if self._open.closing and context.is_event_stream:
+            if (self._open.closing or context.has_login_ended) and context.is_event_stream:
                 await context._send_now({"type": "http.response.body", "body": b"", "more_body": False})
                 return
             error = StoppingError() if self._open.closing else RequestTimeoutError(self._settings.timeout_s)
+            if context.has_login_ended and (context.status or scope["method"] in SAFE_METHODS):
+                error = UnauthenticatedError("a login that has ended")
         context.error = error
         problem = explained(problem_of(error), scope)
         if problem.code == "INTERNAL":
@@ -561,7 +579,7 @@ class RequestMiddleware:
         """Return the answer for a problem. A browser that has to log in is led to the login page."""
         if not isinstance(error, UnauthenticatedError) or self._settings.sessions is None:
             return problem.response()
-        from app_framework.web.browser_login import ask_for_login
+        from app_framework.web.logins.browser_login import ask_for_login
 
         return ask_for_login(scope, problem, self._settings.sessions)
 

@@ -25,7 +25,6 @@ from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.encoding import dump_answer, dumps, loads_exact
 from app_framework.web.errors import BodyTooLargeError, InvalidBodyError, StreamIdError, TooManyFollowedError
 from app_framework.web.problems import problem_of
-from app_framework.web.request_middleware import RequestContext
 from app_framework.web.streams import StreamSettings
 
 _logger = logging.getLogger(__name__)
@@ -33,10 +32,6 @@ _logger = logging.getLogger(__name__)
 GOING_AWAY, TRY_LATER = 1001, 1013
 """Codes with which a WebSocket is closed: the node stops, or the client does not read (RFC 6455 and its registry)."""
 
-SESSION_ENDED = 4401
-"""The code with which a WebSocket is closed whose browser has to log in again."""
-
-SESSION_CHECKED_S = 5.0
 GOODBYE_S = 1.0
 """Seconds that a client has to confirm the end of the connection."""
 
@@ -102,7 +97,7 @@ class StreamSocket:
     async def serve(self) -> None:
         """Serve the client until it disconnects or stops reading."""
         await self.websocket.accept()
-        tasks = [asyncio.create_task(work) for work in (self._read(), self._write(), self._end_with_session())]
+        tasks = [asyncio.create_task(work) for work in (self._read(), self._write())]
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -115,15 +110,6 @@ class StreamSocket:
         for result in results:
             if isinstance(result, Exception) and not isinstance(result, WebSocketDisconnect):
                 raise result
-
-    async def _end_with_session(self) -> None:
-        """Close the connection when the session of the browser has ended."""
-        context: RequestContext = self.websocket.scope[REQUEST_CONTEXT]
-        while True:
-            await asyncio.sleep(SESSION_CHECKED_S)
-            if not context.is_logged_in():
-                await self._close(SESSION_ENDED, "the session has ended")
-                return
 
     async def go_away(self) -> None:
         """Close the connection because the node stops."""

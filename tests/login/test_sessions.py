@@ -25,11 +25,12 @@ from app_framework.login.autoconfigure import LoginAutoConfiguration
 from app_framework.login.browser_sessions import BrowserSessions
 from app_framework.login.session import Session, SessionKey
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
+from app_framework.security import login_watch
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.security.password import QUICK, PasswordHash
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
-from app_framework.web import principal_of, stream_socket
+from app_framework.web import principal_of
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.studio.autoconfigure import StudioAutoConfiguration
 
@@ -218,7 +219,7 @@ def test_a_session_ends_after_its_time(tmp_path: Path, browsers: Browsers) -> No
 def test_an_open_stream_ends_with_its_session(
     node: ApplicationContext, monkeypatch: pytest.MonkeyPatch, browsers: Browsers
 ) -> None:
-    monkeypatch.setattr(stream_socket, "SESSION_CHECKED_S", 0.05)
+    monkeypatch.setattr(login_watch, "CHECK_EVERY_S", 0.05)
     client = browsers.logged_in(node)
     cookies = "; ".join(f"{name}={value}" for name, value in client.cookies.items())
     url = re.sub("^http", "ws", node.addresses["http"]) + "/cubes/till/stream"

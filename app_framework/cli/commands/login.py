@@ -22,15 +22,23 @@ WAIT_S = 300
 @click.argument("node", required=False)
 @connecting
 @click.option("--no-browser", is_flag=True, help="Print the address, and read the code that the page shows.")
-def command(connection: Connection, node: str | None, no_browser: bool) -> None:
+@click.option("--print-token", is_flag=True, help="Print the token of the saved login, as a password for SQL tools.")
+def command(connection: Connection, node: str | None, no_browser: bool, print_token: bool) -> None:
     """Log in at NODE with the browser.
 
     Commands and the Python client on this machine then act as you, until the session ends.
     """
     from app_framework.client.address import Address
-    from app_framework.client.saved_login import ProgramLogin
+    from app_framework.client.saved_login import ProgramLogin, saved_token
 
-    url = Address.of(node or connection.url).url
+    address = node or connection.url
+    url = Address.of(address).url
+    if print_token:
+        token = saved_token(url)
+        if token is None:
+            raise CommandError(f"You are not logged in at {url}.", f"Log in first: af login {address}")
+        click.echo(token)
+        return
     with cluster_call():
         if no_browser:
             begun = ProgramLogin(url)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from typing import TYPE_CHECKING
+from urllib.parse import quote
 
 from starlette.datastructures import Headers
 from starlette.responses import RedirectResponse, Response
@@ -26,9 +27,10 @@ def ask_for_login(scope: Scope, problem: Problem, sessions: Sessions) -> Respons
     headers = Headers(scope=scope)
     if not headers.get("user-agent", "").startswith(BROWSER):
         return problem.response()
-    is_login = scope["path"] == "/login/callback"  # a login that has failed says why
+    root = scope.get("root_path", "")
+    is_login = scope["path"].removeprefix(root) == "/login/callback"  # a login that has failed says why
     if scope["method"] == "GET" and not is_login and headers.get("accept", "").lower().startswith("text/html"):
         query = scope["query_string"].decode("latin-1")
-        page = f"{scope['path']}{f'?{query}' if query else ''}"
-        return RedirectResponse(sessions.login_url(page, headers.get("cookie", "").encode("latin-1")), 303)
+        page = f"{quote(scope['path'])}{f'?{query}' if query else ''}"
+        return RedirectResponse(root + sessions.login_url(page, headers.get("cookie", "").encode("latin-1")), 303)
     return replace(problem, challenges=tuple(c for c in problem.challenges if not c.startswith("Basic"))).response()

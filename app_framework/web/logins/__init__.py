@@ -1,0 +1,1 @@
+"""Requests whose login is missing or has ended."""
