@@ -62,6 +62,17 @@ class ServiceUnavailableError(FrameworkError):
     retryable = True
 
 
+class RolledBackError(FrameworkError):
+    """Raised instead of a commit when an error that was caught has undone the work. An error status still stands."""
+
+
+class RepeatRequestError(Exception):
+    """Raised from an error by a component of a GET request, which has changed nothing and can succeed when repeated."""
+
+    KEY = "app_framework.is_repeated"
+    """The key of the ASGI scope that says whether this is the repetition. It is absent if there can be none."""
+
+
 def plain_words(error: BaseException) -> str:
     """Return the message of an error, without the number with which errors of the operating system begin.
 

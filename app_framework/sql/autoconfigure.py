@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable
-from typing import TYPE_CHECKING, cast
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from typing import TYPE_CHECKING, Any, cast
 
 from app_framework.boot import (
     ApplicationContext,
@@ -21,6 +21,7 @@ from app_framework.boot import (
 )
 from app_framework.boot.container import CURRENT_REQUEST
 from app_framework.database.properties import DatabaseProperties, SourceProperties
+from app_framework.errors import RepeatRequestError
 from app_framework.lazy_exports import lazy_exports
 from app_framework.sql.properties import MAIN, SECTION, SqlProperties, section_of
 
@@ -145,10 +146,8 @@ class SqlAutoConfiguration:
     @bean(scope="request")
     async def request_transaction(self) -> AsyncIterator[RequestTransaction]:
         """The transaction of a request. A WebSocket has none, because it can be open for hours."""
-        from app_framework.sql.transactions import RequestTransaction
-
-        transaction = RequestTransaction()
         given = CURRENT_REQUEST.get()
+        transaction = _transaction_of(getattr(given.get("http_request"), "scope", {}))
         is_websocket = "http_connection" in given and "http_request" not in given
         if not is_websocket:
             transaction.begin()
@@ -254,6 +253,16 @@ def migrations_of(
     if folder is None:
         folder = context.code_folder / "migrations" / ("" if name == MAIN else name)
     return Migrations(database, folder, [each for each in models if each.info.get("database", MAIN) == name])
+
+
+def _transaction_of(request: Mapping[str, Any]) -> RequestTransaction:
+    """Return the transaction for the ASGI scope of a request, whose method and handler tell whether it writes."""
+    from app_framework.sql.transactions import READS_ONLY, RequestTransaction
+
+    if request.get("method") in ("GET", "HEAD", "OPTIONS", "QUERY") and not request.get(RepeatRequestError.KEY):
+        return RequestTransaction(may_write=False, is_repeatable=RepeatRequestError.KEY in request)
+    reads_only = getattr(request.get("endpoint"), READS_ONLY, False) and not request.get(RepeatRequestError.KEY)
+    return RequestTransaction(may_write=not reads_only)
 
 
 def _urls(environment: Environment) -> list[tuple[str, URL]]:

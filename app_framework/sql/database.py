@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import math
-import sqlite3
 import time
 from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import cached_property
 from logging import getLogger
@@ -18,11 +18,16 @@ from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.exc import ArgumentError, NoSuchModuleError, TimeoutError  # noqa: A004
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
-from sqlalchemy.pool import AsyncAdaptedQueuePool, PoolProxiedConnection, PoolResetState
+from sqlalchemy.pool import AsyncAdaptedQueuePool, PoolProxiedConnection
 
 from app_framework.sql.errors import NoFreeConnectionError, TransactionError, UnreachableDatabaseError
+from app_framework.sql.postgresql import refuse_aborted_commits
+from app_framework.sql.postgresql_address import split_parameters
 from app_framework.sql.session import SharedSession
-from app_framework.sql.transactions import DATABASE, Transaction
+from app_framework.sql.sqlite import READ_ONLY, SqliteFile
+from app_framework.sql.sqlite import WRITES_FIRST as WRITES_FIRST
+from app_framework.sql.transactions import DATABASE, Transaction, note_commit
+from app_framework.sql.waiting import spare_thread
 
 T = TypeVar("T")
 C = TypeVar("C", AsyncConnection, Connection)
@@ -30,19 +35,8 @@ _logger = getLogger(__name__)
 
 DRIVERS = {"postgres": "postgresql+psycopg", "postgresql": "postgresql+psycopg"}
 """The drivers of addresses that name none. Others are those of SQLAlchemy."""
-LOST_SERVER = {
-    "keepalives_idle": 30,
-    "keepalives_interval": 10,
-    "keepalives_count": 3,
-    "tcp_user_timeout": 60_000,  # milliseconds
-}
-"""Parameters of libpq that end a connection within a minute if the server is gone without a word."""
 STATEMENT_SHOWN_MAX = 2_000
 """The number of characters that the log has of a slow statement."""
-READ_ONLY = "postgresql_readonly"
-"""SQLAlchemy's option for connections that refuse changes. Ours for SQLite is the same."""
-WRITES_FIRST = "app_framework_writes_first"
-"""Our option for transactions that lock an SQLite file at their beginning, so that they never see an outdated state."""
 _BEGUN_S = "app_framework.begun"
 
 
@@ -66,7 +60,8 @@ def read_address(address: str, password: str | None = None, folder: Path = Path(
         folder: the folder to which the file of an SQLite database is relative.
 
     Raises:
-        ValueError: when it is not the address of a database that SQLAlchemy knows.
+        ValueError: when it is not the address of a database that SQLAlchemy knows, or has a parameter that its driver
+            does not support.
 
     >>> read_address("postgresql://shop@db/shop", "secret")
     postgresql+psycopg://shop:***@db/shop
@@ -82,6 +77,7 @@ def read_address(address: str, password: str | None = None, folder: Path = Path(
     if password is not None:
         url = url.set(password=password)
     if url.get_backend_name() != "sqlite":
+        split_parameters(url)  # refuses those that the driver does not know
         return url
     if url.database in (None, "", ":memory:"):
         raise ValueError("must name a file, such as sqlite:///shop.db, because each connection would have a database")
@@ -114,6 +110,7 @@ class SqlDatabase:
         self.async_session = cast(AsyncSession, SharedSession(AsyncSession, self._open_async))
         self.session = cast(Session, SharedSession(Session, self._open))
         self._is_sqlite = settings.url.get_backend_name() == "sqlite"
+        self._file = SqliteFile(settings.section, settings.pool_timeout_s)
         self._bound_to: AsyncConnection | Connection | None = None
         if self._is_sqlite and not str(settings.url.database).startswith("file:"):
             Path(str(settings.url.database)).parent.mkdir(parents=True, exist_ok=True)
@@ -121,16 +118,14 @@ class SqlDatabase:
     @cached_property
     def async_engine(self) -> AsyncEngine:
         """The engine for functions with `async`."""
-        url = self.settings.url.set(drivername="sqlite+aiosqlite") if self._is_sqlite else self.settings.url
-        engine = create_async_engine(url, poolclass=_AsyncPool, **self._pool_options())
+        engine = create_async_engine(poolclass=_AsyncPool, **self._engine_options("sqlite+aiosqlite"))
         self._add_listeners(engine.sync_engine)
         return engine
 
     @cached_property
     def engine(self) -> Engine:
         """The engine for functions without `async`."""
-        url = self.settings.url.set(drivername="sqlite") if self._is_sqlite else self.settings.url
-        engine = create_engine(url, poolclass=_Pool, **self._pool_options())
+        engine = create_engine(poolclass=_Pool, **self._engine_options("sqlite"))
         self._add_listeners(engine)
         return engine
 
@@ -191,15 +186,23 @@ class SqlDatabase:
         if self._bound_to is not None:
             return AsyncSession(self._shared(AsyncConnection), **self._session_options())
         options = self._execution_options(transaction)
-        engine = self.async_engine.execution_options(**options) if options else self.async_engine
+        engine = self.async_engine.execution_options(**options) if options else self._async_session_engine
         return AsyncSession(engine, **self._session_options())
 
     def _open(self, transaction: Transaction) -> Session:
         if self._bound_to is not None:
             return Session(self._shared(Connection), **self._session_options())
         options = self._execution_options(transaction)
-        engine = self.engine.execution_options(**options) if options else self.engine
+        engine = self.engine.execution_options(**options) if options else self._session_engine
         return Session(engine, **self._session_options())
+
+    @cached_property
+    def _async_session_engine(self) -> AsyncEngine:
+        return AsyncEngine(self._file.queued(self.async_engine.sync_engine)) if self._is_sqlite else self.async_engine
+
+    @cached_property
+    def _session_engine(self) -> Engine:
+        return self._file.queued(self.engine) if self._is_sqlite else self.engine
 
     def _shared(self, kind: type[C]) -> C:
         """Return the connection that all sessions share in a test."""
@@ -224,31 +227,29 @@ class SqlDatabase:
             raise TransactionError("`read_only` is for PostgreSQL and SQLite. Remove it for other databases")
         return {READ_ONLY: True}
 
-    def _pool_options(self) -> dict[str, Any]:
+    def _engine_options(self, sqlite_driver: str) -> dict[str, Any]:
+        wait_s = max(math.ceil(self.settings.pool_timeout_s), 1)  # for the network, and for locks of SQLite
+        url, arguments = split_parameters(self.settings.url, wait_s)
+        if self._is_sqlite:
+            url, arguments = url.set(drivername=sqlite_driver), {} if "timeout" in url.query else {"timeout": wait_s}
         return {
+            "url": url,
             "pool_size": self.settings.pool_size,
             "max_overflow": 0,
             "pool_timeout": self.settings.pool_timeout_s,
             "pool_pre_ping": True,  # the server may have been restarted
             "pool_logging_name": self.settings.section,
             "hide_parameters": True,  # the values of a statement stay out of the log
-            "connect_args": self._connect_arguments(),
+            "connect_args": arguments,
         }
-
-    def _connect_arguments(self) -> dict[str, Any]:
-        """Return limits for waits on the network and on locks of SQLite, unless the address has them."""
-        wait_s = max(math.ceil(self.settings.pool_timeout_s), 1)
-        if self._is_sqlite:
-            arguments: dict[str, Any] = {"timeout": wait_s}
-        elif self.settings.url.drivername == DRIVERS["postgresql"]:
-            arguments = {"connect_timeout": wait_s, **LOST_SERVER}
-        else:
-            return {}
-        return {name: value for name, value in arguments.items() if name not in self.settings.url.query}
 
     def _add_listeners(self, engine: Engine) -> None:
         if self._is_sqlite:
-            _correct_sqlite(engine)
+            self._file.manage(engine)
+        else:
+            _note_commits(engine)
+        if engine.dialect.name == "postgresql":
+            refuse_aborted_commits(engine, self.settings.section)
         _recognize_lost_servers(engine, self.settings.section)
         if self.settings.slow_s:
             _log_slow_statements(engine, self.settings)
@@ -260,8 +261,10 @@ class _Pool(QueuePool):
     __module__ = QueuePool.__module__  # the name of its logger, which is as quiet as SQLAlchemy's others
 
     def connect(self) -> PoolProxiedConnection:
+        is_full = not isinstance(self, AsyncAdaptedQueuePool) and self.checkedout() >= self.size()
         try:
-            return super().connect()
+            with spare_thread() if is_full else nullcontext():
+                return super().connect()
         except TimeoutError:
             raise NoFreeConnectionError(self.logging_name or "sql", self.size()) from None
         except OSError as error:  # asyncpg raises those of the network
@@ -272,33 +275,11 @@ class _AsyncPool(_Pool, AsyncAdaptedQueuePool):
     """The same for connections with `async`."""
 
 
-def _correct_sqlite(engine: Engine) -> None:
-    """Let transactions of SQLite begin and end when SQLAlchemy says so.
-
-    Python's driver begins them late, and then a savepoint commits what is before it. SQLite keeps a transaction whose
-    commit has failed, with its lock.
-    """
-
-    @event.listens_for(engine, "connect")
-    def connected(connection: Any, _record: object) -> None:
-        connection.isolation_level = None
-        connection.execute("PRAGMA foreign_keys = ON")
-        try:
-            connection.execute("PRAGMA journal_mode = WAL")  # readers and a writer do not wait for each other
-        except sqlite3.OperationalError as error:
-            if error.sqlite_errorcode != sqlite3.SQLITE_BUSY:  # otherwise, another process is creating the file
-                raise
-
-    @event.listens_for(engine, "begin")
-    def begun(connection: Connection) -> None:
-        options = connection.get_execution_options()
-        connection.exec_driver_sql(f"PRAGMA query_only = {bool(options.get(READ_ONLY)):d}")
-        connection.exec_driver_sql("BEGIN IMMEDIATE" if options.get(WRITES_FIRST) else "BEGIN")
-
-    @event.listens_for(engine, "reset")
-    def returned(connection: Any, _record: object, state: PoolResetState) -> None:
-        if not state.terminate_only and getattr(connection, "driver_connection", connection).in_transaction:
-            connection.rollback()
+def _note_commits(engine: Engine) -> None:
+    @event.listens_for(engine, "commit")
+    def committing(connection: Connection) -> None:
+        if not connection.get_execution_options().get(READ_ONLY):
+            note_commit()
 
 
 def _recognize_lost_servers(engine: Engine, section: str) -> None:

@@ -2,9 +2,11 @@
 
 FrameworkError
 ├── TransactionError               code uses a session or a transaction in a way that would lose or mix work
+│   └── AbortedTransactionError    a failed statement whose error was caught has undone the transaction
 ├── MigrationError                 migrations cannot be written, compared or taken over
 ├── MissingMigrationsError         the start is refused, because a database lacks migrations
 └── ServiceUnavailableError
+    ├── BusyDatabaseError          another transaction writes to an SQLite file; also an `OperationalError`
     ├── NoFreeConnectionError      all connections are in use; names the property
     └── UnreachableDatabaseError   a database accepts no connection, or has ended one; also an `OperationalError`
 """
@@ -16,11 +18,29 @@ from dataclasses import dataclass
 
 from sqlalchemy.exc import OperationalError
 
-from app_framework.errors import FrameworkError, ServiceUnavailableError
+from app_framework.errors import FrameworkError, RolledBackError, ServiceUnavailableError
+
+SAVEPOINT_ADVICE = (
+    "To go on after an error, put the statement in a savepoint, and catch the error outside of it: "
+    "`async with transaction():` or `async with session.begin_nested():`"
+)
 
 
 class TransactionError(FrameworkError):
     """Raised when code uses a session or a transaction in a way that would lose or mix work."""
+
+
+@dataclass(eq=False)
+class AbortedTransactionError(TransactionError, RolledBackError):
+    """Raised instead of a commit when the transaction was rolled back, and the code has gone on."""
+
+    section: str  # the section of the database
+
+    def __str__(self) -> str:
+        return (
+            f"the transaction in `{self.section}` cannot be committed, because a failed statement or a rollback has "
+            f"aborted it. {SAVEPOINT_ADVICE}"
+        )
 
 
 class MigrationError(FrameworkError):
@@ -48,6 +68,27 @@ class NoFreeConnectionError(ServiceUnavailableError):
 
     def __str__(self) -> str:
         return f"all {self.size} connections of `{self.section}` are in use (`{self.section}.pool-size`)"
+
+
+class BusyDatabaseError(OperationalError, ServiceUnavailableError):
+    """Raised when a transaction cannot get the write lock of an SQLite file.
+
+    Args:
+        section: the section of the database.
+        reason: the error of the driver.
+    """
+
+    code = ServiceUnavailableError.code
+
+    def __init__(self, section: str, reason: BaseException) -> None:
+        super().__init__(None, None, reason)
+        self.section = section
+
+    def __str__(self) -> str:
+        return (
+            f"the SQLite database is locked: another transaction in `{self.section}` has written since this one began "
+            f"to read, or has kept the lock for longer than `{self.section}.pool-timeout`. Try again"
+        )
 
 
 class UnreachableDatabaseError(OperationalError, ServiceUnavailableError):

@@ -10,7 +10,9 @@ import asyncio
 import functools
 import inspect
 import random
+import threading
 import time
+import weakref
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, suppress
 from contextvars import ContextVar, copy_context
@@ -23,7 +25,10 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from app_framework.boot.deferred_calls import CURRENT_WORK, make_deferred
-from app_framework.sql.errors import TransactionError
+from app_framework.errors import RepeatRequestError
+from app_framework.sql.errors import AbortedTransactionError, BusyDatabaseError, TransactionError
+from app_framework.sql.postgresql import refuse_aborted
+from app_framework.sql.savepoints import Savepoints
 from app_framework.uninterrupted import CancelledAfterSuccessError, in_thread, uninterrupted
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -36,8 +41,8 @@ DATABASE = "app_framework.database"
 
 REPEATABLE = {"40001", "40P01"}
 """The SQLSTATE of errors after which a transaction can be repeated: serialization failure and deadlock."""
-SQLITE_BUSY = 5
-"""SQLite's code for the same: another connection has written first."""
+READS_ONLY = "__reads_only__"
+"""The attribute of a function with `@transactional(read_only=True)`."""
 FIRST_PAUSE_S = 0.02
 """The longest pause before the first repetition. It doubles with each one."""
 CLOSE_AGAIN_S = 0.01
@@ -54,14 +59,23 @@ class Transaction:
 
     Attributes:
         is_over: whether code can no longer use it, because it is being committed, or has ended.
+        may_write: whether it is expected to write, so that it takes SQLite's write lock before it reads.
+        conflict: the error with which SQLite has refused a write.
+        has_commits: whether changes were committed while it was running, for example with `new=True`.
     """
 
     def __init__(self, *, read_only: bool = False, outer: Transaction | None = None) -> None:
         self.whole: Transaction = outer.whole if outer is not None else self
         self.read_only = read_only
         self.is_over = False
+        self.may_write = not read_only
+        self.conflict: BusyDatabaseError | None = None
+        self.has_commits = False
+        self._enclosing = _running() if outer is None else None  # the transaction around one with `new=True`
+        self._owners = (object(), *current_owners()) if outer is None else ()
         self._outer = outer
         self._sessions: dict[object, AnySession] = {}  # of the whole, in the order of their first use
+        self._followed: dict[AnySession, Savepoints] = {}  # of the whole
         self._innermost: Transaction = self  # of the whole: the part that is running now
         self._savepoints: list[tuple[AnySession, Any]] = []  # of a part
         self._outer_work = CURRENT_WORK.get()
@@ -72,16 +86,23 @@ class Transaction:
         """Return the session of a database. The first call opens it, and it ends with the transaction."""
         sessions = self.whole._sessions
         if key not in sessions:
-            sessions[key] = opened(self.whole)
+            session = sessions[key] = opened(self.whole)
+            self.whole._followed[session] = Savepoints(_blocking(session))
         return sessions[key]
 
     def defer(self, call: Callable[[], object]) -> bool:
         """Make a call after the commit. False if there is none to wait for any more."""
         if not self._has_ended:
-            self._deferred.append(call)
+            self._deferred.append(self.guard(call))
             return True
         outer = self._outer_work() if self._outer is not None else None
         return outer is not None and outer.defer(call)
+
+    def guard(self, call: Callable[[], object]) -> Callable[[], object]:
+        """Return a call that does nothing if a savepoint that is open now has been rolled back."""
+        for savepoints in tuple(self.whole._followed.values()):
+            call = savepoints.guard(call)
+        return call
 
     async def begin(self) -> None:
         """Begin. A part costs a savepoint only in databases that the transaction has used already.
@@ -126,6 +147,12 @@ class Transaction:
                 "a part of the transaction is still running, so nothing was committed. Wait for the task that runs "
                 "it, or give it a transaction of its own: @transactional(new=True)"
             )
+        if failure is None:
+            try:
+                # The commit of a single database finds the same. With several, none may be committed before.
+                await self._prepare(list(self._sessions.values()), flushes=len(self._sessions) > 1)
+            except BaseException as raised:
+                failure = raised
         committed: list[str] = []
         for session in self._sessions.values():
             if failure is None:
@@ -140,6 +167,8 @@ class Transaction:
         for session in self._sessions.values():
             await _close(session)  # this rolls back what was not committed
         self._sessions.clear()
+        self._followed.clear()
+        self._enclosing = None
         self._has_ended = True
         if failure is None:
             await self._make_deferred()
@@ -172,17 +201,32 @@ class Transaction:
 
     async def _complete(self) -> None:
         """Send all changes of this part to the databases, so that it fails here and not with the whole transaction."""
+        await self._prepare(self._usable(), flushes=True)
         for session, savepoint in self._savepoints:
             await _call(session, savepoint.commit)
-        for session in self._begun_here():
-            await _call(session, session.flush)
+
+    async def _prepare(self, sessions: list[AnySession], *, flushes: bool) -> None:
+        """Check that sessions can be committed, and send their changes if asked to.
+
+        Raises:
+            AbortedTransactionError: when one was rolled back, for example because of an error that was caught.
+        """
+        for session in sessions:
+            if not session.is_active or self.whole._followed[session].is_rolled_back:
+                raise AbortedTransactionError(session.info[DATABASE])
+            if flushes and session.in_transaction():
+                send = session.run_sync if isinstance(session, AsyncSession) else lambda work: work(session)  # noqa: B023
+                await _call(session, functools.partial(send, _flush))
 
     async def _undo(self) -> None:
         for session, savepoint in self._savepoints:
             with suppress(ResourceClosedError):  # its commit has failed, and undone it already
                 await _call(session, savepoint.rollback)
         for session in self._begun_here():
+            savepoints = self.whole._followed[session]
+            was_rolled_back = savepoints.is_rolled_back
             await _call(session, session.rollback)
+            savepoints.is_rolled_back = was_rolled_back  # nothing but this part is lost
 
     def _begun_here(self) -> list[AnySession]:
         """Return the sessions that began inside of this part. They need no savepoint: there is nothing else to keep."""
@@ -213,6 +257,38 @@ def current_transaction() -> Transaction | None:
     while found.is_over and found._outer is not None:
         found = found._outer
     return found
+
+
+def current_owners() -> tuple[object, ...]:
+    """Return marks for the work of the running code, and for all work that waits for it, from the inside out."""
+    runner = weakref.ref((asyncio.current_task() if _on_event_loop() else None) or threading.current_thread())
+    running = _running()
+    return (runner,) if running is None else (*running._owners, runner)
+
+
+def may_write() -> bool:
+    """Return whether the running code is expected to write."""
+    running = _running()
+    return running is None or running.may_write
+
+
+def note_conflict(error: BusyDatabaseError) -> None:
+    """Tell the running transaction that SQLite has refused a write, in case its code catches the error."""
+    if (running := _running()) is not None:
+        running.conflict = error
+
+
+def note_commit() -> None:
+    """Tell the running transactions that changes are being committed, which their repetition would make twice."""
+    running = _running()
+    while running is not None:
+        running.has_commits, running = True, running._enclosing
+
+
+def _running() -> Transaction | None:
+    """Return the whole transaction of the running code, also while it is being committed."""
+    found = _current.get()
+    return found.whole if found is not None and not found.whole._has_ended else None
 
 
 class TransactionBlock(AbstractAsyncContextManager[None], AbstractContextManager[None]):
@@ -272,18 +348,50 @@ def transaction(*, new: bool = False, read_only: bool = False) -> TransactionBlo
 
 
 class RequestTransaction:
-    """The transaction of a request. Calls with `@after_commit` wait for the whole request."""
+    """The transaction of a request. Calls with `@after_commit` wait for the whole request.
 
-    def __init__(self) -> None:
+    Args:
+        may_write: whether the request is expected to write.
+        is_repeatable: whether it can be repeated if it writes against that expectation, and meets another writer.
+    """
+
+    def __init__(self, *, may_write: bool = True, is_repeatable: bool = False) -> None:
         self._transaction = Transaction()
+        self._transaction.may_write = may_write
+        self._is_repeatable = is_repeatable
+        self._request = CURRENT_WORK.get()
 
     def begin(self) -> None:
         """Let the request use it."""
         _current.set(self._transaction)
+        CURRENT_WORK.set(lambda: self)
+
+    def defer(self, call: Callable[[], object]) -> bool:
+        """Make a call when the request has succeeded, unless a savepoint that is open now is rolled back."""
+        request = self._request()
+        return request is not None and request.defer(
+            call if self._transaction.is_over else self._transaction.guard(call)
+        )
 
     async def end(self, error: BaseException | None) -> None:
-        """Commit, or roll back after an error."""
-        await self._transaction.end(error)
+        """Commit, or roll back after an error.
+
+        Raises:
+            RepeatRequestError: when SQLite has refused a write that succeeds if the request begins as a writer.
+        """
+        transaction = self._transaction
+        if self._must_repeat() and isinstance(error, Exception | None):
+            await transaction.end(error or transaction.conflict)
+            raise RepeatRequestError from error or transaction.conflict
+        try:
+            await transaction.end(error)
+        except BusyDatabaseError as conflict:  # the commit has sent the first write
+            if self._must_repeat():
+                raise RepeatRequestError from conflict
+            raise
+
+    def _must_repeat(self) -> bool:
+        return self._is_repeatable and self._transaction.conflict is not None and not self._transaction.has_commits
 
 
 @overload
@@ -336,7 +444,9 @@ def transactional(method: Any = None, /, *, new: bool = False, read_only: bool =
                 time.sleep(pause_s)
             raise AssertionError("the last attempt returns or raises")
 
-        return cast(F, run if inspect.iscoroutinefunction(function) else run_in_thread)
+        decorated = run if inspect.iscoroutinefunction(function) else run_in_thread
+        setattr(decorated, READS_ONLY, read_only)
+        return cast(F, decorated)
 
     return decorate if method is None else decorate(method)
 
@@ -348,9 +458,16 @@ def _pauses(retries: int) -> Iterator[float | None]:
 
 
 def _is_repeatable(error: DBAPIError) -> bool:
-    if getattr(error.orig, "sqlstate", None) in REPEATABLE:
-        return True
-    return getattr(error.orig, "sqlite_errorcode", 0) & 0xFF == SQLITE_BUSY
+    return isinstance(error, BusyDatabaseError) or getattr(error.orig, "sqlstate", None) in REPEATABLE
+
+
+def _blocking(session: AnySession) -> Session:
+    return session.sync_session if isinstance(session, AsyncSession) else session
+
+
+def _flush(session: Session) -> None:
+    refuse_aborted(session.connection(), session.info[DATABASE])
+    session.flush()
 
 
 def _on_event_loop() -> bool:

@@ -103,10 +103,12 @@ def fresh_database(address: str) -> Iterator[str]:
     from sqlalchemy import create_engine, text
 
     from app_framework.sql.database import read_address
+    from app_framework.sql.postgresql_address import split_parameters
 
     url = read_address(address)
     name = f"test_{secrets.token_hex(8)}"
-    server = create_engine(url, isolation_level="AUTOCOMMIT")
+    plain, arguments = split_parameters(url)
+    server = create_engine(plain, connect_args=arguments, isolation_level="AUTOCOMMIT")
     try:
         with server.connect() as connection:
             connection.execute(text(f"CREATE DATABASE {name}"))

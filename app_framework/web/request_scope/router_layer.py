@@ -13,6 +13,7 @@ from starlette.applications import Starlette
 from starlette.routing import Host, Mount, Router
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from app_framework.errors import RepeatRequestError
 from app_framework.web.autowired import REQUEST_CONTEXT
 
 if TYPE_CHECKING:
@@ -67,6 +68,23 @@ class RouterLayer:
             await self._app(scope, receive, send)
             return
         context: RequestContext = scope[REQUEST_CONTEXT]
+        # The routers change the scope. Components that middleware has opened cannot be opened again.
+        unchanged = {**scope} if scope["method"] in ("GET", "HEAD") and context.scoped is None else None
+        if unchanged is not None:
+            scope.setdefault(RepeatRequestError.KEY, False)
+        try:
+            await self._serve(scope, receive, send, context)
+            return
+        except RepeatRequestError as error:
+            cause = error.__cause__ or error
+        if unchanged is None or context.scoped is None or context.scoped.has_begun or _has_body(scope):
+            raise cause
+        scope.clear()
+        scope.update(unchanged, **{RepeatRequestError.KEY: True})
+        context.scoped = None
+        await self._serve(scope, _after_empty_body(receive), send, context)
+
+    async def _serve(self, scope: Scope, receive: Receive, send: Send, context: RequestContext) -> None:
         context.scope = scope  # middleware may have copied it
 
         async def send_or_hold(message: Message) -> None:
@@ -85,3 +103,20 @@ class RouterLayer:
             raise
         if context.scoped is not None:
             await context.scoped.finish(send)
+
+
+def _has_body(scope: Scope) -> bool:
+    return any(
+        name == b"transfer-encoding" or (name == b"content-length" and value != b"0")
+        for name, value in scope["headers"]
+    )
+
+
+def _after_empty_body(receive: Receive) -> Receive:
+    """Return a function that first receives an empty body, which the first attempt may have taken."""
+    waiting: list[Message] = [{"type": "http.request", "body": b"", "more_body": False}]
+
+    async def receive_again() -> Message:
+        return waiting.pop() if waiting else await receive()
+
+    return receive_again

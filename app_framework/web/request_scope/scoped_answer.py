@@ -15,6 +15,7 @@ from starlette.requests import ClientDisconnect
 from starlette.types import Message, Scope, Send
 
 from app_framework.boot import RequestScope
+from app_framework.errors import RolledBackError
 
 DEPENDENCIES = "fastapi_inner_astack"
 """The key of the ASGI scope under which FastAPI keeps the open dependencies. It has no public name for them."""
@@ -44,11 +45,16 @@ class ScopedAnswer:
         self._status = 0
         self._missing_bytes: int | None = None  # of the body; None if its length is unknown
         self._held: list[Message] = []
-        self._has_begun = False  # whether a part of the answer has left its layer
+        self._has_begun = False
         self._is_complete = False  # whether the handler has given all of it
         self._has_ended = False
         self._failure: BaseException | None = None
         self._is_void = False  # whether the request failed after its answer had begun
+
+    @property
+    def has_begun(self) -> bool:
+        """Whether a part of the answer has left its layer."""
+        return self._has_begun
 
     def watch(self, scope: Scope) -> None:
         """Learn of the handler's error before FastAPI converts it to an answer.
@@ -169,6 +175,10 @@ class ScopedAnswer:
         self._has_ended, self._failure = True, error
         try:
             await self.components.end(error)
+        except RolledBackError as raised:
+            if error is not None or self._status < 400:  # otherwise, the handler has caught the error to answer it
+                self._failure = raised
+                raise
         except BaseException as raised:
             self._failure = raised
             raise
