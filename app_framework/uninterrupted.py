@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import threading
 from collections.abc import Callable
 from contextvars import Context
 from typing import TypeVar
-
-from app_framework.daemon_threads import DaemonThread
 
 T = TypeVar("T")
 
@@ -57,7 +56,8 @@ async def in_thread(call: Callable[[], T], context: Context, name: str) -> T:
             loop.call_soon_threadsafe(done.set_result, None)
 
     before = dict(context)
-    DaemonThread(run, f"request {name}").start()
+    # Not a daemon, so the exit does not interrupt it either, as with the thread of a synchronous handler.
+    threading.Thread(target=run, name=f"request {name}", daemon=False).start()
     is_cancelled = False
     try:
         await uninterrupted(done)
