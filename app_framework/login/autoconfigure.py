@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import logging
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
@@ -21,6 +22,7 @@ from app_framework.cluster.decision_store import decision_store
 from app_framework.lazy_exports import lazy_exports
 from app_framework.security import Authenticator, ClusterSecret, Credentials, Principal
 from app_framework.security.autoconfigure import configured_credentials
+from app_framework.security.cube_rules import EVERYBODY
 from app_framework.security.properties import SecurityProperties
 from app_framework.web.app import Later, Routes
 
@@ -41,6 +43,8 @@ __getattr__, __dir__ = lazy_exports(
     },
 )
 """These types are imported only on nodes that have logins or a cluster."""
+
+_logger = logging.getLogger(__name__)
 
 COMPANY_LOGIN = "app_framework.login.company:CompanyLogin"
 BROWSER_SESSIONS = "app_framework.login.browser_sessions:BrowserSessions"
@@ -64,6 +68,15 @@ class CompanyLoginAutoConfiguration:
         from app_framework.login.provider import IdentityProvider
 
         assert properties.oidc is not None, "the condition has found it"
+        open_roles = [role for role, groups in properties.roles.items() if EVERYBODY in groups]
+        if open_roles and not properties.oidc.allowed_domains:
+            _logger.warning(
+                'security.roles gives the role %s to "*", which is every account at %s. At a public provider such as '
+                "Google, that is anybody on earth. Set security.oidc.allowed-domains to the domains of your company, "
+                'or to "*" if the provider knows only your own people',
+                ", ".join(open_roles),
+                properties.oidc.issuer,
+            )
         provider = IdentityProvider(properties.oidc.issuer, environment.bind(AppProperties).data_dir / PROVIDER_FILE)
         try:
             yield CompanyLogin(provider, properties.oidc, properties)
@@ -108,8 +121,16 @@ class LoginAutoConfiguration:
         def principal_of(session: Session) -> Principal | None:
             if isinstance(known, Credentials) and session.source == USERS:
                 return known.user(session.name)
-            roles = {*session.roles, *properties.roles_of_groups(session.groups)}
+            own = session.roles if session.source == USERS else ()  # those of the provider's users follow the groups
+            roles = {*own, *properties.roles_of_groups(session.groups)}
             return Principal.of(session.name, roles, session.groups, session.attributes)
+
+        def version_of(name: str, subject: str) -> str | None:
+            if not subject:
+                return authenticator.session_version(name)
+            return (
+                None if properties.oidc is None else " ".join(sorted({*properties.oidc.allowed_domains} - {EVERYBODY}))
+            )
 
         secret = environment.get("cluster.secret")
         key = ClusterSecret(str(secret)).derive("web/session") if secret else None
@@ -117,6 +138,7 @@ class LoginAutoConfiguration:
         return BrowserSessions(
             lambda: SessionRecords(decision_store(node, environment.bind(AppProperties).data_dir / STORE_FILE)),
             principal_of,
+            version_of,
             key,
             f"{COOKIE}-{application}",
             properties.session.total_seconds(),

@@ -5,17 +5,22 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from urllib.parse import urlencode
+
+from typing_extensions import override
 
 from app_framework.background import BackgroundTasks
 from app_framework.boot import Lifecycle
 from app_framework.errors import ServiceUnavailableError
-from app_framework.login.session import Session, SessionKey
-from app_framework.login.session_records import SessionRecord, SessionRecords
+from app_framework.login.errors import LoginRefusedError
+from app_framework.login.session import STORED, Session, SessionKey
+from app_framework.login.session_records import SessionDetails, SessionRecord, SessionRecords
+from app_framework.login.session_stamps import SessionStamps, VersionOf
+from app_framework.recent import RecentValues
 from app_framework.security import Principal
 from app_framework.security.sessions import PROGRAM, Sessions
 
@@ -33,6 +38,12 @@ UNRECORDED_MAX = 1_000
 SECURE_PREFIX = "__Host-"
 """The beginning of the names of cookies that browsers accept only over HTTPS, and only from the host itself."""
 CLIENT_CHARS_MAX = 200
+DETAILS_BYTES_MAX = 256 * 1024
+"""The largest details of a session: about 5,000 group ids."""
+STORED_KEPT_MAX = 1_000
+"""The number of large sessions that a node keeps parsed."""
+QUERY_CHARS_MAX = 3_000
+"""The longest query of the login page that leaves room for the other headers behind nginx."""
 
 PrincipalOf = Callable[[Session], "Principal | None"]
 """Returns the present rights of the user of a session, None if the user is gone."""
@@ -52,6 +63,7 @@ class BrowserSessions(Sessions, Lifecycle):
     Args:
         records: the records of all sessions.
         principal_of: returns the present rights of a user.
+        version_of: returns the version of the credentials of a user.
         key: the key of the cluster; None to keep one in the consensus store.
         cookie: the name of the cookie. Browsers share cookies between the ports of a machine, so each application has
             its own.
@@ -64,6 +76,7 @@ class BrowserSessions(Sessions, Lifecycle):
         self,
         records: Callable[[], SessionRecords],
         principal_of: PrincipalOf,
+        version_of: VersionOf,
         key: bytes | None,
         cookie: str,
         lifetime_s: float,
@@ -77,6 +90,8 @@ class BrowserSessions(Sessions, Lifecycle):
         self._open_records = records
         self._records: SessionRecords | None = None
         self._principal_of = principal_of
+        self._stamps = SessionStamps(cookie, version_of)
+        self._stored = RecentValues[str, Session](STORED_KEPT_MAX)
         self._key = None if key is None else SessionKey(key)
         self._tasks = BackgroundTasks("the sessions of browsers")
 
@@ -88,7 +103,7 @@ class BrowserSessions(Sessions, Lifecycle):
         return self._records
 
     async def start(self) -> None:
-        """Read which sessions have ended."""
+        """Read which sessions have ended, and end those whose password or groups have changed."""
         await asyncio.wait([self._tasks.start(self._read(), "reading")], timeout=STORE_S)
 
     async def stop(self) -> None:
@@ -98,11 +113,30 @@ class BrowserSessions(Sessions, Lifecycle):
     async def _read(self) -> None:
         while True:
             try:
-                await self.records.read()
+                await self._end_outdated(await self.records.read())
+                await self.records.remove_stray_details()
                 return
             except ServiceUnavailableError as error:
                 _logger.warning("nobody can log in with a browser until the cluster decides: %s", error)
                 await asyncio.sleep(AGAIN_S)
+
+    async def _end_outdated(self, records: list[SessionRecord]) -> None:
+        """End sessions of earlier credentials, also on nodes that still have the earlier configuration."""
+        if not records:
+            return
+        key, outdated, unstamped = await self.key(), [], []
+        for record in records:
+            id_ = record.id
+            if not self._stamps.has_stamp(id_):
+                id_ = (await self.records.fetch_details(id_)).stamped_id or id_
+            if not self._stamps.has_stamp(id_):
+                unstamped.append(record)
+            elif self._stamps.is_own(id_) and not self._stamps.matches(key, id_, record):
+                outdated.append(record)
+        await self.end(*outdated)
+        for record in unstamped:  # of 0.2: they stay open until the next change
+            stamped_id = self._stamps.stamp(key, record.id, record)
+            await self.records.keep_details(record.id, SessionDetails(stamped_id=stamped_id))
 
     async def key(self) -> SessionKey:
         """Return the key with which this cluster signs sessions."""
@@ -117,27 +151,71 @@ class BrowserSessions(Sessions, Lifecycle):
 
     def find(self, proof: bytes) -> Session | None:
         """Return the open session that a header proves, see `proof_of_session`."""
-        if proof.startswith(PROGRAM):
-            sealed: str | None = proof.removeprefix(PROGRAM).decode("latin-1")
-        else:
-            known = _cookies(proof)
-            sealed = known.get(f"{SECURE_PREFIX}{self.cookie}") or known.get(self.cookie)
-        if not sealed or (key := self._known_key()) is None:
-            return None
-        document = key.open("session", sealed)
-        session = Session.of(document) if document is not None else None
-        return session if session and session.ends_s > time.time() and self.records.is_open(session.id) else None
+        carried = self._unseal(proof)
+        return None if carried is None else self._if_open(carried)
 
+    async def resolve(self, carried: Session) -> Session | None:
+        """Return the open session for the content of a cookie, also if another node began it a moment ago.
+
+        Raises:
+            ServiceUnavailableError: the session is not in the cookie, and the cluster does not answer.
+        """
+        found = self._if_open(carried)
+        is_unknown = found is None and carried.source == STORED and self._stored.get(carried.id) is None
+        if is_unknown and self.records.is_open(carried.id):
+            self._keep_stored(await self.records.fetch_details(carried.id))
+            return self._if_open(carried)
+        return found
+
+    @override
     def principal(self, proof: bytes) -> Principal | None:
-        """Return the user of a session that is open, else None."""
         session = self.find(proof)
         return None if session is None else self._principal_of(session)
 
+    @override
+    async def identify(self, proof: bytes) -> Principal | None:
+        carried = self._unseal(proof)
+        session = None if carried is None else await self.resolve(carried)
+        return None if session is None else self._principal_of(session)
+
+    @override
+    def authorization_of(self, cookies: bytes) -> bytes | None:
+        sealed = self._sealed(cookies)
+        return PROGRAM + sealed.encode("latin-1") if sealed else None
+
+    def _sealed(self, proof: bytes) -> str | None:
+        if proof.startswith(PROGRAM):
+            return proof.removeprefix(PROGRAM).decode("latin-1")
+        known = _cookies(proof)
+        return known.get(f"{SECURE_PREFIX}{self.cookie}") or known.get(self.cookie)
+
+    def _unseal(self, proof: bytes) -> Session | None:
+        sealed, key = self._sealed(proof), self._known_key()
+        document = key.open("session", sealed) if sealed and key is not None else None
+        return None if document is None else Session.of(document)
+
+    def _if_open(self, carried: Session) -> Session | None:
+        session: Session | None = carried
+        if carried.source == STORED:
+            session = self._stored.get(carried.id) or self._keep_stored(self.records.details(carried.id))
+        if session is None or session.ends_s <= time.time() or not self.records.is_open(session.id):
+            return None
+        assert self._key is not None, "it has opened the cookie"
+        if self._stamps.has_stamp(session.id):
+            return session if self._stamps.matches(self._key, session.id, session) else None
+        return session  # of 0.2. The start of a node ends it if its credentials have changed
+
+    def _keep_stored(self, details: SessionDetails) -> Session | None:
+        if details.session is None:
+            return None
+        session = Session.of(details.session)
+        return self._stored.keep(session.id, session)
+
+    @override
     def login_url(self, next_url: str, cookies: bytes) -> str:
-        """Return the address of the login page, which leads to another page of the node afterwards."""
-        has_ended = any(name.endswith(self.cookie) for name in _cookies(cookies))
-        query = {"next": next_url} | ({"why": "ended"} if has_ended else {})
-        return f"/login?{urlencode(query)}"
+        why = {"why": "ended"} if any(name.endswith(self.cookie) for name in _cookies(cookies)) else {}
+        query = urlencode({"next": next_url} | why)
+        return f"/login?{query if len(query) <= QUERY_CHARS_MAX else urlencode(why)}"
 
     def of_same_user(self, session: Session | None, name: str) -> list[SessionRecord]:
         """Return the open sessions of the user of a request, the newest first.
@@ -149,29 +227,53 @@ class BrowserSessions(Sessions, Lifecycle):
         subject = session.subject if session is not None else ""
         return [each for each in self.records.of(name) if each.subject == subject]
 
-    async def begin(self, session: Session, client: str) -> str:
+    async def begin(self, session: Session, client: str, details: SessionDetails, *, once: bool = False) -> str:
         """Return the cookie of a new session. Without a majority, the list of open sessions gets it later.
 
+        Args:
+            session: the session. Its id gets a stamp.
+            client: the header ``User-Agent``.
+            details: the part that stays on the nodes.
+            once: whether the id follows from a code, so that the cluster has to confirm that it is new.
+
         Raises:
-            ServiceUnavailableError: too many sessions wait for a majority.
+            LoginRefusedError: the session is too large, or its code was used before.
+            ServiceUnavailableError: the session needs a majority, or too many others wait for one.
         """
         key = await self.key()
+        session = replace(session, id=self._stamps.stamp(key, session.id, session))
+        details = replace(details, session=None if session.fits_cookie else session.to_document())
+        if len(details.to_bytes()) > DETAILS_BYTES_MAX:
+            limit = f"{DETAILS_BYTES_MAX // 1024} KiB"
+            raise LoginRefusedError(f"the groups and attributes of {session.name} exceed {limit}", session.name)
         record = SessionRecord(
             session.id, session.name, time.time(), session.ends_s, client[:CLIENT_CHARS_MAX], False, session.subject
         )
-        await self._record(partial(self.records.begin, record), session)
-        return key.seal("session", session.to_document())
+        if not once and details.session is None:
+            await self._record(partial(self.records.begin, record, details), session)
+        elif not await self.records.begin(record, details):
+            raise LoginRefusedError("the code was already used", session.name)
+        if details.rights:
+            await self.end(*self._with_other_rights(session.subject, details.rights))
+        return key.seal("session", session.to_cookie())
 
-    async def end(self, session: Session | SessionRecord) -> bool:
-        """End a session on all nodes. Return False if the other nodes learn it later, as soon as they have a majority.
+    def _with_other_rights(self, subject: str, rights: str) -> Iterable[SessionRecord]:
+        """Return the sessions of a person that began before the identity provider changed the groups."""
+        known = self.records.of_subject(subject)
+        return [each for each in known if self.records.details(each.id).rights not in ("", rights)]
+
+    async def end(self, *sessions: Session | SessionRecord) -> bool:
+        """End sessions on all nodes. Return False if the other nodes learn it later, as soon as they have a majority.
 
         Raises:
             ServiceUnavailableError: too many sessions wait for a majority.
         """
-        self.records.end_here(session.id)
-        return await self._record(partial(self.records.end, session.id, session.name, session.ends_s), session)
+        for each in sessions:
+            self.records.end_here(each.id)
+        ends = (self._record(partial(self.records.end, each.id, each.name, each.ends_s), each) for each in sessions)
+        return all(await asyncio.gather(*ends))
 
-    async def _record(self, change: Callable[[], Awaitable[None]], session: Session | SessionRecord) -> bool:
+    async def _record(self, change: Callable[[], Awaitable[object]], session: Session | SessionRecord) -> bool:
         """Change the records of all nodes, now or as soon as the cluster can decide. Return whether it is done."""
         try:
             await change()
@@ -182,7 +284,7 @@ class BrowserSessions(Sessions, Lifecycle):
             return False
         return True
 
-    async def _record_later(self, change: Callable[[], Awaitable[None]], until_s: float) -> None:
+    async def _record_later(self, change: Callable[[], Awaitable[object]], until_s: float) -> None:
         while time.time() < until_s:
             await asyncio.sleep(AGAIN_S)
             with suppress(ServiceUnavailableError):

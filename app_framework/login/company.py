@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 from hashlib import sha256
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 from urllib.parse import urlencode
 
+from typing_extensions import override
+
+from app_framework.login.claims import ClaimMapping, merge_user_info
+from app_framework.login.errors import describe_refusal
 from app_framework.login.session import SessionKey, encoded
 from app_framework.security import Authenticator, Credentials, Principal, UnauthenticatedError
 from app_framework.security.properties import OidcProperties, SecurityProperties
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # nodes without the extra `oidc` import this module, too
     from app_framework.login.provider import IdentityProvider
 
-GROUPS_MAX = 500
-SCOPE = "openid profile"
-LOGOUT_EVENT = "http://schemas.openid.net/event/backchannel-logout"
+SCOPES = ("openid", "profile")
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +29,16 @@ class LoginRequest:
 
     url: str  # the address of the provider to which the browser goes
     state: str  # the text that the provider returns with the answer
+
+
+@dataclass(frozen=True, slots=True)
+class CompanyUser:
+    """A person who has logged in at the provider."""
+
+    principal: Principal  # the name and the rights
+    subject: str  # the id of the person at the provider
+    provider_session: str  # the id of the session at the provider; empty if it sends none
+    id_token: str  # the ID token, which the provider wants back at the logout
 
 
 class CompanyLogin:
@@ -44,7 +56,7 @@ class CompanyLogin:
     def __init__(self, provider: IdentityProvider, settings: OidcProperties, security: SecurityProperties) -> None:
         self.provider = provider
         self._settings = settings
-        self._security = security
+        self._mapping = ClaimMapping(settings, security)
 
     async def begin(self, key: SessionKey, callback: str) -> LoginRequest:
         """Return where a browser begins a login.
@@ -54,79 +66,76 @@ class CompanyLogin:
         """
         await self.provider.check_reachable()
         state = secrets.token_urlsafe(24)
+        scopes = [*SCOPES, *(["email"] if self._mapping.uses_email else ()), *self._settings.scopes]
         query = {
             "response_type": "code",
             "client_id": self._settings.client_id,
             "redirect_uri": callback,
-            "scope": " ".join([SCOPE, *self._settings.scopes]),
+            "scope": " ".join(dict.fromkeys(scopes)),
             "state": state,
             "nonce": key.word("nonce", state),
             "code_challenge": encoded(sha256(key.word("verifier", state).encode()).digest()),
             "code_challenge_method": "S256",
         }
-        address = str(await self.provider.address("authorization_endpoint"))
-        return LoginRequest(f"{address}{'&' if '?' in address else '?'}{urlencode(query)}", state)
+        return LoginRequest(with_query(await self.provider.required_address("authorization_endpoint"), query), state)
 
-    async def finish(self, key: SessionKey, callback: str, state: str, code: str) -> tuple[Principal, str]:
-        """Return the person who has logged in, and the person's id at the provider.
+    async def finish(self, key: SessionKey, callback: str, answer: Mapping[str, str]) -> CompanyUser:
+        """Return the person who has logged in.
+
+        Args:
+            key: the key of the sessions.
+            callback: the address to which the provider has sent the browser back.
+            answer: the query of that address. The caller has checked that this browser began its ``state``.
 
         Raises:
             UnauthenticatedError: the answer of the provider is not valid.
             ProviderAwayError: the provider does not answer.
         """
+        if "error" in answer or not answer.get("code"):
+            raise UnauthenticatedError(describe_refusal(answer))
+        await self.provider.check_redirect(answer.get("iss"))
         form = {
             "grant_type": "authorization_code",
-            "code": code,
+            "code": answer["code"],
             "redirect_uri": callback,
-            "code_verifier": key.word("verifier", state),
+            "code_verifier": key.word("verifier", answer["state"]),
         }
-        secret = self._settings.client_secret.get_secret_value()
-        token = await self.provider.exchange(form, self._settings.client_id, secret)
-        claims = await self.provider.claims(token, self._settings.client_id, key.word("nonce", state))
-        return self.principal(claims), str(claims.get("sub"))
+        client_id, secret = self._settings.client_id, self._settings.client_secret.get_secret_value()
+        id_token, access_token = await self.provider.exchange(form, client_id, secret)
+        token = await self.provider.verify(id_token, is_from_provider=True)
+        token.check_id_token(client_id, key.word("nonce", answer["state"]))
+        claims = token.claims
+        if not self._mapping.is_complete(claims):
+            user_info = await self.provider.read_user_info(access_token, client_id)
+            claims = claims if user_info is None else merge_user_info(claims, user_info)
+        return CompanyUser(self._mapping.principal(claims), claims["sub"], str(token.claims.get("sid") or ""), id_token)
 
-    async def logged_out(self, token: str) -> str:
-        """Return the id of the person whose sessions have to end, from a logout token of the provider.
+    async def read_logout_token(self, text: str) -> tuple[str, str]:
+        """Return the ids of the person and of the session that the provider has logged out. One may be empty.
 
         Raises:
             UnauthenticatedError: the token is not a logout token of the provider.
         """
-        claims = await self.provider.claims(token, self._settings.client_id)
-        if LOGOUT_EVENT not in (claims.get("events") or {}) or "nonce" in claims or not claims.get("sub"):
-            raise UnauthenticatedError("a token that is not for a logout")
-        return str(claims["sub"])
+        token = await self.provider.verify(text)
+        token.check_logout_token(self._settings.client_id)
+        return token.claims.get("sub", ""), str(token.claims.get("sid") or "")
 
-    async def logout_url(self, login_page: str) -> str | None:
-        """Return the address at which the provider ends its own session, None if it has none."""
-        address = await self.provider.address("end_session_endpoint")
-        query = {"client_id": self._settings.client_id, "post_logout_redirect_uri": login_page}
-        return address and f"{address}{'&' if '?' in address else '?'}{urlencode(query)}"
+    def logout_form(self, login_page: str, id_token: str) -> dict[str, str]:
+        """Return the parameters with which the provider ends its own session. Sessions of 0.2 have no ID token."""
+        form = {"client_id": self._settings.client_id, "post_logout_redirect_uri": login_page}
+        return form | ({"id_token_hint": id_token} if id_token else {})
 
-    async def of_token(self, token: str) -> Principal:
-        """Return the program or person that a JWT is for.
+    async def of_token(self, text: str) -> Principal:
+        """Return the program or person that an access token is for.
 
         Raises:
             UnauthenticatedError: the token is not valid here.
         """
         if not self._settings.audience:
             raise UnauthenticatedError("a token of the identity provider, without security.oidc.audience")
-        return self.principal(await self.provider.claims(token, self._settings.audience))
-
-    def principal(self, claims: Mapping[str, Any]) -> Principal:
-        """Return the principal that claims describe.
-
-        Raises:
-            UnauthenticatedError: the provider has left out the groups, because there are too many.
-        """
-        name = _claim(claims, self._settings.name_claim) or claims.get("client_id") or claims.get("sub")
-        if self._settings.groups_claim in claims.get("_claim_names", {}):
-            raise UnauthenticatedError(
-                f"a login without groups: the identity provider sent none for {name}, because there are too many."
-                " Administrators can use roles: groups-claim: roles"
-            )
-        groups = _texts(_claim(claims, self._settings.groups_claim))[:GROUPS_MAX]
-        attributes = {attribute: _texts(_claim(claims, attribute)) for attribute in self._settings.attributes}
-        return Principal.of(str(name), self._security.roles_of_groups(groups), groups, attributes)
+        token = await self.provider.verify(text)
+        token.check_access_token(self._settings.audience, self._settings.client_id)
+        return replace(self._mapping.principal(token.claims), expires_s=token.claims["exp"])
 
 
 class CompanyAuthenticator(Authenticator):
@@ -151,18 +160,11 @@ class CompanyAuthenticator(Authenticator):
                 raise
         return await self._company.of_token(token.strip().decode("latin-1"))
 
-
-def _claim(claims: Mapping[str, Any], path: str) -> Any:
-    """Return a claim by its name, or by a dotted path such as ``realm_access.roles``."""
-    if path in claims:
-        return claims[path]
-    found: Any = claims
-    for step in path.split("."):
-        found = found.get(step) if isinstance(found, Mapping) else None
-    return found
+    @override
+    def session_version(self, name: str) -> str:
+        return self.credentials.session_version(name)
 
 
-def _texts(value: object) -> tuple[str, ...]:
-    """Return the texts in a claim, which may be one text or a list."""
-    values: Iterable[object] = value if isinstance(value, list) else [] if value is None else [value]
-    return tuple(str(each) for each in values if isinstance(each, str | int))
+def with_query(address: str, query: Mapping[str, str]) -> str:
+    """Return an address of the provider with further parameters. It may already have some."""
+    return f"{address}{'&' if '?' in address else '?'}{urlencode(query)}"

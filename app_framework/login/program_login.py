@@ -2,7 +2,7 @@
 
 `af login` opens `/login/cli` with the hash of a secret. The person allows it, and the page passes a code to the
 program, which exchanges code and secret for a session of its own. The code is a signed document, so no node has to
-remember it.
+remember it. The id of the new session follows from the code, so the consensus store accepts it only once.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 
 from app_framework.login.browser_sessions import BrowserSessions
+from app_framework.login.errors import LoginRefusedError
 from app_framework.login.forms import read_form
 from app_framework.login.session import Session, encoded
 from app_framework.security import UnauthenticatedError
@@ -51,7 +52,7 @@ async def allow_program(request: Request, sessions: Autowired[BrowserSessions]) 
     port, challenge = form.get("port", "0"), form.get("challenge", "")
     if not (port.isascii() and port.isdecimal() and len(port) <= 5 and int(port) <= PORT_MAX):
         raise UnauthenticatedError("a form that this node did not make")
-    document = {"session": session.to_document(), "challenge": challenge, "until": time.time() + CODE_S}
+    document = {"session": session.to_cookie(), "challenge": challenge, "until": time.time() + CODE_S}
     code = (await sessions.key()).seal(PURPOSE, document)
     if int(port):
         return RedirectResponse(f"http://127.0.0.1:{port}/?{urlencode({'code': code})}", 303)
@@ -68,9 +69,17 @@ async def exchange_code(request: Request, sessions: Autowired[BrowserSessions]) 
         or found["until"] < time.time()
         or not secrets.compare_digest(found["challenge"].encode(), challenge.encode())
     ):
-        raise UnauthenticatedError("a code that is wrong, or older than a minute")
-    session = replace(Session.of(found["session"]), id=secrets.token_hex(12))
-    sealed = await sessions.begin(session, request.headers.get("user-agent", "af"))
+        raise LoginRefusedError("the code is wrong, or older than a minute")
+    carried, ended = Session.of(found["session"]), LoginRefusedError("the session that allowed it has ended")
+    allowing = await sessions.resolve(carried)
+    if allowing is None:
+        raise ended
+    session = replace(allowing, id=sha256(form["code"].encode()).hexdigest()[:24])
+    # It ends with the session at the identity provider, but its own logout leaves the browser logged in.
+    details = replace(await sessions.records.fetch_details(allowing.id), id_token="", replaced=(), stamped_id="")
+    sealed = await sessions.begin(session, request.headers.get("user-agent", "af"), details, once=True)
+    if await sessions.resolve(carried) is None:  # a logout came while the new session was being stored
+        raise ended
     token = PROGRAM.decode().removeprefix("Bearer ") + sealed
     return json_page({"token": token, "name": session.name, "ends": session.ends_s})
 

@@ -1,4 +1,4 @@
-"""The identity provider of a company: OpenID Connect for people, JWT for programs.
+"""The calls to the identity provider of a company.
 
 Its addresses and keys are public, so they are kept in a file. A node that starts while the provider is away still
 recognises tokens that are signed with a known key.
@@ -9,43 +9,44 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import math
 import time
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote, urlsplit
 
 import httpx
-from joserfc import jwt
-from joserfc.errors import JoseError
 from joserfc.jwk import KeySet
 
+from app_framework.background import BackgroundTasks
 from app_framework.disk import replace_file
-from app_framework.errors import ServiceUnavailableError
+from app_framework.login.claims import GOOGLE
+from app_framework.login.errors import ProviderAwayError, describe_refusal
+from app_framework.login.tokens import ProviderToken, signing_keys
 from app_framework.security import UnauthenticatedError
+from app_framework.security.properties import LOOPBACK
 
 _logger = logging.getLogger(__name__)
 
-ALGORITHMS = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA"]
-"""Only signatures with a private key: with a shared secret, everybody who can check a token could make one."""
-CLOCKS_S = 60
-"""The difference between the clocks of this node and the provider that tokens may show."""
 READ_AGAIN_S = 10.0
 """The shortest time between two reads of the keys, whatever tokens arrive."""
 OUTDATED_S = 3600.0
 TIMEOUT_S = 5.0
+KNOWN_KEYS_WAIT_S = 2.0
+"""The time that a token with a known key waits for the hourly read of the keys."""
+WARN_AGAIN_S = 60.0
 ANSWER_CHARS = 300
 """The beginning of an unexpected answer that the log shows."""
-TOKEN_CHARS_MAX = 16_384
 DISCOVERY = "/.well-known/openid-configuration"
-
-
-class ProviderAwayError(ServiceUnavailableError):
-    """Raised when the identity provider does not answer. The log has the reason."""
-
-    def __init__(self, issuer: str, reason: Exception) -> None:
-        super().__init__("The company login does not answer. Try again later.")
-        _logger.warning("the identity provider %s does not answer: %r", issuer, reason)
+ENDPOINTS = ("jwks_uri", "authorization_endpoint", "token_endpoint", "userinfo_endpoint", "end_session_endpoint")
+BASIC, POST = "client_secret_basic", "client_secret_post"
+ENTRA_VERSION_1 = (
+    ". This is a version 1 token of Entra ID: set requestedAccessTokenVersion to 2 in the manifest of the API's app"
+    " registration, and use its application (client) ID as security.oidc.audience"
+)
+_BAD_ANSWER = (httpx.HTTPError, httpx.InvalidURL, ValueError, KeyError, TypeError)
 
 
 class IdentityProvider:
@@ -62,30 +63,43 @@ class IdentityProvider:
         self._client = httpx.AsyncClient(timeout=TIMEOUT_S, trust_env=True)
         self._addresses: Mapping[str, Any] = {}
         self._keys: KeySet | None = None
-        self._read_s = -OUTDATED_S
-        self._reading = asyncio.Lock()
-        with suppress(OSError, ValueError, KeyError, JoseError):
+        self._read_s = self._warned_s = -math.inf
+        self._failure: Exception = ValueError("it was not asked yet")
+        self._tasks = BackgroundTasks("the identity provider")
+        self._reading: asyncio.Task[None] | None = None
+        with suppress(OSError, *_BAD_ANSWER):
             known = json.loads(file.read_text(encoding="utf-8"))
-            if known["addresses"]["issuer"].removesuffix("/") == issuer:
-                self._take(known["addresses"], known["keys"])
+            self._check_addresses(known["addresses"])
+            self._addresses, self._keys = known["addresses"], signing_keys(known["keys"])
 
     async def close(self) -> None:
         """Close the connections."""
+        await self._tasks.stop()
         await self._client.aclose()
 
     async def address(self, name: str) -> str | None:
-        """Return an address of the provider, such as ``authorization_endpoint``; None if it has none.
+        """Return an address of the provider, such as ``end_session_endpoint``; None if it has none.
 
         Raises:
             ProviderAwayError: it is not known yet, and the provider does not answer.
         """
-        if not self._addresses:
-            await self.refresh()
+        await self._read_if_outdated()
         found = self._addresses.get(name)
-        return found if isinstance(found, str) else None
+        return found if isinstance(found, str) and found else None
+
+    async def required_address(self, name: str) -> str:
+        """Return an address without which nobody can log in.
+
+        Raises:
+            ProviderAwayError: the provider does not answer, or has no such address.
+        """
+        found = await self.address(name)
+        if found is None:
+            raise ProviderAwayError(self.issuer, ValueError(f"its configuration has no {name}"))
+        return found
 
     async def check_reachable(self) -> None:
-        """Read the addresses again, so that nobody is sent to a provider that does not answer.
+        """Check that the provider answers, so that nobody is sent to an error page of the browser.
 
         Raises:
             ProviderAwayError: it does not answer.
@@ -95,99 +109,159 @@ class IdentityProvider:
         except httpx.HTTPError as error:
             raise ProviderAwayError(self.issuer, error) from error
 
-    async def refresh(self) -> None:
-        """Read addresses and keys, unless this was done a moment ago.
+    async def check_redirect(self, issuer: str | None) -> None:
+        """Check the parameter ``iss`` with which the browser returns from a login (RFC 9207).
 
         Raises:
-            ProviderAwayError: nothing is known yet, and the provider does not answer.
+            UnauthenticatedError: the answer is that of another provider.
         """
-        async with self._reading:
-            if time.monotonic() - self._read_s < READ_AGAIN_S:
-                return
-            self._read_s = time.monotonic()
-            try:
-                addresses = await self._document(f"{self.issuer}{DISCOVERY}")
-                if addresses["issuer"].removesuffix("/") != self.issuer:
-                    raise ValueError(f"it calls itself {addresses['issuer']!r}, which security.oidc.issuer has to be")
-                keys = await self._document(addresses["jwks_uri"])
-                self._take(addresses, keys)
-            except (httpx.HTTPError, ValueError, KeyError, JoseError) as error:
-                _logger.warning("the identity provider %s gives no keys: %s", self.issuer, error)
-                if not self._addresses:
-                    raise ProviderAwayError(self.issuer, error) from error
-                return
-            self._keep(addresses, keys)
+        await self._read_if_outdated()
+        if issuer is not None or self._addresses.get("authorization_response_iss_parameter_supported") is True:
+            self._check_issuer({"iss": issuer}, "an answer")
 
-    async def claims(self, token: str, audience: str, nonce: str | None = None) -> dict[str, Any]:
-        """Return the claims of a token after checking signature, issuer, audience and time.
+    async def verify(self, text: str, *, is_from_provider: bool = False) -> ProviderToken:
+        """Return a token after checking its issuer and its signature.
+
+        Args:
+            text: the token.
+            is_from_provider: whether the provider itself has just sent it, so that an unknown key must be a new one.
 
         Raises:
-            UnauthenticatedError: the token is not valid here.
+            UnauthenticatedError: the provider has not issued the token.
             ProviderAwayError: no key is known yet, and the provider does not answer.
         """
-        if len(token) > TOKEN_CHARS_MAX:
-            raise UnauthenticatedError("a token that is too long")
-        if self._keys is None or time.monotonic() - self._read_s > OUTDATED_S:
-            await self.refresh()
-        claims = self._signed(token)
-        if claims is None:  # the provider may have a new key
-            await self.refresh()
-            claims = self._signed(token)
-        if claims is None:
-            raise UnauthenticatedError("a token that the identity provider did not sign")
-        wanted: dict[str, Any] = {
-            "iss": {"essential": True, "value": self._addresses["issuer"]},  # some end with a slash
-            "aud": {"essential": True, "value": audience},
-            "exp": {"essential": True},
-        }
-        if nonce is not None:
-            wanted["nonce"] = {"essential": True, "value": nonce}
-        try:
-            jwt.JWTClaimsRegistry(leeway=CLOCKS_S, **wanted).validate(claims)
-        except JoseError as error:
-            raise UnauthenticatedError(f"a token that is not valid here ({error.description or error.error})") from None
-        return claims
+        token = ProviderToken.parse(text)
+        await self._read_if_outdated()
+        self._check_issuer(token.claims, "a token")
+        if not token.is_signed_by(self._keys):
+            await asyncio.wait([self._start_reading(at_once=is_from_provider)])
+            if not token.is_signed_by(self._keys):
+                raise UnauthenticatedError("a token that the identity provider did not sign")
+        return token
 
-    async def exchange(self, form: Mapping[str, str], client_id: str, client_secret: str) -> str:
-        """Exchange the code of a login for an ID token.
+    async def exchange(self, form: Mapping[str, str], client_id: str, client_secret: str) -> tuple[str, str]:
+        """Exchange the code of a login, and return the ID token and the access token.
 
         Raises:
             UnauthenticatedError: the provider refuses the code.
             ProviderAwayError: it does not answer.
         """
-        address = await self.address("token_endpoint")
-        try:
-            answer = await self._client.post(str(address), data=dict(form), auth=(client_id, client_secret))
-            if not answer.headers.get("content-type", "").startswith("application/json"):
-                # The text of a success could contain tokens.
-                shown = repr(answer.text[:ANSWER_CHARS]) if answer.is_error else "which is not JSON"
-                raise ValueError(f"status {answer.status_code}, {shown}")
-            document = answer.json()
-        except (httpx.HTTPError, ValueError) as error:
-            raise ProviderAwayError(self.issuer, error) from error
-        token = document.get("id_token")
-        if answer.status_code != httpx.codes.OK or not isinstance(token, str):
-            raise UnauthenticatedError(f"a login that the identity provider refused: {document.get('error')}")
-        return token
+        address = await self.required_address("token_endpoint")
+        supported = self._addresses.get("token_endpoint_auth_methods_supported") or (BASIC, POST)
+        # A provider that supports both methods may accept only the one with which the client was registered.
+        for method in [each for each in (BASIC, POST) if each in supported] or [BASIC]:
+            status, document = await self._request_tokens(address, form, method, client_id, client_secret)
+            if status != httpx.codes.UNAUTHORIZED and document.get("error") != "invalid_client":
+                break
+        else:
+            raise UnauthenticatedError("the identity provider refuses security.oidc.client-id or client-secret")
+        if status != httpx.codes.OK:
+            raise UnauthenticatedError(describe_refusal(document))
+        id_token, access_token = document.get("id_token"), document.get("access_token")
+        if not isinstance(id_token, str):
+            raise UnauthenticatedError("the identity provider sent no ID token")
+        return id_token, access_token if isinstance(access_token, str) else ""
 
-    def _signed(self, token: str) -> dict[str, Any] | None:
-        """Return the claims of a token, None if no known key has signed it."""
-        if self._keys is None:
+    async def read_user_info(self, access_token: str, client_id: str) -> Mapping[str, Any] | None:
+        """Return the claims of the UserInfo endpoint; None if there is none, or it does not take the token.
+
+        Raises:
+            UnauthenticatedError: the answer is signed, but not valid.
+            ProviderAwayError: the endpoint fails, so that the user would lack groups.
+        """
+        address = await self.address("userinfo_endpoint")
+        if address is None or not access_token:
             return None
         try:
-            return dict(jwt.decode(token, self._keys, algorithms=ALGORITHMS).claims)
-        except (JoseError, ValueError):
-            return None
+            answer = await self._client.get(address, headers={"Authorization": f"Bearer {access_token}"})
+            if answer.is_client_error and answer.status_code not in (408, 429):
+                # Entra ID and AD FS answer so if `scopes` names an API, because the token is then for that API.
+                _logger.warning("%s answers %d, so only the ID token describes the user", address, answer.status_code)
+                return None
+            if not answer.raise_for_status().headers.get("content-type", "").startswith("application/jwt"):
+                return _json_object(answer)
+        except _BAD_ANSWER as error:
+            raise ProviderAwayError(self.issuer, error) from error
+        token = await self.verify(answer.text.strip(), is_from_provider=True)
+        token.check_user_info(client_id)
+        return token.claims
+
+    async def _request_tokens(
+        self, address: str, form: Mapping[str, str], method: str, client_id: str, secret: str
+    ) -> tuple[int, Mapping[str, Any]]:
+        try:
+            if method == BASIC:  # RFC 6749, 2.3.1: both parts are form-encoded first
+                pair = (quote(client_id, safe=""), quote(secret, safe=""))
+                answer = await self._client.post(address, data=form, auth=pair)
+            else:
+                answer = await self._client.post(
+                    address, data={**form, "client_id": client_id, "client_secret": secret}
+                )
+            if answer.status_code == httpx.codes.UNAUTHORIZED and not answer.content:
+                return answer.status_code, {}
+            if answer.is_server_error:
+                raise ValueError(f"status {answer.status_code}, {answer.text[:ANSWER_CHARS]!r}")
+            return answer.status_code, _json_object(answer)
+        except _BAD_ANSWER as error:
+            raise ProviderAwayError(self.issuer, error) from error
+
+    def _check_issuer(self, claims: Mapping[str, Any], what: str) -> None:
+        """Refuse another issuer, and name it in the log, because it is usually a mistake in a registration."""
+        issuer, expected = claims.get("iss"), self._addresses["issuer"]
+        if issuer == expected or (expected == GOOGLE and issuer == "accounts.google.com"):  # both are documented
+            return
+        named = f"of the issuer {issuer[:ANSWER_CHARS]!r}" if isinstance(issuer, str) else "without an issuer"
+        reason = f"{what} {named}, but security.oidc.issuer is {expected!r}"
+        if claims.get("ver") == "1.0" or str(issuer).startswith("https://sts.windows.net/"):
+            reason += ENTRA_VERSION_1
+        if time.monotonic() - self._warned_s > WARN_AGAIN_S:  # anybody can send such tokens
+            self._warned_s = time.monotonic()
+            _logger.warning("refused %s", reason)
+        raise UnauthenticatedError(reason)
+
+    async def _read_if_outdated(self) -> None:
+        """Read addresses and keys at the first use, and then every hour.
+
+        Raises:
+            ProviderAwayError: nothing is known yet, and the provider does not answer.
+        """
+        if not self._addresses:
+            await asyncio.wait([self._start_reading()])
+            if not self._addresses:
+                raise ProviderAwayError(self.issuer, self._failure)
+        elif time.monotonic() - self._read_s > OUTDATED_S:
+            await asyncio.wait([self._start_reading()], timeout=KNOWN_KEYS_WAIT_S)
+
+    def _start_reading(self, *, at_once: bool = False) -> asyncio.Task[None]:
+        """Return the task that reads addresses and keys. All requests share it, and it is not repeated too often."""
+        is_due = at_once or time.monotonic() - self._read_s >= READ_AGAIN_S
+        if self._reading is None or (self._reading.done() and is_due):
+            self._read_s = time.monotonic()
+            self._reading = self._tasks.start(self._read(), "reading the keys")
+        return self._reading
+
+    async def _read(self) -> None:
+        try:
+            addresses = await self._document(f"{self.issuer}{DISCOVERY}")
+            self._check_addresses(addresses)
+            keys = await self._document(addresses["jwks_uri"])
+            self._addresses, self._keys = addresses, signing_keys(keys)
+        except _BAD_ANSWER as error:
+            _logger.warning("the identity provider %s gives no keys: %s", self.issuer, error)
+            self._failure = error
+        else:
+            self._keep(addresses, keys)
+
+    def _check_addresses(self, addresses: Mapping[str, Any]) -> None:
+        if str(addresses["issuer"]).removesuffix("/") != self.issuer:
+            raise ValueError(f"it calls itself {addresses['issuer']!r}, which security.oidc.issuer has to be")
+        for name in filter(addresses.get, ENDPOINTS):
+            parts = urlsplit(str(addresses[name]))
+            if parts.scheme != "https" and not (parts.scheme == "http" and parts.hostname in LOOPBACK):
+                raise ValueError(f"its {name} is {addresses[name]!r}, which has to be an https address")
 
     async def _document(self, address: str) -> dict[str, Any]:
-        answer = (await self._client.get(address)).raise_for_status().json()
-        if not isinstance(answer, dict):
-            raise ValueError(f"{address} is not a JSON object")
-        return answer
-
-    def _take(self, addresses: Mapping[str, Any], keys: Mapping[str, Any]) -> None:
-        known = KeySet.import_key_set({"keys": [dict(key) for key in keys["keys"]]})
-        self._addresses, self._keys = addresses, known
+        return _json_object((await self._client.get(address)).raise_for_status())
 
     def _keep(self, addresses: Mapping[str, Any], keys: Mapping[str, Any]) -> None:
         text = json.dumps({"addresses": addresses, "keys": keys})
@@ -199,3 +273,12 @@ class IdentityProvider:
 
     def __repr__(self) -> str:
         return f"<IdentityProvider {self.issuer}>"
+
+
+def _json_object(answer: httpx.Response) -> dict[str, Any]:
+    with suppress(ValueError):
+        if isinstance(document := answer.json(), dict):
+            return document
+    # The text of a success could contain tokens.
+    shown = repr(answer.text[:ANSWER_CHARS]) if answer.is_error else "which is not a JSON object"
+    raise ValueError(f"{answer.url} answers with status {answer.status_code}, {shown}")

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import secrets
+import json
 import time
 from base64 import b64encode
 from contextlib import suppress
+from hashlib import sha256
 from typing import Annotated
 from urllib.parse import urlencode, urlsplit
 
@@ -15,27 +16,26 @@ from starlette.responses import RedirectResponse, Response
 
 from app_framework.boot import ApplicationContext
 from app_framework.errors import ServiceUnavailableError
-from app_framework.login.browser_sessions import SECURE_PREFIX, BrowserSessions
-from app_framework.login.company import CompanyLogin
+from app_framework.login import browser_state
+from app_framework.login.browser_sessions import BrowserSessions
+from app_framework.login.browser_state import find_session, own_path, set_session_cookie
+from app_framework.login.company import CompanyLogin, CompanyUser, with_query
+from app_framework.login.errors import LoginRefusedError
 from app_framework.login.forms import read_form
 from app_framework.login.program_login import allow_program, ask_for_program, exchange_code
-from app_framework.login.session import COMPANY, COOKIE_CHARS_MAX, USERS, Session
+from app_framework.login.session import COMPANY, USERS, Session
+from app_framework.login.session_records import SessionDetails
 from app_framework.security import Authenticator, Principal, UnauthenticatedError
 from app_framework.security.audit import log_session
-from app_framework.security.sessions import proof_of_session
 from app_framework.web.access import principal_of
-from app_framework.web.autowired import Autowired
-from app_framework.web.pages import json_page, render, with_forms_to
+from app_framework.web.autowired import REQUEST_CONTEXT, Autowired
+from app_framework.web.pages import json_page, redirect, render, with_forms_to
 from app_framework.web.studio.routes import describe_node
 
-BEGUN = "af-login"
-"""The cookie of a login that has begun at the identity provider."""
-BEGUN_S = 600
-ENDED_S = 86_400
-"""The time that browsers keep the cookie of a session after its end, so that the login page can say why it appears."""
-ERROR_CHARS_MAX = 100
-NEXT_CHARS_MAX = 2_000
-START_PAGE = "/studio"
+REPLACED_MAX = 50
+"""The number of earlier sessions of a browser that its logout also ends."""
+LOCATION_CHARS_MAX = 3_000
+"""The longest redirect that leaves room for the other headers behind nginx."""
 REASONS = {
     "ended": "Your session has ended. Log in again to continue.",
     "wrong": "The name or the password is wrong.",
@@ -51,15 +51,16 @@ router.post("/login/token")(exchange_code)
 
 @router.get("/login")
 async def show_login(
+    request: Request,
     sessions: Autowired[BrowserSessions],
-    next: str = START_PAGE,  # noqa: A002
+    next: str = "",  # noqa: A002
     why: str = "",
 ) -> Response:
     """Return the login page."""
     ways = sessions.ways
     return render(
         "login.html",
-        next=own_path(next),
+        next=own_path(request, next),
         why=REASONS.get(why, ""),
         is_wrong=why == "wrong",
         has_users=ways.users,
@@ -79,38 +80,37 @@ async def log_in(
 ) -> Response:
     """Begin a session with a name and a password."""
     form = await read_form(request)
-    name, goal = form.get("name", ""), own_path(form.get("next", START_PAGE))
+    name, goal = form.get("name", ""), own_path(request, form.get("next", ""))
     basic = b"Basic " + b64encode(f"{name}:{form.get('password', '')}".encode())
     try:
         principal = await authenticator.authenticate(basic)
     except UnauthenticatedError as error:
         log_session("refused login", error.name, _client(request), USERS)
-        return RedirectResponse(f"/login?{urlencode({'why': 'wrong', 'next': goal})}", 303)
+        return redirect(request, f"/login?{urlencode({'why': 'wrong', 'next': goal})}")
     return await begin_session(request, sessions, principal, goal)
 
 
 async def begin_session(
-    request: Request,
-    sessions: BrowserSessions,
-    principal: Principal,
-    goal: str,
-    source: str = USERS,
-    subject: str = "",
+    request: Request, sessions: BrowserSessions, principal: Principal, goal: str, user: CompanyUser | None = None
 ) -> Response:
     """Return the redirect that begins a session in the browser."""
+    request.scope[REQUEST_CONTEXT].stop_watching()  # this login may end the session that the request came with
     attributes = {name: tuple(values) for name, values in principal.attributes.items()}
-    ends_s = time.time() + sessions.lifetime_s
-    roles, groups = tuple(sorted(principal.roles)), tuple(sorted(principal.groups))
-    session = Session(principal.name, ends_s, roles, groups, attributes, source, subject=subject)
-    sealed = await sessions.begin(session, request.headers.get("user-agent", ""))
-    if len(sealed) > COOKIE_CHARS_MAX:
-        raise UnauthenticatedError("a user with too many groups or attributes for a session", principal.name)
-    log_session("login", principal.name, _client(request), source)
+    ends_s, groups = time.time() + sessions.lifetime_s, tuple(sorted(principal.groups))
+    earlier = find_session(request, sessions)
+    replaced = (earlier.id, *sessions.records.details(earlier.id).replaced)[:REPLACED_MAX] if earlier else ()
+    if user is None:
+        session = Session(principal.name, ends_s, tuple(sorted(principal.roles)), groups, attributes)
+        details = SessionDetails(replaced=replaced)
+    else:
+        session = Session(principal.name, ends_s, (), groups, attributes, COMPANY, subject=user.subject)
+        rights = json.dumps([groups, sorted((name, sorted(map(str, each))) for name, each in attributes.items())])
+        digest = sha256(rights.encode()).hexdigest()
+        details = SessionDetails(None, user.id_token, user.provider_session, digest, replaced)
+    sealed = await sessions.begin(session, request.headers.get("user-agent", ""), details)
+    log_session("login", principal.name, _client(request), session.source)
     response = RedirectResponse(goal, 303)
-    is_secure = request.url.scheme == "https"
-    name = f"{SECURE_PREFIX if is_secure else ''}{sessions.cookie}"
-    kept_s = int(sessions.lifetime_s) + ENDED_S
-    response.set_cookie(name, sealed, max_age=kept_s, path="/", secure=is_secure, httponly=True, samesite="lax")
+    set_session_cookie(request, response, sessions, sealed)
     return response
 
 
@@ -119,43 +119,31 @@ async def begin_company_login(
     request: Request,
     company: Autowired[CompanyLogin],
     sessions: Autowired[BrowserSessions],
-    next: str = START_PAGE,  # noqa: A002
+    next: str = "",  # noqa: A002
 ) -> Response:
     """Redirect to the identity provider."""
     key = await sessions.key()
-    begun = await company.begin(key, _callback(request))
+    begun = await company.begin(key, _own_url(request, "/login/callback"))
     response = RedirectResponse(begun.url, 303)
-    document = {"state": begun.state, "next": own_path(next), "until": time.time() + BEGUN_S}
-    response.set_cookie(
-        BEGUN, key.seal(BEGUN, document), max_age=BEGUN_S, path="/login", httponly=True, samesite="lax",
-        secure=request.url.scheme == "https",
-    )  # fmt: skip
+    browser_state.remember_login(request, response, key, begun.state, own_path(request, next))
     return response
 
 
 @router.get("/login/callback")
 async def finish_company_login(
-    request: Request,
-    company: Autowired[CompanyLogin],
-    sessions: Autowired[BrowserSessions],
-    state: str = "",
-    code: str = "",
-    error: str = "",
+    request: Request, company: Autowired[CompanyLogin], sessions: Autowired[BrowserSessions], state: str = ""
 ) -> Response:
     """Begin the session of a person whom the identity provider knows."""
     key = await sessions.key()
-    begun = key.open(BEGUN, request.cookies.get(BEGUN, ""))
-    if (
-        begun is None
-        or begun["until"] < time.time()
-        or not secrets.compare_digest(begun["state"].encode(), state.encode())
-    ):
-        raise UnauthenticatedError("a login that this browser did not begin, or too long ago")
-    if error:
-        raise UnauthenticatedError(f"a login that the identity provider refused: {error[:ERROR_CHARS_MAX]}")
-    principal, subject = await company.finish(key, _callback(request), state, code)
-    response = await begin_session(request, sessions, principal, begun["next"], COMPANY, subject)
-    response.delete_cookie(BEGUN, path="/login")
+    goal = browser_state.find_goal(request, key, state)
+    if goal is None:
+        raise LoginRefusedError("this browser did not begin it, or too long ago")
+    try:
+        user = await company.finish(key, _own_url(request, "/login/callback"), request.query_params)
+    except UnauthenticatedError as error:
+        raise LoginRefusedError(error.reason, error.name) from None
+    response = await begin_session(request, sessions, user.principal, own_path(request, goal), user)
+    browser_state.forget_login(request, response, key, state)
     return response
 
 
@@ -163,14 +151,15 @@ async def finish_company_login(
 async def end_company_sessions(
     request: Request, company: Autowired[CompanyLogin], sessions: Autowired[BrowserSessions]
 ) -> Response:
-    """End all sessions of a person, at the request of the identity provider (back-channel logout)."""
-    await sessions.records.end_all(await company.logged_out((await read_form(request)).get("logout_token", "")))
+    """End sessions at the request of the identity provider (back-channel logout)."""
+    named = await company.read_logout_token((await read_form(request)).get("logout_token", ""))
+    records = await sessions.records.of_provider(*named)
+    is_recorded = await sessions.end(*records)
+    for record in records:
+        log_session("logout", record.name, _client(request), COMPANY)
+    if not is_recorded:  # the provider may send it again
+        raise ServiceUnavailableError("The sessions have ended on this node, but the cluster cannot decide now.")
     return Response(headers={"Cache-Control": "no-store"})
-
-
-def _callback(request: Request) -> str:
-    """Return the address to which the provider sends the browser back."""
-    return f"{str(request.base_url).rstrip('/')}/login/callback"
 
 
 @router.post("/logout")
@@ -178,19 +167,41 @@ async def log_out(
     request: Request, sessions: Autowired[BrowserSessions], company: Autowired[CompanyLogin | None]
 ) -> Response:
     """End the session of this browser on all nodes, and that of the identity provider."""
-    goal = "/login?why=done"
-    session = _session(request, sessions)
+    response = redirect(request, "/login?why=done")
+    session = find_session(request, sessions)
     if session is not None:
-        goal = goal if await sessions.end(session) else "/login?why=here"
+        details = sessions.records.details(session.id)
+        if not await sessions.end(session, *filter(None, map(sessions.records.record, details.replaced))):
+            response = redirect(request, "/login?why=here")
         log_session("logout", session.name, _client(request), session.source)
         if company is not None and session.source == COMPANY:
             with suppress(ServiceUnavailableError):
-                await company.provider.check_reachable()
-                goal = await company.logout_url(f"{str(request.base_url).rstrip('/')}/login") or goal
-    response = RedirectResponse(goal, 303)
-    response.delete_cookie(sessions.cookie)
-    response.delete_cookie(f"{SECURE_PREFIX}{sessions.cookie}", secure=True)
+                response = await _log_out_at_provider(request, company, details.id_token) or response
+    browser_state.delete_session_cookie(response, sessions)
     return response
+
+
+async def _log_out_at_provider(request: Request, company: CompanyLogin, id_token: str) -> Response | None:
+    """Return the answer that leads the browser to the logout of the provider; None if it has none."""
+    await company.provider.check_reachable()
+    address = await company.provider.address("end_session_endpoint")
+    if address is None:
+        return None
+    form = company.logout_form(_own_url(request, "/login"), id_token)
+    if len(url := with_query(address, form)) <= LOCATION_CHARS_MAX:
+        return RedirectResponse(url, 303)
+    # An ID token with many groups does not fit into an address. Providers also have to accept a form.
+    return with_forms_to(render("logout.html", address=address, form=form), _site(address))
+
+
+def _own_url(request: Request, path: str) -> str:
+    """Return the address under which the browser reaches a path of this node."""
+    return f"{request.url.scheme}://{request.url.netloc}{request.scope.get('root_path', '')}{path}"
+
+
+def _site(address: str) -> str:
+    parts = urlsplit(address)
+    return f"{parts.scheme}://{parts.netloc}"
 
 
 @router.get("/login/sessions")
@@ -204,7 +215,7 @@ async def show_sessions(
     """Return the page with the user's name, groups and open sessions."""
     principal = principal_of(request)
     assert principal is not None, "the page needs a login"
-    current = _session(request, sessions)
+    current = find_session(request, sessions)
     document = {
         "name": principal.name,
         "roles": sorted(principal.roles),
@@ -225,8 +236,8 @@ async def show_sessions(
     page = render("sessions.html", user=document, node=describe_node(context))
     if company is not None:  # the logout leads to the provider
         with suppress(ServiceUnavailableError):
-            provider = urlsplit(await company.logout_url("") or "")
-            return with_forms_to(page, f"{provider.scheme}://{provider.netloc}") if provider.netloc else page
+            if address := await company.provider.address("end_session_endpoint"):
+                return with_forms_to(page, _site(address))
     return page
 
 
@@ -235,26 +246,10 @@ async def end_session(id_: str, request: Request, sessions: Autowired[BrowserSes
     """End one of the user's sessions on all nodes."""
     principal = principal_of(request)
     assert principal is not None, "the page needs a login"
-    for record in sessions.of_same_user(_session(request, sessions), principal.name):
+    for record in sessions.of_same_user(find_session(request, sessions), principal.name):
         if record.id == id_:
             await sessions.end(record)
-    return RedirectResponse("/login/sessions", 303)
-
-
-def _session(request: Request, sessions: BrowserSessions) -> Session | None:
-    """Return the session of a request, None if it came with a password or a token."""
-    credentials, cookies = (request.headers.get(name, "").encode("latin-1") for name in ("authorization", "cookie"))
-    return sessions.find(proof_of_session(credentials or None, cookies) or b"")
-
-
-def own_path(path: str) -> str:
-    """Return a path of this node as it is, and the start page instead of any other address.
-
-    >>> own_path("/studio/cubes/sales?by=city"), own_path("//evil.example"), own_path("https://evil.example")
-    ('/studio/cubes/sales?by=city', '/studio', '/studio')
-    """
-    is_own = path.startswith("/") and path[1:2] not in ("/", "\\") and path.isprintable() and len(path) < NEXT_CHARS_MAX
-    return path if is_own else START_PAGE
+    return redirect(request, "/login/sessions")
 
 
 def browser_of(user_agent: str) -> str:

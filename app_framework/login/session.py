@@ -19,13 +19,15 @@ from typing import Any
 
 USERS, COMPANY = "users", "company"
 """The sources of sessions: a user of this application, or one of the identity provider."""
-COOKIE_CHARS_MAX = 4_000
-"""The longest cookie that browsers surely keep."""
+STORED = "stored"
+"""The source in a cookie that only has the id of its session, because the session is too large."""
+COOKIE_JSON_MAX = 1_000
+"""The largest session that a cookie contains. By default, nginx allows 4 kB for all headers of an answer."""
 
 
 @dataclass(frozen=True, slots=True)
 class Session:
-    """The login of a person.
+    """The login of a person. Nodes of 0.2 fail on a cookie with further fields, so `SessionDetails` has those.
 
     Args:
         name: the name of the user.
@@ -34,7 +36,7 @@ class Session:
         groups: the groups.
         attributes: the values to which cube rules refer.
         source: ``users`` for a user of this application, ``company`` for one of the identity provider.
-        id: a random text.
+        id: a random text, and since 0.3 a stamp of the credentials, see `SessionStamps`.
         subject: the id of the user at the identity provider. Users of this application have none.
     """
 
@@ -50,6 +52,15 @@ class Session:
     def to_document(self) -> dict[str, Any]:
         """Return the session as a JSON document."""
         return asdict(self)
+
+    @property
+    def fits_cookie(self) -> bool:
+        """Whether the session is small enough to travel in its cookie."""
+        return len(json.dumps(self.to_document(), separators=(",", ":"))) <= COOKIE_JSON_MAX
+
+    def to_cookie(self) -> dict[str, Any]:
+        """Return the document for a cookie: the session, or a reference that nodes of 0.2 take for an expired one."""
+        return (self if self.fits_cookie else Session("", 0, source=STORED, id=self.id)).to_document()
 
     @staticmethod
     def of(document: Mapping[str, Any]) -> Session:

@@ -5,12 +5,16 @@ from __future__ import annotations
 import json
 import secrets
 import time
-from dataclasses import astuple, dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, astuple, dataclass, fields
+from typing import Any
 
 from app_framework.cluster.records import change_record
-from app_framework.cluster.store import FollowedStore
+from app_framework.cluster.store import Entry, FollowedStore
+from app_framework.errors import ServiceUnavailableError
 
 PREFIX = "session"
+DETAILS = "session-details"
 KEY = "session-key"
 KEY_BYTES = 32
 REMOVED_MAX = 100
@@ -19,7 +23,7 @@ REMOVED_MAX = 100
 
 @dataclass(frozen=True, slots=True)
 class SessionRecord:
-    """The record of a session."""
+    """The record of a session. Nodes of 0.2 fail on further fields, so `SessionDetails` has those."""
 
     id: str  # the id of the session
     name: str  # the name of the user
@@ -39,6 +43,28 @@ class SessionRecord:
         return SessionRecord(*json.loads(value))
 
 
+@dataclass(frozen=True, slots=True)
+class SessionDetails:
+    """The part of an open session that is neither in its cookie nor in its record."""
+
+    session: Mapping[str, Any] | None = None  # the whole session, if it is too large for a cookie
+    id_token: str = ""  # the ID token, for the logout at the identity provider
+    provider_session: str = ""  # the id of the session at the identity provider (`sid`)
+    rights: str = ""  # a digest of the groups and attributes that the identity provider has sent
+    replaced: Sequence[str] = ()  # earlier sessions of the same browser, whose tabs may still have connections
+    stamped_id: str = ""  # for a session of 0.2, the id that it would have had since 0.3
+
+    def to_bytes(self) -> bytes:
+        """Return the value for the consensus store."""
+        return json.dumps(asdict(self), separators=(",", ":")).encode()
+
+    @staticmethod
+    def from_bytes(value: bytes) -> SessionDetails:
+        """Return the details in a value of the consensus store, without the fields of later releases."""
+        document = json.loads(value)
+        return SessionDetails(**{f.name: document[f.name] for f in fields(SessionDetails) if f.name in document})
+
+
 class SessionRecords:
     """The records of all sessions of a cluster."""
 
@@ -46,14 +72,15 @@ class SessionRecords:
         self._store = store
         self._ended_before: frozenset[str] | None = None
 
-    async def read(self) -> None:
-        """Read the sessions that have ended. Until then, none is recognised.
+    async def read(self) -> list[SessionRecord]:
+        """Read the sessions that have ended, and return the open ones. Until then, none is recognised.
 
         Raises:
             ServiceUnavailableError: the cluster does not answer.
         """
         records = [SessionRecord.from_bytes(entry.value) for entry in await self._store.entries(PREFIX)]
         self._ended_before = frozenset(each.id for each in records if each.is_ended)
+        return [each for each in records if not each.is_ended and each.ends_s > time.time()]
 
     def is_open(self, id_: str) -> bool:
         """Return whether a session has not been ended by somebody. This does not wait for other nodes."""
@@ -79,26 +106,73 @@ class SessionRecords:
         assert entry is not None, "the key is never deleted"
         return entry.value
 
-    async def begin(self, record: SessionRecord) -> None:
-        """Add a session, unless it has ended meanwhile, and remove outdated records."""
-        await change_record(
-            self._store, _key(record.id), lambda known: record.to_bytes() if known is None else known.value
-        )
+    def record(self, id_: str) -> SessionRecord | None:
+        """Return the record of a session as this node knows it."""
+        return next(iter(self._known(_key(id_))), None)
+
+    def details(self, id_: str) -> SessionDetails:
+        """Return the details of a session as this node knows them. They are empty if there are none."""
+        return _details(next(iter(self._store.known(_details_key(id_))), None))
+
+    async def fetch_details(self, id_: str) -> SessionDetails:
+        """Return the details of a session that another node may have begun a moment ago.
+
+        Raises:
+            ServiceUnavailableError: the cluster does not answer.
+        """
+        return _details((await self._store.read([_details_key(id_)]))[0])
+
+    def of_subject(self, subject: str) -> list[SessionRecord]:
+        """Return the open sessions of a user of the identity provider."""
+        return [each for each in self._known() if each.subject == subject and not each.is_ended]
+
+    async def of_provider(self, subject: str, provider_session: str) -> list[SessionRecord]:
+        """Return the open sessions that a logout token names, by the user, the session at the provider, or both."""
+        try:
+            entries: Sequence[Entry] = await self._store.entries(PREFIX)
+            more: Sequence[Entry] = await self._store.entries(DETAILS)
+        except ServiceUnavailableError:
+            entries, more = self._store.known(PREFIX), self._store.known(DETAILS)
+        details = {entry.key: entry for entry in more}
+
+        def is_named(record: SessionRecord) -> bool:
+            if record.is_ended or not record.subject or subject not in ("", record.subject):
+                return False
+            own = _details(details.get(_details_key(record.id))).provider_session
+            return own == provider_session if own and provider_session else bool(subject)
+
+        return list(filter(is_named, (SessionRecord.from_bytes(entry.value) for entry in entries)))
+
+    async def begin(self, record: SessionRecord, details: SessionDetails) -> bool:
+        """Add a session, and remove outdated records. Return False if the id was used before, or has ended."""
+        value = record.to_bytes()
+        entry = await change_record(self._store, _key(record.id), lambda known: known.value if known else value)
+        if entry is None or entry.value != value:
+            return False
+        if details != SessionDetails():
+            await self.keep_details(record.id, details)
         now_s = time.time()
         outdated = [each.id for each in self._known() if each.ends_s < now_s]
         for id_ in outdated[:REMOVED_MAX]:
+            await change_record(self._store, _details_key(id_), lambda _: None)
             await change_record(self._store, _key(id_), lambda _: None)
+        return True
+
+    async def keep_details(self, id_: str, details: SessionDetails) -> None:
+        """Store the details of a session, unless it already has some."""
+        await change_record(self._store, _details_key(id_), lambda known: known.value if known else details.to_bytes())
+
+    async def remove_stray_details(self) -> None:
+        """Remove the details of sessions that nodes of 0.2 have ended or removed."""
+        keys = [entry.key for entry in await self._store.entries(DETAILS)]  # first, because they are written last
+        records = [SessionRecord.from_bytes(entry.value) for entry in await self._store.entries(PREFIX)]
+        for key in set(keys) - {_details_key(each.id) for each in records if not each.is_ended}:
+            await change_record(self._store, key, lambda _: None)
 
     def end_here(self, id_: str) -> None:
         """End a session on this node only."""
         if self._ended_before is not None:
             self._ended_before |= {id_}
-
-    async def end_all(self, subject: str) -> None:
-        """End all sessions of a user of the identity provider, whose account was closed there."""
-        for record in self._known():
-            if record.subject == subject and not record.is_ended:
-                await self.end(record.id, record.name, record.ends_s)
 
     async def end(self, id_: str, name: str, ends_s: float) -> None:
         """End a session on all nodes.
@@ -108,10 +182,19 @@ class SessionRecords:
         """
         record = SessionRecord(id_, name, time.time(), ends_s, is_ended=True)
         await change_record(self._store, _key(id_), lambda _: record.to_bytes())
+        await change_record(self._store, _details_key(id_), lambda _: None)
 
     def _known(self, prefix: str = PREFIX) -> list[SessionRecord]:
         """Return the records as this node last knew them."""
         return [SessionRecord.from_bytes(entry.value) for entry in self._store.known(prefix)]
+
+
+def _details(entry: Entry | None) -> SessionDetails:
+    return SessionDetails() if entry is None else SessionDetails.from_bytes(entry.value)
+
+
+def _details_key(id_: str) -> str:
+    return f"{DETAILS}.{id_}"
 
 
 def _key(id_: str) -> str:

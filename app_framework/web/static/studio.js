@@ -60,6 +60,7 @@ const look = async () => {
   waiting = setTimeout(look, AGAIN_MS);
 };
 if (location.pathname === addressOfPath("/login/done")) announceLogin();
+document.querySelector("form[data-submit]")?.submit();
 if (document.querySelector("[data-status]")) {
   look();
   document.addEventListener("visibilitychange", () => document.hidden || look());

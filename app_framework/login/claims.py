@@ -1,0 +1,127 @@
+"""Converts the claims of the identity provider to a user of this application."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from app_framework.security import Principal, UnauthenticatedError
+from app_framework.security.cube_rules import EVERYBODY
+from app_framework.security.properties import OidcProperties, SecurityProperties
+
+GOOGLE = "https://accounts.google.com"
+EMAIL = "email"
+VERIFIED = ("email_verified", "xms_edov")
+"""The claims that say whether the provider has verified the email address. The second is that of Entra ID."""
+
+
+class ClaimMapping:
+    """Finds the name, the groups and the attributes of a user in claims.
+
+    Args:
+        settings: the names of the claims, and the allowed domains.
+        security: the roles of groups.
+    """
+
+    def __init__(self, settings: OidcProperties, security: SecurityProperties) -> None:
+        self._settings = settings
+        self._security = security
+        self._domains = frozenset(settings.allowed_domains) - {EVERYBODY}
+        self._needed = {settings.name_claim, settings.groups_claim, *settings.attributes}
+        if self._domains or EMAIL in self._needed:
+            self._needed |= {EMAIL, VERIFIED[0]}
+
+    @property
+    def uses_email(self) -> bool:
+        """Whether the email address decides who a user is, or what a user may see."""
+        return EMAIL in self._needed
+
+    def is_complete(self, claims: Mapping[str, Any]) -> bool:
+        """Return whether the claims have everything that the configuration names."""
+        return all(_claim(claims, name) is not None for name in self._needed)
+
+    def principal(self, claims: Mapping[str, Any]) -> Principal:
+        """Return the user that claims describe.
+
+        Raises:
+            UnauthenticatedError: the user may not log in, or would lack some groups or attributes.
+        """
+        settings = self._settings
+        names = (_claim(claims, each) for each in (settings.name_claim, "client_id", "sub", "azp"))
+        name = next((str(each) for each in names if each), None)
+        if name is None:
+            raise UnauthenticatedError("a token that names neither a user nor a client")
+        self._check_email(claims, name)
+        groups = _values(claims, settings.groups_claim, name)
+        attributes = {attribute: _values(claims, attribute, name) for attribute in settings.attributes}
+        return Principal.of(name, self._security.roles_of_groups(groups), groups, attributes)
+
+    def _check_email(self, claims: Mapping[str, Any], name: str) -> None:
+        """Refuse an address that anybody could have typed in, and one of another domain."""
+        is_google = self._settings.issuer == GOOGLE
+        # Some providers send "true" and "false" as text.
+        verified = next((str(claims[each]).lower() == "true" for each in VERIFIED if each in claims), None)
+        if verified is False and (self.uses_email or is_google):
+            raise UnauthenticatedError(f"the identity provider has not verified the email address of {name}", name)
+        if not self._domains:
+            return
+        allowed = "security.oidc.allowed-domains"
+        if not verified or "@" not in str(claims.get(EMAIL)):
+            raise UnauthenticatedError(f"{name} has no verified email address, which {allowed} requires", name)
+        if is_google and not claims.get("hd"):  # anybody who once had a company address can keep it for Google
+            raise UnauthenticatedError(f"{name} has a private Google account, which {allowed} excludes", name)
+        for domain in (str(claims[EMAIL]).rpartition("@")[2], *([str(claims["hd"])] if claims.get("hd") else ())):
+            if not domain.isascii() or domain.lower() not in self._domains:
+                raise UnauthenticatedError(f"the domain {domain!r} of {name} is not in {allowed}", name)
+
+
+def merge_user_info(id_token: Mapping[str, Any], user_info: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the claims of an ID token, completed by those of the UserInfo endpoint.
+
+    Raises:
+        UnauthenticatedError: they describe different users (OpenID Connect Core, 5.3.2).
+    """
+    if user_info.get("sub") != id_token["sub"]:
+        raise UnauthenticatedError("the UserInfo endpoint describes another user than the ID token")
+    signed = {name: value for name, value in id_token.items() if value is not None}
+    if signed.get(EMAIL, user_info.get(EMAIL)) != user_info.get(EMAIL):  # it has verified another address
+        user_info = {name: value for name, value in user_info.items() if name not in VERIFIED}
+    elif EMAIL not in signed:
+        signed = {name: value for name, value in signed.items() if name not in VERIFIED}
+    return _merged(signed, user_info)
+
+
+def _merged(first: Mapping[str, Any], second: Mapping[str, Any]) -> dict[str, Any]:
+    """Merge objects such as ``resource_access`` field by field. The first one takes precedence."""
+    nested = {name for name in first if isinstance(first[name], dict) and isinstance(second.get(name), dict)}
+    return {**second, **first, **{name: _merged(first[name], second[name]) for name in nested}}
+
+
+def _claim(claims: Mapping[str, Any], path: str) -> Any:
+    """Return a claim by its name, or by a dotted path such as ``realm_access.roles``."""
+    if path in claims:
+        return claims[path]
+    found: Any = claims
+    for step in path.split("."):
+        found = found.get(step) if isinstance(found, Mapping) else None
+    return found
+
+
+def _values(claims: Mapping[str, Any], path: str, name: str) -> tuple[str, ...]:
+    """Return the texts in a claim: one value, a list, or the keys of an object, as ZITADEL sends roles.
+
+    Raises:
+        UnauthenticatedError: some of them would be lost.
+    """
+    found, elsewhere = _claim(claims, path), claims.get("_claim_names")
+    is_elsewhere = (isinstance(elsewhere, dict) and path in elsewhere) or (path == "groups" and claims.get("hasgroups"))
+    if is_elsewhere and not found:
+        raise UnauthenticatedError(
+            f"the identity provider sent no {path} for {name}, because there are too many."
+            " Administrators can use roles: groups-claim: roles",
+            name,
+        )
+    values = list(found) if isinstance(found, list | dict) else [found]
+    if any(isinstance(each, list | dict) for each in values):
+        raise UnauthenticatedError(f"the claim {path!r} of {name} has objects or lists instead of names", name)
+    return tuple(str(each) for each in values if each is not None)

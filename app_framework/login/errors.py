@@ -1,0 +1,39 @@
+"""The errors of the company login."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from typing import Any
+
+from app_framework.errors import ServiceUnavailableError
+from app_framework.security import UnauthenticatedError
+
+_logger = logging.getLogger(__name__)
+
+REASON_CHARS_MAX = 300
+
+
+class LoginRefusedError(UnauthenticatedError):
+    """Raised when a login in the browser fails. The message is for a person, who cannot send other credentials."""
+
+    def __str__(self) -> str:
+        return f"The login failed: {self.reason}. Try again, or ask the administrators of this application."
+
+
+class ProviderAwayError(ServiceUnavailableError):
+    """Raised when the identity provider does not answer. The log has the reason."""
+
+    def __init__(self, issuer: str, reason: Exception) -> None:
+        super().__init__("The company login does not answer. Try again later.")
+        _logger.warning("the identity provider %s does not answer: %r", issuer, reason)
+
+
+def describe_refusal(answer: Mapping[str, Any]) -> str:
+    """Return the reason in an error response of the provider (RFC 6749, 4.1.2.1 and 5.2).
+
+    >>> describe_refusal({"error": "access_denied", "error_description": "Not assigned"})
+    'the identity provider refused it (access_denied: Not assigned)'
+    """
+    said = ": ".join(str(answer[name]) for name in ("error", "error_description") if answer.get(name))
+    return f"the identity provider refused it ({' '.join(said.split())[:REASON_CHARS_MAX] or 'without a reason'})"
