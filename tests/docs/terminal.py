@@ -24,6 +24,7 @@ READ_AGAIN_S = 0.25
 END = "=== the command has ended ==="
 
 _NODE = re.compile(r"(?:\w+=\S* )*af (?P<kind>run|open|node start|witness)\b(?!.*--help)")
+_PORT = re.compile(r"--port (\d+)")
 _READS = re.compile(r".*\baf (cluster status|shell|query)\b|curl (?!.*( -X | -d | --json ))", re.DOTALL)
 _READS_LOG = re.compile(r"grep .*\.log$")
 _KILLS = re.compile(r"\bkill -(9|KILL)\b")
@@ -126,7 +127,9 @@ class Terminal:
         where it shows none, the node is to end by itself, and its exit code is the shell's ``$?``.
         """
         nodes = self._run if is_run else self._cluster
-        if is_run and (wrong := _stopped(self._run)):
+        port = _PORT.search(command)
+        needs_its_port = port and any(f":{port[1]} " in each.printed for each in self._run)
+        if (is_run or needs_its_port) and (wrong := _stopped(self._run)):
             return wrong
         for earlier in self._cluster:
             if earlier.command == command:  # typed again into the same terminal, when the prompt is back there
