@@ -22,7 +22,7 @@ from app_framework.database.rows import ArrowBatch, Row
 from app_framework.database.sql import quote
 from app_framework.errors import near_matches
 from app_framework.olap.cells import ConditionWriter
-from app_framework.olap.cellset import csv_text, in_time_zones, value_text
+from app_framework.olap.cellset import csv_text, in_time_zones, spreadsheet_value, value_text
 from app_framework.olap.cuboids import Cuboid
 from app_framework.olap.dimension import Join, JoinTree, Path
 from app_framework.olap.errors import (
@@ -328,16 +328,20 @@ class RowSet:
         """Yield the rows as Arrow in the engine's types. `app_framework.olap.arrow` converts them for answers."""
         return self._stream.arrow(self._statement.text, self._statement.parameters, BATCH_ROWS)
 
-    def csv_pieces(self) -> Iterator[str]:
-        """Yield the rows as CSV. Null is empty."""
-        yield csv_text([[column.name for column in self.columns]])
+    def csv_pieces(self, *, for_spreadsheet: bool = False) -> Iterator[str]:
+        """Yield the rows as CSV. Null is empty. For a spreadsheet, text that begins like a formula is defused."""
+
+        def write(rows: Sequence[Sequence[object]]) -> str:
+            return csv_text([[*map(spreadsheet_value, row)] for row in rows] if for_spreadsheet else rows)
+
+        yield write([[column.name for column in self.columns]])
         as_text = [
             position
             for position, column in enumerate(self.columns)
             if column.type.startswith(_TEXT_TYPES) or column.type.endswith("[]")
         ]
         for rows in self.pieces():
-            yield csv_text(_as_text(rows, as_text))
+            yield write(_as_text(rows, as_text))
 
     def head(self) -> dict[str, object]:
         """Return the JSON document of the answer without its rows."""

@@ -87,8 +87,8 @@ def _parse(part: str) -> tuple[str, float]:
         if name == "q":
             with suppress(ValueError):
                 quality = min(max(float(value), 0.0), 1.0)
-        elif (name, value.strip('"')) == ("numbers", "text"):
-            media_range += "; numbers=text"  # the only parameter that changes an answer
+        elif name in ("numbers", "formulas") and value.strip('"') == "text":
+            media_range += f"; {name}=text"  # the only parameters that change an answer
     return media_range, quality
 
 

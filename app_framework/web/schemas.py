@@ -189,7 +189,7 @@ CUBE_PARAMETERS = [
         "name": query_address.FORMAT,
         "in": "query",
         "schema": TEXT,
-        "description": "`json`, `csv`, `arrow` or `xlsx`. Without it, `Accept` decides.",
+        "description": "`json`, `csv`, `spreadsheet-csv`, `arrow` or `xlsx`. Without it, `Accept` decides.",
     },
 ]
 DOCUMENT_PARAMETERS = _parameters(

@@ -58,8 +58,10 @@ _logger = logging.getLogger(__name__)
 
 JSON_TEXTS = "application/json; numbers=text"
 """The media type of JSON in which numbers are texts if a browser would round them."""
-FORMS = (JSON, ARROW, CSV, JSON_TEXTS, XLSX)
-FORMATS = {"json": JSON, "csv": CSV, "arrow": ARROW, "xlsx": XLSX}
+SPREADSHEET_CSV = "text/csv; formulas=text"
+"""The media type of CSV in which text that a spreadsheet would run as a formula begins with an apostrophe."""
+FORMS = (JSON, ARROW, CSV, JSON_TEXTS, XLSX, SPREADSHEET_CSV)
+FORMATS = {"json": JSON, "csv": CSV, "spreadsheet-csv": SPREADSHEET_CSV, "arrow": ARROW, "xlsx": XLSX}
 """The media types by the names that an address has for them."""
 MEMBERS_MAX = 10_000
 MISSING_CHARS_MAX = 4_000
@@ -70,7 +72,7 @@ QUERY_CODES = ("INVALID_QUERY", "UNKNOWN_MEASURE", "UNKNOWN_LEVEL", "UNKNOWN_BRA
 _ROWS_CODES = tuple(code for code in QUERY_CODES if code != "UNKNOWN_MEASURE")
 
 
-_FORMATS = {ARROW: BINARY, CSV: TEXT, XLSX: BINARY}
+_FORMATS = {ARROW: BINARY, CSV: TEXT, SPREADSHEET_CSV: TEXT, XLSX: BINARY}
 _ROW_HEADERS = {
     "X-Cube": "The cube, percent-encoded (all but JSON).",
     "X-Versions": "The data version of each node that was read, as JSON (all but JSON).",
@@ -368,7 +370,8 @@ async def rows_response(rows: RowSet, media_type: str, name: str) -> Response:
     if media_type in (JSON, JSON_TEXTS):
         written = row_pieces(rows.head(), rows.pieces(), as_texts=media_type == JSON_TEXTS)
         return PulledResponse(written, rows.close, media_type=media_type)
-    pieces = arrow.row_pieces(rows) if media_type == ARROW else rows.csv_pieces()
+    for_spreadsheet = media_type == SPREADSHEET_CSV
+    pieces = arrow.row_pieces(rows) if media_type == ARROW else rows.csv_pieces(for_spreadsheet=for_spreadsheet)
     return PulledResponse(pieces, rows.close, media_type=media_type, headers=_row_headers(rows))
 
 
@@ -391,7 +394,10 @@ async def _compute(parsed: ParsedQuery) -> EncodedAnswer:
     # If the data cubes of a query cube changed during the query, the answer belongs to no known state.
     tag = None if cells.partial or parsed.cube.fingerprint != model else parsed.tag_at(cells.versions)
     media_type = parsed.media_type
-    headers = {**(_headers(cells) if media_type in (CSV, XLSX) else {}), **(tag_headers(tag) if tag else {})}
+    headers = {
+        **(_headers(cells) if media_type in (CSV, SPREADSHEET_CSV, XLSX) else {}),
+        **(tag_headers(tag) if tag else {}),
+    }
     if media_type == XLSX:
         headers |= _file_name(f"{cells.cube}.xlsx")
         body = await asyncio.to_thread(workbook_of, cells)
@@ -399,8 +405,9 @@ async def _compute(parsed: ParsedQuery) -> EncodedAnswer:
         return EncodedAnswer(body, media_type, key=tag, response=response, is_reusable=tag is not None, rows=len(cells))
     if len(cells) > rows_at_once(len(cells.columns)) or cells.partial:
         return EncodedAnswer(b"", media_type, headers, tag, cells, rows=len(cells))
-    if media_type == CSV:
-        body = (await asyncio.to_thread(cells.to_csv)).encode()
+    if media_type in (CSV, SPREADSHEET_CSV):
+        pieces = cells.csv_pieces(for_spreadsheet=media_type == SPREADSHEET_CSV)
+        body = (await asyncio.to_thread("".join, pieces)).encode()
     else:
         body = dump_answer(cells.to_dict(), as_texts=media_type == JSON_TEXTS)
     response = Response(body, headers=headers, media_type=media_type)
@@ -418,9 +425,10 @@ def _response_of(answer: EncodedAnswer) -> Response:
     assert answer.cells is not None, "an answer is encoded, or there to be encoded"
     cells = answer.cells
     rows_each = rows_at_once(len(cells.columns))
-    if answer.media_type == CSV:
-        csv = cells.csv_pieces(rows_each)  # a synchronous iterator, which runs in a thread
-        return StreamingResponse(csv, headers=answer.headers, media_type=CSV)
+    if answer.media_type in (CSV, SPREADSHEET_CSV):
+        # A synchronous iterator, which runs in a thread.
+        csv = cells.csv_pieces(rows_each, for_spreadsheet=answer.media_type == SPREADSHEET_CSV)
+        return StreamingResponse(csv, headers=answer.headers, media_type=answer.media_type)
     pieces = stream_answer(cells.to_dict(), rows_each, as_texts=answer.media_type == JSON_TEXTS)
     return StreamingResponse(pieces, headers=answer.headers, media_type=answer.media_type)
 
