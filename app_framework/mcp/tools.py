@@ -15,6 +15,7 @@ from app_framework.errors import near_matches
 from app_framework.mcp.arguments import checked, tool
 from app_framework.olap import CubeQuery, Manager
 from app_framework.olap.change_explanation import ChangeQuestion, explain_change
+from app_framework.security.data_use import DataUse
 from app_framework.web.access import AccessCheck
 from app_framework.web.studio.perspective_layout import named_levels
 from app_framework.web.studio.section import widest_first
@@ -85,6 +86,15 @@ TOOLS = (
         required=["cube", "measure", "from", "to"],
     ),
 )
+
+TOOL_DATA: Mapping[str, DataUse] = {
+    "list_cubes": DataUse.READS_NAMES,
+    "describe_cube": DataUse.READS_CUBES,
+    "find_members": DataUse.READS_CUBES,
+    "query_cube": DataUse.READS_CUBES,
+    "explain_change": DataUse.READS_CUBES,
+}
+"""The data that each tool reads. A test calls every tool as a restricted user, and fails for one that is missing."""
 
 
 class CubeTools:

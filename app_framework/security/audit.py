@@ -1,4 +1,4 @@
-"""Writes a log line for every login, every read of cubes with rules, and every request that is refused or administers.
+"""Writes a log line for logins, reads of cubes with rules, changes of data, refusals and administrative requests.
 
 The logger is ``app_framework.audit``. Refusals are warnings, all other lines have the level INFO. No line contains a
 secret: members in filters, headers and bodies are left out, and so are names of users that do not exist.
@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from app_framework.security.access_rules import READS, AccessRules
+from app_framework.security.data_use import find_route
 from app_framework.security.principal import Role
 
 logger = logging.getLogger("app_framework.audit")
@@ -38,20 +39,36 @@ class AuditedRead:
 
 
 class Audit:
-    """Logs refused requests and administrative requests.
+    """Logs reads, writes, refused requests and administrative requests.
 
     Args:
         doors: the access rules, which identify administrative requests.
         cubes: the names of the cubes whose reads are logged; None for all cubes.
+        writes: whether changes of data are logged.
     """
 
-    def __init__(self, doors: AccessRules | None = None, cubes: Collection[str] | None = ()) -> None:
+    def __init__(
+        self, doors: AccessRules | None = None, cubes: Collection[str] | None = (), *, writes: bool = True
+    ) -> None:
+        self._writes = writes
         self._rules = doors or AccessRules()
         self._cubes = cubes
 
     def administers(self, method: str, path: str) -> bool:
         """Return whether a request changes the node itself. Requests that only read do not."""
         return method not in READS and self._rules.needs(method, path) is Role.ADMIN
+
+    def logs_write(self, method: str, path: str) -> bool:
+        """Return whether a request is logged as a write, because its route declares that it changes data."""
+        route = find_route(method, path) if self._writes else None
+        return route is not None and route.use.changes
+
+    def wrote(
+        self, who: str, source: str, method: str, path: str, status: int, facts: Mapping[str, object] | None = None
+    ) -> None:
+        """Log a request that changes data, with facts such as its number of rows. See `refused` for the others."""
+        more = "".join(f" {name}={_word(str(value))}" for name, value in (facts or {}).items())
+        logger.info("%s%s", _line("write", who, source, method, path, status, ""), more)
 
     def refused(self, who: str, source: str, method: str, path: str, status: int, reason: str) -> None:
         """Log a refused request.

@@ -227,7 +227,9 @@ HEALTH_COMPONENTS: Mapping[str, DataUse] = {
     ),
     "cubes": DataUse.READS_CUBES,
     # Their details have names, row counts, and errors that quote rows.
-    **dict.fromkeys(("backup", "distribution", "documents", "feeds", "sqlTables"), DataUse.READS_EVERYTHING),
+    **dict.fromkeys(
+        ("backgroundTasks", "backup", "distribution", "documents", "feeds", "sqlTables"), DataUse.READS_EVERYTHING
+    ),
 }
 """The details of the framework's health components by name."""
 

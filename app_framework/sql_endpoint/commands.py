@@ -11,6 +11,7 @@ from types import MappingProxyType
 
 import pyarrow as pa
 
+from app_framework.security.data_use import DataUse
 from app_framework.sql_endpoint.copy_format import CopyFormat
 from app_framework.sql_endpoint.errors import (
     NO_TRANSACTION,
@@ -37,6 +38,23 @@ _WRITES = frozenset(
     }
 )
 
+STATEMENT_DATA: Mapping[str, DataUse] = MappingProxyType(
+    {
+        **dict.fromkeys(
+            (
+                *("BEGIN", "START", "COMMIT", "END", "ROLLBACK", "ABORT", "SAVEPOINT", "RELEASE", "SET", "RESET"),
+                *("SHOW", "DISCARD", "DEALLOCATE", "CLOSE", "LISTEN", "UNLISTEN"),
+            ),
+            DataUse.NOTHING,
+        ),
+        **dict.fromkeys(
+            (*_QUERIES, "EXPLAIN", "COPY", "PREPARE", "EXECUTE", "DECLARE", "FETCH", "MOVE"), DataUse.READS_CUBES
+        ),
+        **dict.fromkeys(_WRITES, DataUse.CHANGES_EVERYTHING),
+    }
+)
+"""The data that statements use, by their first word. They read only the user's part of cubes; changes are refused."""
+
 
 async def read_command(session: SqlSession, text: SqlText, parameters: Sequence[int] = ()) -> ParsedCommand:
     """Return the command of a statement.
@@ -53,7 +71,7 @@ async def read_command(session: SqlSession, text: SqlText, parameters: Sequence[
     if word in SESSION_COMMANDS:
         return SESSION_COMMANDS[word](session, text)
     session.check_transaction()
-    if word in _WRITES:
+    if STATEMENT_DATA.get(word, DataUse.NOTHING).changes:
         raise _read_only(word)
     return await _READERS.get(word, _query)(session, text, parameters)
 

@@ -23,6 +23,7 @@ from app_framework.web.autowired import REQUEST_CONTEXT
 if TYPE_CHECKING:
     from starlette.requests import HTTPConnection
 
+    from app_framework.errors import NoSuchNameError
     from app_framework.olap import CubeQuery
     from app_framework.olap.drillthrough import Drillthrough
     from app_framework.security.audit import Audit
@@ -99,6 +100,13 @@ class AccessCheck:
         """Refuse a request of a restricted user to an actuator endpoint that describes all data."""
         if ENDPOINTS.get(endpoint) is DataUse.READS_EVERYTHING:
             self._protected.check_endpoint(self._principal, method, path, endpoint)
+
+    def limit_suggestions(self, error: NoSuchNameError, method: str, path: str) -> None:
+        """Remove the names that the sender may not use from the near matches of a wrong name in the path."""
+        steps = path.split("/")
+        if error.name in steps:
+            paths = {name: "/".join(name if step == error.name else step for step in steps) for name in error.near}
+            error.near = tuple(name for name, meant in paths.items() if self.allows(method, meant))
 
     def sees_cube(self, cube: str) -> bool:
         """Return whether a cube exists for the sender."""
@@ -178,6 +186,12 @@ def access_of(connection: HTTPConnection) -> AccessCheck:
 def _path(connection: HTTPConnection) -> str:
     """Return the path percent-encoded, as other lines of the audit log have it."""
     return quote(connection.scope.get("path", ""))
+
+
+def note_write(connection: HTTPConnection, **facts: object) -> None:
+    """Add facts about a change of data, such as the number of rows, to the line of a request in the audit log."""
+    context: RequestContext = connection.scope[REQUEST_CONTEXT]
+    context.written = facts
 
 
 def principal_of(connection: HTTPConnection) -> Principal | None:

@@ -31,7 +31,7 @@ from app_framework.boot import ApplicationContext, RequestScope
 from app_framework.boot.deferred_calls import CURRENT_WORK
 from app_framework.boot.failure import raised_at
 from app_framework.boot.management.log_context import request_log_context, reset_request_log_context
-from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
+from app_framework.errors import FrameworkError, NoSuchNameError, ServiceUnavailableError, UserError
 from app_framework.messaging.trace import with_traceparent
 from app_framework.security import (
     ANYONE,
@@ -46,6 +46,7 @@ from app_framework.security.access_rules import WEBSOCKET
 from app_framework.security.audit import REFUSALS, AuditedRead
 from app_framework.security.login_watch import LoginWatch
 from app_framework.security.sessions import Sessions, admit
+from app_framework.web.access import AccessCheck
 from app_framework.web.autowired import REQUEST_CONTEXT, HandlerComponents
 from app_framework.web.errors import (
     BodyTooLargeError,
@@ -191,6 +192,7 @@ class RequestContext:
         scope: the ASGI scope of the request until its route has answered; None for a WebSocket.
         scoped: delays the answer if the request has components of its own.
         reads: the reads of cubes, for the audit log.
+        written: facts about a change of data for the audit log, such as the number of rows.
     """
 
     __slots__ = (
@@ -211,6 +213,7 @@ class RequestContext:
         "sessions",
         "socket",
         "status",
+        "written",
     )
 
     def __init__(self, request_id: bytes, send: Send, headers: Iterable[tuple[bytes, bytes]] = ()) -> None:
@@ -220,6 +223,7 @@ class RequestContext:
         self.deadline: asyncio.Timeout | None = None
         self.principal: Principal | None = None
         self.reads: list[AuditedRead] = []
+        self.written: dict[str, object] | None = None
         self.login: LoginWatch | None = None
         self.sessions: Sessions | None = None
         self.socket: GuardedSocket | None = None
@@ -556,6 +560,9 @@ class RequestMiddleware:
             if context.has_login_ended and (context.status or scope["method"] in SAFE_METHODS):
                 error = UnauthenticatedError("a login that has ended")
         context.error = error
+        if isinstance(error, NoSuchNameError):
+            access = AccessCheck(self._settings.access_rules, context.principal)
+            access.limit_suggestions(error, scope["method"], routed_path(scope))
         problem = explained(problem_of(error), scope)
         if problem.code == "INTERNAL":
             self._log_defect(scope, error)
@@ -618,7 +625,7 @@ class RequestMiddleware:
             _access.info("%s %s %d %.1f ms%s", scope["method"], _shown_path(scope), status, elapsed_s * 1e3, why)
 
     def _audit(self, scope: Scope, method: str, path: str, context: RequestContext) -> None:
-        """Write refused and administrative requests to the audit log, also on a node without logins."""
+        """Write the audit log. Refused and administrative requests are in it also on a node without logins."""
         audit, status = self._settings.audit, context.status or UNANSWERED
         for read in context.reads:  # all of their rows were sent
             audit.read(_user_name(context), _client_address(scope), method, _shown_path(scope), read)
@@ -633,6 +640,9 @@ class RequestMiddleware:
             )
         elif method not in SAFE_METHODS and audit.administers(method, path):
             audit.administered(_user_name(context), _client_address(scope), method, _shown_path(scope), status)
+        elif method not in SAFE_METHODS and context.principal is not None and audit.logs_write(method, path):
+            who, source = _user_name(context), _client_address(scope)
+            audit.wrote(who, source, method, _shown_path(scope), status, context.written)
 
 
 def route_template(scope: Scope) -> str:

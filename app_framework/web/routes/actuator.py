@@ -12,6 +12,7 @@ from starlette.routing import Route
 
 from app_framework.boot import Endpoint, EndpointRegistry, EndpointRequest, EndpointResponse
 from app_framework.boot.actuator.endpoint import UnknownNameError
+from app_framework.errors import NoSuchNameError
 from app_framework.security.data_use import HEALTH_COMPONENTS, DataUse
 from app_framework.web.access import AccessCheck, access_of, principal_of
 from app_framework.web.encoding import dumps, loads, read_json
@@ -104,7 +105,12 @@ def _reader(registry: EndpointRegistry, endpoint_id: str, selector: str | None =
             access.check("GET", f"/cubes/{cube}")
             if not access.may_inspect(cube):
                 raise UnknownNameError("cube", cube)
-        answer = await registry.read(endpoint_id, endpoint_request)
+        try:
+            answer = await registry.read(endpoint_id, endpoint_request)
+        except NoSuchNameError:
+            if cube is not None and access.is_restricted:  # the same answer as for a hidden cube
+                raise UnknownNameError("cube", cube) from None
+            raise
         if endpoint_id == HEALTH:
             steps = (endpoint_request.selector or "").split("/")
             return _response(replace(answer, body=_allowed_health(answer.body, steps, access)))

@@ -26,7 +26,7 @@ from app_framework.errors import near_matches
 from app_framework.olap import delete_where
 from app_framework.olap.row_formats import RowFormatError, is_row_format, read_rows
 from app_framework.olap.unpacking import UnpackedLimit
-from app_framework.web.access import access_of
+from app_framework.web.access import access_of, note_write
 from app_framework.web.autowired import Autowired
 from app_framework.web.disconnect import while_connected
 from app_framework.web.encoding import dumps, loads_exact
@@ -122,7 +122,7 @@ async def insert_rows(
     branch: BranchChoice = MASTER,
 ) -> Response:
     """Insert rows into a table in one commit. A row replaces an existing row with the same key."""
-    schema = _schema(request, database, table)
+    schema = _schema(database, table)
     access_of(request).check_branch(branch, "POST")
     headers = request.headers
     row_format = read_format(headers.get("content-type", ""), headers.get("content-encoding", ""))
@@ -152,6 +152,7 @@ async def insert_rows(
             )
         except RowFormatError as error:
             raise body_error(error) from None
+    note_write(request, branch=branch, rows=commit.rows[0], version=commit.version)
     answer: dict[str, object] = {"table": table, "rows": commit.rows[0], "version": commit.version}
     if on_error == "reject":
         answer |= {"rejected": commit.rejected, "rejects": str(commit.rejects) if commit.rejects else None}
@@ -169,8 +170,9 @@ async def delete_rows(
 ) -> Response:
     """Delete the rows that match all filters, in one commit. Older versions keep them."""
     access_of(request).check_branch(branch, "POST")
-    change = delete_where(_schema(request, database, table), body.where)
+    change = delete_where(_schema(database, table), body.where)
     commit = await while_connected(request, database.submit_commit([change], branch=branch).wait())
+    note_write(request, branch=branch, rows=commit.rows[0], version=commit.version)
     answer = {"table": table, "rows": commit.rows[0], "version": commit.version}
     return _json(answer)
 
@@ -185,8 +187,9 @@ async def list_branches(database: Autowired[Database]) -> Response:
 
 @router.post("/database/branches")
 @answers(DataBranch, "CONFLICT", "ALREADY_EXISTS", "UNKNOWN_VERSION")
-async def create_branch(body: JsonBody[NewBranch], database: Autowired[Database]) -> Response:
+async def create_branch(body: JsonBody[NewBranch], request: Request, database: Autowired[Database]) -> Response:
     """Create a branch of the newest version of master, or of an older one that still exists. It copies no rows."""
+    note_write(request, branch=body.name)
     return _json(_described(await database.create_branch(body.name, body.version).wait()))
 
 
@@ -216,12 +219,10 @@ def _described(branch: Branch) -> dict[str, object]:
     return {"name": branch.name, "version": branch.version, "base": branch.base}
 
 
-def _schema(request: Request, database: Database, table: str) -> TableSchema:
+def _schema(database: Database, table: str) -> TableSchema:
     schema = database.tables.get(table)
     if schema is None:
-        access = access_of(request)
-        known = [name for name in database.tables if access.allows("POST", f"/database/tables/{name}/rows")]
-        raise UnknownTableError(table, near_matches(table, known))
+        raise UnknownTableError(table, near_matches(table, database.tables))
     return schema
 
 

@@ -80,6 +80,8 @@ class StudioRoute(ReplicaRoute):
             except (NoReplicaAnswersError, UnknownDatabaseError) as error:
                 if request.query_params.get("format") == "json" or FORWARDED_BY in request.headers:
                     raise
+                if isinstance(error, UnknownDatabaseError):
+                    access_of(request).limit_suggestions(error, "GET", f"/databases/{error.name}")
                 members = error.members if isinstance(error, NoReplicaAnswersError) else {}
                 page = render(
                     "unavailable.html",
