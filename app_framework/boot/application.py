@@ -191,6 +191,7 @@ def _announced(context: ApplicationContext, ready_file: Path | None) -> Iterator
         yield
         return
     facts = {"pid": os.getpid(), "http": context.addresses.get("http"), "node": context.node_name}
+    facts |= {name: url for name, url in context.addresses.items() if name == "management"}
     partial = ready_file.with_name(ready_file.name + ".partial")
     try:
         ready_file.parent.mkdir(parents=True, exist_ok=True)
@@ -222,7 +223,11 @@ def _summary(context: ApplicationContext) -> str:
         components=len(context.definitions),
         elapsed_s=context.startup.elapsed_s,
         slowest=context.startup.slowest("create", "component"),
-        addresses={name: url for name, url in context.addresses.items() if name != "studio"},
+        addresses={
+            name: f"management {url}" if name == "management" else url
+            for name, url in context.addresses.items()
+            if name != "studio"
+        },
         actuator=_actuator(context),
         note=f"Studio: {context.addresses['studio']}" if "studio" in context.addresses else "",
     )

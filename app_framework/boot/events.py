@@ -40,7 +40,7 @@ class AddressBound:
     """Published when a server listens on an address.
 
     Args:
-        protocol: ``http``.
+        protocol: ``http``, ``postgresql``, or ``management`` for `management.server.port`.
         url: the URL that reaches it from this machine.
         listening: the address that it listens on, which may stand for all addresses of the machine.
     """

@@ -293,19 +293,22 @@ def configuration_finding(environment: Environment) -> Finding:
 
 
 def port_findings(context: ApplicationContext) -> Iterator[Finding]:
-    """Check whether the port of the web server is free."""
+    """Check whether the ports of the web server are free."""
     from app_framework.web.errors import AddressUnavailableError, PortInUseError
-    from app_framework.web.properties import ServerProperties
-    from app_framework.web.server import bind
+    from app_framework.web.properties import ManagementServerProperties, ServerProperties
+    from app_framework.web.server import MANAGEMENT_SECTION, bind
 
     server = context.environment.bind(ServerProperties)
-    if not server.enabled or server.port == 0:
-        return
-    try:
-        bind(server.address, server.port).close()
-        yield ok("server.port", f"{server.port} is free")
-    except (AddressUnavailableError, PortInUseError) as error:
-        yield fail("server.port", str(error), "Stop what uses it, or take any free one: --server.port=0")
+    management = context.environment.bind(ManagementServerProperties).beside(server)
+    listeners = {"server": (server.address, server.port), **({MANAGEMENT_SECTION: management} if management else {})}
+    for section, (address, port) in listeners.items():
+        if not server.enabled or port == 0:
+            continue
+        try:
+            bind(address, port, section).close()
+            yield ok(f"{section}.port", f"{port} is free")
+        except (AddressUnavailableError, PortInUseError) as error:
+            yield fail(f"{section}.port", str(error), f"Stop what uses it, or take any free one: --{section}.port=0")
 
 
 def data_folder(context: ApplicationContext) -> Path:

@@ -127,7 +127,7 @@ class ClusterMembership(Lifecycle):
         events.listen(AddressBound, self._bound)
 
     def _bound(self, bound: AddressBound) -> None:
-        if bound.protocol == "http":
+        if bound.protocol in ("http", "management"):  # the second one comes later, and has the routes for peers
             self._url = reachable_url(bound.url, bound.listening, self._advertise)
 
     async def start(self) -> None:

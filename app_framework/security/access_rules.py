@@ -55,6 +55,7 @@ class AccessRule:
         methods: the methods to which the rule applies; empty for all.
         groups: the groups of which the sender needs one; empty if the role is enough.
         has_role: whether the rule names a role. Otherwise it only adds the groups to what other rules require.
+        owner: whose routes the rule is for; None if it does not say so.
 
     Raises:
         ValueError: when the path is invalid.
@@ -65,6 +66,7 @@ class AccessRule:
     methods: frozenset[str] = frozenset()
     groups: frozenset[str] = frozenset()
     has_role: bool = True
+    owner: Literal["application", "node"] | None = None
     _matches: re.Pattern[str] = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:

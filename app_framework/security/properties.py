@@ -196,6 +196,12 @@ class AccessRuleProperties(ConfigProperties):
         description="Required role. `anyone` needs no credentials. Without it, the built-in role is required.",
     )
     groups: Names = Field(default=(), description="Groups of which the user needs one.")
+    owner: Literal["application", "node"] | None = Field(
+        default=None,
+        alias="for",
+        description="Whose routes the rule is for. Unless set, it is for both, but a rule that covers routes of the "
+        "application does not open the node's routes that write or administer.",
+    )
 
     @model_validator(mode="after")
     def _requires_something(self) -> AccessRuleProperties:
@@ -208,7 +214,8 @@ class AccessRuleProperties(ConfigProperties):
     def rule(self) -> AccessRule:
         """Return the access rule."""
         needs: Needs = ANYONE if self.role in (None, "anyone") else Role(str(self.role))
-        return AccessRule(self.path, needs, frozenset(self.methods), frozenset(self.groups), self.role is not None)
+        has_role = self.role is not None
+        return AccessRule(self.path, needs, frozenset(self.methods), frozenset(self.groups), has_role, self.owner)
 
 
 class SslProperties(ConfigProperties, prefix="server.ssl"):

@@ -6,7 +6,7 @@ that a delete finds. So such a user reaches the data only through the cube.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable
 from typing import TYPE_CHECKING
 
 from app_framework.security.credentials import NO_CREDENTIALS
@@ -35,7 +35,7 @@ class ProtectedData:
     """
 
     def __init__(
-        self, rules: CubeRules, tables: Callable[[str], Collection[str]], exceptions: Sequence[AccessRule] = ()
+        self, rules: CubeRules, tables: Callable[[str], Collection[str]], exceptions: Iterable[AccessRule] = ()
     ) -> None:
         self.rules = rules
         self._tables = tables

@@ -14,6 +14,7 @@ import httpx
 
 from app_framework.boot import ApplicationContext
 from app_framework.web import WebApp
+from app_framework.web.application.paths import on_management_port
 
 BASE_URL = "http://127.0.0.1"
 """The default `Host` header, a name that every node accepts."""
@@ -27,6 +28,7 @@ class Client(httpx.Client):
         context: the running application, with the web starter.
         auth: name and password of a user.
         token: the token of a program, instead of `auth`.
+        management: whether to call `management.server.port` instead of the main port.
         **options: arguments of `httpx.Client`, such as ``headers``.
     """
 
@@ -36,9 +38,11 @@ class Client(httpx.Client):
         *,
         auth: tuple[str, str] | None = None,
         token: str | None = None,
+        management: bool = False,
         **options: Any,
     ) -> None:
-        super().__init__(transport=_LoopTransport(context), auth=_auth(auth, token), **(_DEFAULTS | options))
+        transport = _LoopTransport(context, management)
+        super().__init__(transport=transport, auth=_auth(auth, token), **(_DEFAULTS | options))
 
 
 class AsyncClient(httpx.AsyncClient):
@@ -48,6 +52,7 @@ class AsyncClient(httpx.AsyncClient):
         context: the running application, with the web starter.
         auth: name and password of a user.
         token: the token of a program, instead of `auth`.
+        management: whether to call `management.server.port` instead of the main port.
         **options: arguments of `httpx.AsyncClient`, such as ``headers``.
     """
 
@@ -57,9 +62,10 @@ class AsyncClient(httpx.AsyncClient):
         *,
         auth: tuple[str, str] | None = None,
         token: str | None = None,
+        management: bool = False,
         **options: Any,
     ) -> None:
-        super().__init__(transport=_transport(context), auth=_auth(auth, token), **(_DEFAULTS | options))
+        super().__init__(transport=_transport(context, management), auth=_auth(auth, token), **(_DEFAULTS | options))
 
 
 class BearerAuth(httpx.Auth):
@@ -77,9 +83,9 @@ class BearerAuth(httpx.Auth):
 class _LoopTransport(httpx.BaseTransport):
     """Sends each request on the application's event loop, and waits for the whole answer."""
 
-    def __init__(self, context: ApplicationContext) -> None:
+    def __init__(self, context: ApplicationContext, management: bool) -> None:
         self._loop = context[WebApp].loop
-        self._transport = _transport(context)
+        self._transport = _transport(context, management)
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         """Send one request."""
@@ -88,7 +94,8 @@ class _LoopTransport(httpx.BaseTransport):
     async def _send(self, request: httpx.Request) -> httpx.Response:
         sent = httpx.Request(request.method, request.url, headers=request.headers, content=request.read())
         answer = await self._transport.handle_async_request(sent)
-        body = httpx.ByteStream(await answer.aread())
+        # As it was sent: the client decodes a compressed body by itself.
+        body = httpx.ByteStream(b"".join([part async for part in answer.aiter_raw()]))
         return httpx.Response(answer.status_code, headers=answer.headers, stream=body)
 
 
@@ -98,5 +105,6 @@ def _auth(auth: tuple[str, str] | None, token: str | None) -> httpx.Auth | None:
     return BearerAuth(token) if token else httpx.BasicAuth(*auth) if auth else None
 
 
-def _transport(context: ApplicationContext) -> httpx.ASGITransport:
-    return httpx.ASGITransport(context[WebApp], raise_app_exceptions=False)
+def _transport(context: ApplicationContext, management: bool) -> httpx.ASGITransport:
+    app = context[WebApp]
+    return httpx.ASGITransport(on_management_port(app) if management else app, raise_app_exceptions=False)

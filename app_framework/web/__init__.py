@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from app_framework.web.access import principal_of
 from app_framework.web.app import Direct, Later, Routes, WebApp, asgi_app
+from app_framework.web.application.guards import requires
 from app_framework.web.autowired import Autowired, autowired_types
 from app_framework.web.errors import (
     BodyTooLargeError,
@@ -50,4 +51,5 @@ __all__ = [
     "autowired_types",
     "exception_handler",
     "principal_of",
+    "requires",
 ]

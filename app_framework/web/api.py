@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import partial
-from pathlib import Path
-from typing import Any
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any
 
 from fastapi import APIRouter, FastAPI
 from fastapi.exceptions import RequestValidationError
+from fastapi.routing import iter_route_contexts
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
 from starlette.requests import Request
 from starlette.responses import Response
-from starlette.routing import BaseRoute, Match, Mount, Router, WebSocketRoute
+from starlette.routing import BaseRoute, Match, Router, WebSocketRoute
 from starlette.staticfiles import StaticFiles
 from starlette.types import Scope
 
@@ -22,17 +22,21 @@ from app_framework.boot import ApplicationContext
 from app_framework.boot.actuator import RouteMapping
 from app_framework.boot.definition import describe
 from app_framework.errors import near_matches
-from app_framework.security import Authorization
 from app_framework.security.access_rules import WEBSOCKET
 from app_framework.web.app import Direct, Later
-from app_framework.web.autowired import HandlerComponents
+from app_framework.web.application.ownership import ASSETS, DOCS, STATIC, STUDIO_DOCS, Owners
+from app_framework.web.application.paths import covers, routed_path
+from app_framework.web.application.route_tree import serves_frontend
+from app_framework.web.autowired import REQUEST_CONTEXT, HandlerComponents
 from app_framework.web.exception_handlers import ExceptionHandlers
 from app_framework.web.problems import Mistake, Problem, ProblemPages, explained, problem_of
-from app_framework.web.request_middleware import MiddlewareSettings, RequestMiddleware
+from app_framework.web.request_middleware import BehindMiddleware, MiddlewareSettings, RequestMiddleware
 from app_framework.web.request_scope.router_layer import wrap_routers
-from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, is_at_root, open_all, usable
+from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, NodeRoutes, open_all, usable
 
-STATIC = Path(__file__).parent / "static"
+if TYPE_CHECKING:
+    from app_framework.web.application.descriptions import Descriptions
+
 UNVERSIONED = "unversioned"
 """The version in the API documentation if `app.version` is not set."""
 
@@ -41,40 +45,44 @@ def build_api(
     context: ApplicationContext,
     routers: Iterable[Router | Later],
     settings: MiddlewareSettings,
+    owners: Owners,
     *,
     direct: Sequence[Direct] = (),
     tags: Mapping[str, str] | None = None,
     docs: bool = True,
     telemetry: bool = False,
 ) -> FastAPI:
-    """Return a FastAPI that serves some routers.
+    """Return a FastAPI that serves the routes of the application and those of the node.
 
     Args:
         context: the running application, in which `Autowired` finds components.
-        routers: in the order in which FastAPI tries them; some are created later.
+        routers: those of the node, in the order in which FastAPI tries them; some are created later.
         settings: the limits and checks of the request middleware.
+        owners: has the sources of the application, and decides who owns a request.
         direct: routes that are answered without FastAPI's routing.
         tags: the groups of the documentation, each with a sentence.
         docs: whether to serve ``/docs`` and ``/openapi.json``.
         telemetry: whether FastAPI reports to OpenTelemetry.
     """
     routers = list(routers)
+    sources = owners.sources
     handlers = ExceptionHandlers(context)
-    outer, inner = _ordered_middleware(context)
-    shortcuts = [] if telemetry else usable(direct, routers)  # OpenTelemetry needs FastAPI's own routing
+    # OpenTelemetry needs FastAPI's own routing.
+    shortcuts = [] if telemetry else usable(direct, [*sources.routers, *routers])
     api = _Api(
         title=context.application_name,
         version=str(context.environment.get("app.version") or UNVERSIONED),
         telemetry={"tracing": telemetry, "metrics": telemetry, "logs": False},
-        openapi_url="/openapi.json" if docs else None,
+        openapi_url=None,
         docs_url=None,
         redoc_url=None,
         openapi_tags=[{"name": name, "description": description} for name, description in (tags or {}).items()],
         middleware=[
             Middleware(ProblemPages),
-            Middleware(RequestMiddleware, settings, outer),
-            Middleware(HeadRequests),
-            *inner,
+            Middleware(RequestMiddleware, settings, sources.outer),
+            Middleware(HeadRequests, owners),
+            *sources.inner,
+            *([Middleware(BehindMiddleware)] if sources.inner else []),
             *([Middleware(FastPath, shortcuts)] if shortcuts else []),
         ],
         exception_handlers={
@@ -88,32 +96,42 @@ def build_api(
     api.state.exception_handlers = handlers
     api.state.audit = settings.audit
     api.state.access_rules = settings.access_rules
-    # Copy the routes one by one: FastAPI would match an included router twice for each request.
-    for router in [*routers, *([Later(partial(_docs_router, context), ("/docs",))] if docs else [])]:
-        if isinstance(router, Later):
-            api.router.routes.append(LaterRoutes(api.router.routes, router))
-        else:
-            api.router.routes.extend(router.routes)
-    api.mount("/assets", StaticFiles(directory=STATIC), name="assets")
-    for mounted in (applications := context.all(Starlette)):
-        mounted.state.components = api.state.components
-        mounted.state.exception_handlers = handlers
-        for error, handler in ({Exception: _answer} | handlers.by_type).items():
-            mounted.exception_handlers.setdefault(error, handler)
-    at_root = [*(Mount("", mounted) for mounted in applications), *filter(is_at_root, context.all(BaseRoute))]
-    api.router.routes.extend([*map(_SharedMount, at_root[:-1]), *at_root[-1:]])
+    api.settings, api.owners = settings, owners
+    node = APIRouter() if owners.is_shared else api.router
+    pages = Later(partial(_docs_router, context, api), (*DOCS, *STUDIO_DOCS))
+    _add_node_routes(node, [*routers, *([pages] if docs else [])])
+    owners.node_routes = node.routes
+    if owners.is_shared:
+        api.router.routes.append(NodeRoutes(node))
+        _add_own_routes(api, owners, handlers)
     wrap_routers(api.router)
-    api.openapi = partial(_openapi, api, api.openapi, settings.authorization)  # type: ignore[method-assign]
     return api
 
 
-def _ordered_middleware(context: ApplicationContext) -> tuple[list[Middleware], list[Middleware]]:
-    """Return the application's middleware that runs before the login, which has a negative `order`, and the other."""
-    found = sorted(
-        (each for each in context.definitions.values() if each.satisfies(Middleware)), key=lambda each: each.order
-    )
-    outer = [context.store.get(each.name) for each in found if each.order < 0]
-    return outer, [context.store.get(each.name) for each in found if each.order >= 0]
+def _add_node_routes(node: APIRouter, routers: Iterable[Router | Later]) -> None:
+    for router in routers:
+        if isinstance(router, Later):
+            node.routes.append(LaterRoutes(node.routes, router))
+        else:
+            node.routes.extend(router.routes)
+    node.mount(ASSETS, StaticFiles(directory=STATIC), name="assets")
+
+
+def _add_own_routes(api: FastAPI, owners: Owners, handlers: ExceptionHandlers) -> None:
+    sources, lifespan = owners.sources, api.router.lifespan_context
+    for router in sources.routers:
+        # Only an included router keeps its front ends and limits. FastAPI includes none that has an empty path.
+        if isinstance(router, APIRouter) and all(each.path != "" for each in iter_route_contexts(router.routes)):
+            api.include_router(router)
+        else:
+            api.router.routes.extend(router.routes)
+    # `RouterLifespans` runs those of the routers.
+    api.router.lifespan_context, api.router.on_startup, api.router.on_shutdown = lifespan, [], []
+    api.router.routes.extend([*map(_SharedMount, sources.at_root[:-1]), *sources.at_root[-1:]])
+    for mounted in (each.app for each in owners.tree if isinstance(each.app, Starlette)):
+        for error, handler in ({Exception: _answer} | handlers.by_type).items():
+            if error is not Exception or 500 not in mounted.exception_handlers:  # both keys mean the same
+                mounted.exception_handlers.setdefault(error, handler)
 
 
 class _SharedMount(BaseRoute):
@@ -122,51 +140,58 @@ class _SharedMount(BaseRoute):
     def __init__(self, mount: BaseRoute) -> None:
         self._mount = mount
         self.handle = mount.handle  # type: ignore[method-assign]
+        self.url_path_for = mount.url_path_for  # type: ignore[method-assign]
         self.routes = getattr(mount, "routes", None) or []
+        self._router = getattr(getattr(mount, "app", None), "router", None)
 
     def matches(self, scope: Scope) -> tuple[Match, Scope]:
         match, inner = self._mount.matches(scope)
         if any(route.matches({**scope, **inner})[0] is not Match.NONE for route in self.routes):
             return match, inner
-        return Match.NONE, {}
+        has_files = isinstance(self._router, APIRouter) and serves_frontend(self._router, {**scope, **inner})
+        return (match, inner) if has_files else (Match.NONE, {})
 
 
 class _Api(FastAPI):
-    """Accepts middleware also after the first request, which a load balancer may send while the application starts."""
+    """The FastAPI of a node.
+
+    It accepts middleware also after the first request, which a load balancer may send while the application starts.
+    """
+
+    settings: MiddlewareSettings
+    owners: Owners
+
+    @cached_property
+    def descriptions(self) -> Descriptions:
+        """The API descriptions, whose modules are imported when somebody reads one."""
+        from app_framework.web.application.descriptions import Descriptions
+
+        return Descriptions(self, self.owners, self.settings)
+
+    def openapi(self) -> dict[str, Any]:
+        if self.openapi_schema is None:
+            self.openapi_schema = self.descriptions.whole
+        return self.openapi_schema
 
     def add_middleware(self, middleware_class: Any, *args: Any, **kwargs: Any) -> None:
         self.middleware_stack = None  # built again with the next request
         super().add_middleware(middleware_class, *args, **kwargs)
 
 
-def _docs_router(context: ApplicationContext) -> APIRouter:
-    from app_framework.web.studio.routes import docs_router
+def _docs_router(context: ApplicationContext, api: _Api) -> APIRouter:
+    from app_framework.web.application.docs_routes import docs_router
 
-    return docs_router(context)
+    return docs_router(context, lambda: api.descriptions, api.owners)
 
 
-def describe_routes(routes: Iterable[BaseRoute]) -> Iterator[RouteMapping]:
+def describe_routes(routes: Sequence[BaseRoute]) -> Iterator[RouteMapping]:
     """Yield every route with its handler, also those of included routers."""
-    for route in routes:
-        handler = getattr(route, "endpoint", None) or getattr(route, "app", None)
-        included = getattr(route, "original_router", None)
-        if included is not None:
-            yield from describe_routes(included.routes)
-        elif handler is not None:
-            methods = tuple(sorted(getattr(route, "methods", None) or ()))
-            if isinstance(route, WebSocketRoute):
-                methods = (WEBSOCKET,)
-            pattern = getattr(route, "path_format", None) or getattr(route, "path", "")
-            yield RouteMapping(methods, str(pattern), describe(handler))
-
-
-def _openapi(api: FastAPI, generate: Any, authorization: Authorization | None) -> dict[str, Any]:
-    if api.openapi_schema is None:
-        from app_framework.web.openapi import complete
-
-        open_all(api.routes)
-        api.openapi_schema = complete(generate(), api.routes, authorization.doors if authorization else None)
-    return api.openapi_schema
+    for route in iter_route_contexts(routes):
+        handler = route.endpoint or getattr(route, "app", None)
+        if handler is not None:
+            is_socket = isinstance(route.original_route, WebSocketRoute)
+            methods = (WEBSOCKET,) if is_socket else tuple(sorted(route.methods or ()))
+            yield RouteMapping(methods, route.path_format or route.path or "", describe(handler))
 
 
 async def _answer(_request: Request, error: Exception) -> Response:
@@ -179,14 +204,15 @@ async def _answer_http(request: Request, error: Exception) -> Response:
     if problem.status == 404 and "endpoint" not in request.scope:
         path = request.scope["path"]
         detail = f"There is nothing at {request.method} {path}."
-        open_all(request.app.routes)
-        near = near_matches(path.removeprefix(request.scope.get("root_path", "")), _plain_paths(request.app.routes))
+        near = near_matches(routed_path(request.scope), _plain_paths(_routes_near(request)))
         problem = Problem("NOT_FOUND", detail, (Mistake("NOT_FOUND", detail, "path", near),))
         return explained(problem, request.scope).response()
     if problem.status == 405:
         # The router only names the methods of the first route with this path.
-        fitting = [route for route in request.app.routes if route.matches(request.scope)[0] is Match.PARTIAL]
-        methods = sorted({method for route in fitting for method in getattr(route, "methods", None) or ()})
+        is_node = request.scope[REQUEST_CONTEXT].destination.is_node
+        routes = iter_route_contexts(request.app.owners.node_routes if is_node else request.app.routes)
+        fitting = [route for route in routes if route.matches(request.scope)[0] is Match.PARTIAL]
+        methods = sorted({method for route in fitting for method in route.methods or ()})
         allowed = ", ".join(methods) or problem.headers.get("Allow", "")
         detail = f"{request.method} is not allowed here; allowed: {allowed or 'nothing'}."
         mistake = Mistake(problem.code, detail, "method")
@@ -194,7 +220,16 @@ async def _answer_http(request: Request, error: Exception) -> Response:
     return problem.response()
 
 
-def _plain_paths(routes: Iterable[BaseRoute]) -> list[str]:
+def _routes_near(request: Request) -> list[BaseRoute]:
+    """Return the routes that are served on the port of a request."""
+    owners: Owners = request.app.owners
+    if owners.has_management_port and not request.scope[REQUEST_CONTEXT].destination.is_node:
+        return list(request.app.routes)
+    open_all(owners.node_routes)
+    return [*(request.app.routes if owners.is_shared and not owners.has_management_port else ()), *owners.node_routes]
+
+
+def _plain_paths(routes: Sequence[BaseRoute]) -> list[str]:
     """Return the paths without parameters, which are suggested for a mistyped path."""
-    paths = (str(getattr(route, "path", "")) for route in routes)
-    return [path for path in paths if path and "{" not in path]
+    paths = (route.path for route in iter_route_contexts(routes))
+    return [path for path in paths if path and "{" not in path and not covers(STUDIO_DOCS, path)]  # second addresses

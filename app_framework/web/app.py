@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -72,6 +72,18 @@ class Routes:
     direct: tuple[Direct, ...] = ()
 
 
+def prefixes_of(routes: Iterable[Routes]) -> Iterator[str]:
+    """Yield the paths below which the routes of starters are."""
+    for each in routes:
+        if isinstance(each.router, Later):
+            yield from each.router.below
+        else:
+            from fastapi.routing import iter_route_contexts
+
+            paths = (route.path or "" for route in iter_route_contexts(each.router.routes))
+            yield from (path.partition("{")[0].rpartition("/")[0] if "{" in path else path for path in paths)
+
+
 class WebApp:
     """An ASGI application that serves the routes of one application context.
 
@@ -79,7 +91,7 @@ class WebApp:
 
     Args:
         context: the running application.
-        routes: the routes of starters; the application's own routers come first and take precedence.
+        routes: the routes of starters.
         settings: the limits and checks of the request middleware.
         docs: whether to serve ``/docs`` and ``/openapi.json``.
         telemetry: whether FastAPI reports to OpenTelemetry.
@@ -100,30 +112,29 @@ class WebApp:
         docs: bool = True,
         telemetry: bool = False,
     ) -> None:
+        from app_framework.web.application.ownership import Owners
+
         self.loop = asyncio.get_running_loop()
         self.open_requests = settings.open_requests
         self.state = settings.state
         self._context = context
         self._routes = tuple(routes)
-        self.settings = settings
+        self._owners = settings.owners or Owners(context, prefixes_of(routes), docs=docs)
+        self.settings = replace(settings, owners=self._owners)
         self._docs = docs
         self._telemetry = telemetry
 
     @cached_property
     def api(self) -> FastAPI:
         """The FastAPI application."""
-        from starlette.routing import BaseRoute, Router
-
         import app_framework.web.fastapi_models  # noqa: F401 - before the first import of FastAPI
         from app_framework.web.api import build_api
-        from app_framework.web.routing import is_at_root
 
-        single = [each for each in self._context.all(BaseRoute) if not is_at_root(each)]
-        own = [*self._context.all(Router), *([Router(single)] if single else [])]
         return build_api(
             self._context,
-            [*own, *(routes.router for routes in self._routes)],
+            [routes.router for routes in self._routes],
             self.settings,
+            self._owners,
             direct=[direct for routes in self._routes for direct in routes.direct],
             tags=dict(routes.tag for routes in self._routes if routes.tag),
             docs=self._docs,
@@ -136,15 +147,12 @@ class WebApp:
         Raises:
             UserError: if that part has a mistake.
         """
-        from starlette.applications import Starlette
-        from starlette.middleware import Middleware
-        from starlette.routing import BaseRoute, Router
-
         from app_framework.web.exception_handlers import ExceptionHandlers
         from app_framework.web.later_api import LaterApi
         from app_framework.web.routes.actuator import health_routes
 
-        own = any(map(self._context.all, (BaseRoute, Middleware, Router, Starlette)))
+        owners = self._owners
+        own = owners.is_shared or owners.sources.outer or owners.sources.inner
         if own or self._telemetry or ExceptionHandlers(self._context).by_type:
             return self.api
         registries = self._context.all(EndpointRegistry)
@@ -156,8 +164,16 @@ class WebApp:
         from app_framework.web.api import describe_routes
         from app_framework.web.routing import open_all
 
-        open_all(self.api.routes)
-        return list(describe_routes(self.api.routes))
+        own, owners = self.api.routes, self._owners
+        open_all(owners.node_routes)
+        return list(describe_routes([*own, *owners.node_routes] if owners.is_shared else own))
+
+    def _check_routes(self) -> None:
+        """Build the API, and log where the application and the node get in each other's way."""
+        from app_framework.web.application.start_warnings import warn_of_unclear_access
+
+        assert self.api is not None, "it has the routes of the node"
+        warn_of_unclear_access(self._owners, self.settings.access_rules)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
@@ -228,14 +244,16 @@ class RouterLifespans(Lifecycle):
 
     async def start(self) -> None:
         """Enter the lifespans in the order of the sources."""
-        from starlette.applications import Starlette
-        from starlette.routing import Router
-
-        for router in self.context.all(Router):
-            if _has_lifespan(router):
-                await self._enter(router.lifespan_context(self.app.api))
-        for mounted in self.context.all(Starlette):
+        owners = self.app._owners
+        if owners.sources.routers:  # for their dependencies with the scope "lifespan"
+            await self._enter(self.app.api.router.lifespan_context(self.app.api))
+        for router in owners.sources.routers:
+            await self._enter(router.lifespan_context(self.app.api))
+        for mounted in owners.sources.with_lifespans:
             await self._enter(mounted.router.lifespan_context(mounted))
+        owners.read_routes_again()
+        if owners.is_shared:
+            self.app._check_routes()
 
     async def stop(self) -> None:
         """Leave the lifespans in reverse order."""
@@ -245,9 +263,3 @@ class RouterLifespans(Lifecycle):
         state = await self._entered.enter_async_context(lifespan)
         if state is not None:
             self.app.state.update(state)
-
-
-def _has_lifespan(router: object) -> bool:
-    """Return whether a router has a lifespan. Without any, the routes need not be built at the start."""
-    is_default = type(getattr(router, "lifespan_context", None)).__name__ == "_DefaultLifespan"
-    return not is_default or bool(getattr(router, "on_startup", ()) or getattr(router, "on_shutdown", ()))

@@ -43,13 +43,14 @@ from app_framework.security.errors import TlsFileError
 from app_framework.security.health import CertificateHealth
 from app_framework.security.node_certificate import NodeCertificate
 from app_framework.security.properties import AuditProperties
+from app_framework.security.rule_owners import ApplicationRules, NodeRules
 from app_framework.security.sessions import Sessions
 from app_framework.web.answer_cache import AnswerCache
-from app_framework.web.app import Direct, Later, RouterLifespans, Routes, WebApp
+from app_framework.web.app import Direct, Later, RouterLifespans, Routes, WebApp, prefixes_of
 from app_framework.web.errors import AddressUnavailableError, PortInUseError
-from app_framework.web.properties import ServerProperties
+from app_framework.web.properties import ManagementServerProperties, ServerProperties
 from app_framework.web.request_components import RequestComponents
-from app_framework.web.server import WebServer, safe_address
+from app_framework.web.server import MANAGEMENT_SECTION, WebServer, safe_address
 from app_framework.web.streams import CubeStreams, StreamSettings
 from app_framework.web.studio import StudioSection
 from app_framework.web.studio.section import ActuatorSection, ApiSection, CubePages, CubesSection, DatabasesSection
@@ -96,7 +97,7 @@ DOCUMENTS = "app_framework.documents.databases:DocumentDatabases"
 @auto_configuration(
     on_module("fastapi"),
     on_module("uvicorn"),
-    properties=[ServerProperties, BackupProperties, AuditProperties],
+    properties=[ServerProperties, ManagementServerProperties, BackupProperties, AuditProperties],
     after=["cluster", "documents", "olap", "security", "tables"],
     instances=[
         "starlette.applications:Starlette",
@@ -278,9 +279,14 @@ class WebAutoConfiguration(RequestComponents, BackupComponents):
         return DatabasesSection(find)
 
     @bean(on_property("server.docs", match_if_missing=True))
-    def api_section(self) -> StudioSection:
+    def api_section(self, context: ApplicationContext) -> StudioSection:
         """The API documentation on the Studio's start page."""
-        return ApiSection()
+
+        def is_moved() -> bool:
+            owners = context[WebApp]._owners
+            return owners.has_own_docs and not owners.has_management_port
+
+        return ApiSection(is_moved)
 
     @bean
     def actuator_section(self, registry: EndpointRegistry) -> StudioSection:
@@ -306,15 +312,18 @@ class WebAutoConfiguration(RequestComponents, BackupComponents):
         sessions: Sessions | None,
         cube_rules: CubeRules | None,
         audited: AuditProperties,
+        management: ManagementServerProperties,
     ) -> WebApp:
         """The ASGI application of this node."""
+        from app_framework.web.application.login import ApplicationLogin
+        from app_framework.web.application.ownership import Owners
         from app_framework.web.guard import RequestGuard
         from app_framework.web.handler_threads import limit_threads
         from app_framework.web.request_middleware import MiddlewareSettings, is_unanswered
 
         inner = actuator_rules(registry.base_path, registry.endpoints, registry.additional_paths)
         inner += LOGIN if sessions is not None else ()
-        rules = (
+        every = (
             (access_rules or AccessRules())
             .with_actuator(inner)
             .with_parts(_data_cubes(context))
@@ -322,6 +331,19 @@ class WebAutoConfiguration(RequestComponents, BackupComponents):
             .with_tables(_source_finder(context, "table"))
             .with_cube_rules(cube_rules or CubeRules(), _table_finder(context))
         )
+        owners = Owners(
+            context,
+            prefixes_of(routes),
+            docs=properties.docs,
+            has_management_port=management.beside(properties) is not None,
+            login=LOGIN if sessions is not None else (),
+        )
+        if owners.has_management_port and not properties.enabled:
+            _logger.warning(
+                "management.server.port is not opened, because server.enabled is false or another server runs the "
+                "application. So the node's own routes cannot be reached from outside"
+            )
+        rules = NodeRules(every, owners.reach_of)
         if authenticator is not None:
             _warn_of_incomplete_rules(rules)
         cors = _cors_policy(properties, is_secured=authenticator is not None)
@@ -335,6 +357,9 @@ class WebAutoConfiguration(RequestComponents, BackupComponents):
             access_log=properties.access_log,
             timer=_request_timer(metrics) if metrics else None,
             authorization=Authorization(authenticator, rules) if authenticator else None,
+            owners=owners,
+            application_rules=ApplicationRules(every),
+            application_login=ApplicationLogin(authenticator, every) if authenticator else None,
             sessions=sessions,
             readable=None if authenticator else rules,
             audit=Audit(rules, audited.cubes(cube_rules)),
@@ -362,20 +387,29 @@ class WebAutoConfiguration(RequestComponents, BackupComponents):
         environment: Environment,
         authenticator: Authenticator | None,
         certificate: NodeCertificate | None,
+        management: ManagementServerProperties,
     ) -> WebServer:
         """The HTTP server of this node."""
-        origin = environment.origin("server.address")
         phase_s = environment.bind(AppProperties).lifecycle.timeout_per_phase.total_seconds()
         graceful = properties.shutdown == "graceful"
+
+        def checked(address: str, section: str) -> str:
+            return safe_address(
+                address,
+                str(environment.origin(f"{section}.address")),
+                secured=authenticator is not None,
+                encrypted=properties.ssl.is_on or not properties.ssl.enabled,  # whoever turns it off knows
+                section=section,
+            )
+
+        address, second = checked(properties.address, "server"), management.beside(properties)
+        if second is not None:
+            second = checked(management.address, MANAGEMENT_SECTION) if management.address else address, second[1]
         return WebServer(
             app.served,
             events,
-            address=safe_address(
-                properties.address,
-                str(origin),
-                secured=authenticator is not None,
-                encrypted=properties.ssl.is_on or not properties.ssl.enabled,  # whoever turns it off knows
-            ),
+            address=address,
+            management=second,
             port=properties.port,
             keep_alive_s=properties.keep_alive.total_seconds(),
             drain_s=max(phase_s - DRAIN_MARGIN_S, phase_s / 2) if graceful else 0,
@@ -505,7 +539,7 @@ def _forwarded_headers(properties: ServerProperties) -> ForwardedHeaders | None:
 def _own_names(environment: Environment) -> Iterable[str]:
     """Yield the names under which people and other nodes reach this node."""
     yield socket.gethostname()
-    for setting in ("server.address", "cluster.advertise"):
+    for setting in ("server.address", "management.server.address", "cluster.advertise"):
         if name := environment.get(setting):
             yield str(name)
 

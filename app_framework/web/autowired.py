@@ -67,7 +67,7 @@ class Resolver:
 
     async def __call__(self, connection: HTTPConnection) -> Any:
         """Return the component of the application, or the one that belongs to this request."""
-        components: HandlerComponents = connection.scope["app"].state.components
+        components: HandlerComponents = connection.scope[REQUEST_CONTEXT].state.components
         found = components.found[self] if self in components.found else await components.find(self, connection.scope)
         return as_seen_by(connection, found) if hasattr(found, "seen_by") else found
 
@@ -82,7 +82,7 @@ def as_seen_by(connection: HTTPConnection, component: Any) -> Any:
 
 
 class HandlerComponents:
-    """Finds components of one application for its request handlers. It is stored in ``app.state.components``.
+    """Finds components of one application for its request handlers. Each request knows it, also inside mounts.
 
     A component of the application is looked up once and then taken from a dictionary.
 

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from app_framework.web.properties import CorsProperties
 
 ANY = "*"
+ALLOW_ORIGIN = b"access-control-allow-origin"
 
 
 class CorsPolicy:
@@ -29,8 +30,7 @@ class CorsPolicy:
     """
 
     def __init__(self, properties: CorsProperties) -> None:
-        self._with_credentials = properties.allow_credentials
-        self._rules = CORSMiddleware(
+        rules = CORSMiddleware(
             _unused,
             allow_origins=[each for each in properties.allowed_origins if each == ANY],
             allow_origin_regex=origin_pattern(properties.allowed_origins),
@@ -40,7 +40,14 @@ class CorsPolicy:
             expose_headers=properties.exposed_headers,
             max_age=int(properties.max_age.total_seconds()),
         )
-        self._headers = [(name.lower().encode(), value.encode()) for name, value in self._rules.simple_headers.items()]
+        self._follow(rules)
+
+    def _follow(self, rules: CORSMiddleware) -> None:
+        self._rules = rules
+        self._with_credentials = rules.allow_credentials
+        self._is_same_for_all = rules.allow_all_origins and not rules.allow_credentials
+        headers = ((name.lower().encode(), value.encode()) for name, value in rules.simple_headers.items())
+        self._headers = [each for each in headers if self._is_same_for_all or each[0] != ALLOW_ORIGIN]
 
     def allows(self, origin: str) -> bool:
         """Return whether pages of an origin may use this node."""
@@ -57,12 +64,12 @@ class CorsPolicy:
 
     def headers(self, origin: str | None) -> list[tuple[bytes, bytes]]:
         """Return the headers that an answer to a request with this `Origin` needs."""
-        if self._rules.allow_all_origins:
+        if self._is_same_for_all:
             return self._headers if origin is not None else []
         vary = (b"vary", b"Origin")  # for caches, also if this request has no origin
         if origin is None or not self.allows(origin):
             return [vary]
-        return [*self._headers, (b"access-control-allow-origin", origin.encode("latin-1")), vary]
+        return [*self._headers, (ALLOW_ORIGIN, origin.encode("latin-1")), vary]
 
     def preflight(self, scope: Scope) -> Response | None:
         """Return the answer if a request is a preflight, by which a browser checks whether it may send another one."""
@@ -70,6 +77,13 @@ class CorsPolicy:
         if scope["method"] != "OPTIONS" or "origin" not in headers or "access-control-request-method" not in headers:
             return None
         return self._rules.preflight_response(headers)
+
+
+class MiddlewareCors(CorsPolicy):
+    """The policy of a `CORSMiddleware` of the application, which counts for the application's own paths."""
+
+    def __init__(self, rules: CORSMiddleware) -> None:
+        self._follow(rules)
 
 
 def origin_pattern(origins: Iterable[str]) -> str:

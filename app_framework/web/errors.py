@@ -231,7 +231,7 @@ class StoppingError(ServiceUnavailableError):
         return "the node is stopping, and the answer was not ready in time (app.lifecycle.timeout-per-phase)"
 
 
-SERVERS = {"server": "web server", "sql-endpoint": "SQL endpoint"}
+SERVERS = {"management.server": "management server", "server": "web server", "sql-endpoint": "SQL endpoint"}
 """The servers of a node by their sections of the configuration."""
 
 

@@ -41,7 +41,13 @@ class RequestGuard:
         self._cors = cors
 
     def check(
-        self, host: str | None, origin: str | None, own_address: str | None, *, has_credentials: bool = False
+        self,
+        host: str | None,
+        origin: str | None,
+        own_address: str | None,
+        *,
+        has_credentials: bool = False,
+        own_cors: CorsPolicy | None = None,
     ) -> None:
         """Refuse a request of a foreign page.
 
@@ -50,6 +56,7 @@ class RequestGuard:
             origin: the ``Origin`` header. Programs send none, and reads do not need it.
             own_address: the local address of the connection.
             has_credentials: whether the request has credentials that a browser adds by itself.
+            own_cors: the policy of the application for this path, which may accept further origins.
 
         Raises:
             ForeignRequestError: if the host is unknown or the origin is foreign.
@@ -58,6 +65,8 @@ class RequestGuard:
         if not self._is_own(name, port, own_address):
             raise ForeignRequestError("Host", host or "")
         if origin is None or self._is_own_origin(origin, port, own_address):
+            return
+        if own_cors is not None and own_cors.accepts(origin, has_credentials=has_credentials):
             return
         if self._cors is None or not self._cors.accepts(origin, has_credentials=has_credentials):
             raise ForeignRequestError("Origin", origin, is_allowed=self._cors is not None and self._cors.allows(origin))

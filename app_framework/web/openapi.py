@@ -20,13 +20,13 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Annotated, Any, TypeVar
 
-from fastapi.routing import APIRoute
+from fastapi.routing import APIRoute, iter_route_contexts
 from pydantic import Field, TypeAdapter
 from starlette.routing import BaseRoute
 from typing_extensions import TypedDict
 
 from app_framework.boot.decorators import mark, mark_of
-from app_framework.security import ANYONE, AccessRules
+from app_framework.security import ANYONE
 from app_framework.security.access_rules import Needs
 from app_framework.web.guard import SAFE_METHODS
 from app_framework.web.problems import CODES, PROBLEM_JSON, Facts
@@ -135,22 +135,32 @@ def answers(
     return lambda function: mark(function, marked)
 
 
-def complete(schema: dict[str, Any], routes: Iterable[BaseRoute], rules: AccessRules | None = None) -> dict[str, Any]:
+@dataclass(frozen=True, slots=True)
+class Access:
+    """What the sender of a request needs."""
+
+    role: Needs = ANYONE
+    is_guarded: bool = False  # whether the route has `requires`
+
+
+def complete(
+    schema: dict[str, Any], routes: Sequence[BaseRoute], access_of: Callable[[str, str], Access] | None = None
+) -> dict[str, Any]:
     """Add what FastAPI does not know to its description of an application, and return the description.
 
     Args:
         schema: the description; it is changed in place.
         routes: the routes of the application.
-        rules: the access rules with the role that each route needs; None if nobody has to log in.
+        access_of: returns what a method and a path need; None if nobody has to log in.
     """
     components = schema.setdefault("components", {}).setdefault("schemas", {})
     for unused in ("HTTPValidationError", "ValidationError"):
         components.pop(unused, None)
     types = _Types()
     described = {
-        (route.path_format, method.lower()): (route, marked)
-        for route in routes
-        if isinstance(route, APIRoute) and (marked := mark_of(route.endpoint, Answers)) is not None
+        (route.path_format, method.lower()): (route.original_route, marked)
+        for route in iter_route_contexts(routes)
+        if isinstance(route.original_route, APIRoute) and (marked := mark_of(route.endpoint, Answers)) is not None
         for method in route.methods or ()
     }
     for path, methods in schema.get("paths", {}).items():
@@ -167,13 +177,13 @@ def complete(schema: dict[str, Any], routes: Iterable[BaseRoute], rules: AccessR
                     codes += each.codes
                     own = _load(each.parameters) if isinstance(each.parameters, str) else each.parameters
                     operation["parameters"] = [*operation.get("parameters", ()), *own]
-            needs = rules.needs(method.upper(), path) if rules else ANYONE
-            _add_problems(operation, types, codes, needs)
-            if rules and needs is ANYONE:
-                operation["security"] = [{}, *({name: []} for name in SECURITY_SCHEMES)]  # credentials are optional
+            access = access_of(method.upper(), path) if access_of else Access()
+            _add_problems(operation, types, codes, access)
+            if access_of and access == Access():  # the node's credentials are optional
+                operation.setdefault("security", [{}, *({name: []} for name in SECURITY_SCHEMES)])
     components |= types.definitions(components)
-    if rules is not None:
-        schema["components"]["securitySchemes"] = SECURITY_SCHEMES
+    if access_of is not None:
+        schema["components"]["securitySchemes"] = SECURITY_SCHEMES | schema["components"].get("securitySchemes", {})
         schema["security"] = [{name: []} for name in SECURITY_SCHEMES]
     return schema
 
@@ -223,6 +233,8 @@ class _Types:
         Args:
             taken: the names of the application's own types.
         """
+        if not self._schemas:
+            return {}
         types = [_load(each) if isinstance(each, str) else each for each in self._schemas]
         adapters: Any = [(number, "validation", TypeAdapter(each)) for number, each in enumerate(types)]
         for prefix in ("", "Framework"):
@@ -271,14 +283,14 @@ def _describe(route: APIRoute, marked: Answers, operation: dict[str, Any], types
 _SENTENCE_END = re.compile(r"(?<=[.])\s+")
 
 
-def _add_problems(operation: dict[str, Any], types: _Types, codes: Iterable[str], needs: Needs) -> None:
+def _add_problems(operation: dict[str, Any], types: _Types, codes: Iterable[str], access: Access) -> None:
     """Add the problems with some codes, and the answers to requests without the required role."""
     responses = operation.setdefault("responses", {})
     # FastAPI documents 422 for failed validation. This application answers 400 with a problem instead.
     if "HTTPValidationError" in str(responses.get("422", "")):
         del responses["422"]
-    roles = () if needs is ANYONE else ("UNAUTHENTICATED", "FORBIDDEN")
+    roles = () if access == Access() else ("UNAUTHENTICATED", "FORBIDDEN")
     problems = types.problems(*sorted({*codes, *roles}, key=list(CODES).index))
-    if roles:
-        problems["403"]["description"] += f", also without the role `{needs.value}`"
+    if access.role is not ANYONE:
+        problems["403"]["description"] += f", also without the role `{access.role.value}`"
     operation["responses"] = dict(sorted({**problems, **responses}.items()))

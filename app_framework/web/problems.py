@@ -168,6 +168,8 @@ class Problem:
         headers = dict(self.headers)
         if self.status == 429 or self.facts.get("retryable"):
             headers.setdefault("Retry-After", str(math.ceil(self.retry_after_s)))
+        if self.status < 200 or self.status in (204, 205, 304):  # HTTP forbids a body
+            return Response(status_code=self.status, headers=headers)
         response = Response(dumps(self.as_json()), self.status, headers, PROBLEM_JSON)
         for challenge in self.challenges:
             response.headers.append("WWW-Authenticate", challenge)
@@ -353,6 +355,10 @@ class _Page:
     async def _send_page(self, start: Message) -> None:
         from app_framework.web.pages import path_prefix, render
 
+        if b'"urn:app-framework:problem:' not in self._body:  # a problem of the application, or a compressed one
+            await self._send(start)
+            await self._send({"type": "http.response.body", "body": self._body})
+            return
         page = render("problem.html", problem=loads(self._body))
         # A mount, such as that of the assets, has appended its own path to `root_path`.
         root = self._mounted_at or self._scope.get("app_root_path")

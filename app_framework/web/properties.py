@@ -10,6 +10,7 @@ from pydantic import AfterValidator, model_validator
 
 from app_framework.boot import ConfigProperties, DataSize, Duration, Field
 from app_framework.boot.config.properties import HostAddress
+from app_framework.errors import UserError
 from app_framework.security.properties import SslProperties
 
 
@@ -101,6 +102,43 @@ class ThreadsProperties(ConfigProperties):
     )
 
 
+class ManagementServerProperties(ConfigProperties, prefix="management.server"):
+    """A port of their own for the routes of the node."""
+
+    port: int | None = Field(
+        default=None,
+        ge=0,
+        le=65535,
+        description="Port for the actuator, the Studio, cubes, databases and other nodes; 0 takes any free one. "
+        "`server.port` then serves only the application and the probes. Unless set, both share `server.port`.",
+    )
+    address: HostAddress | None = Field(
+        default=None, description="Address on which this port listens. Unless set, `server.address`."
+    )
+
+    @model_validator(mode="after")
+    def _has_port(self) -> ManagementServerProperties:
+        if self.address is not None and self.port is None:
+            raise ValueError("an address needs a port of its own: set management.server.port")
+        return self
+
+    def beside(self, server: ServerProperties) -> tuple[str, int] | None:
+        """Return address and port, or None if the node shares the port of the application.
+
+        Raises:
+            UserError: if that port would have to listen on two addresses.
+        """
+        address = self.address or server.address
+        if self.port is None or (self.port and (address, self.port) == (server.address, server.port)):
+            return None
+        if self.port and self.port == server.port:
+            raise UserError(
+                f"management.server.port and server.port are both {self.port}, with different addresses. Choose "
+                "another management.server.port"
+            )
+        return address, self.port
+
+
 class ServerProperties(ConfigProperties, prefix="server"):
     """The HTTP server of this node."""
 
@@ -168,7 +206,7 @@ class ServerProperties(ConfigProperties, prefix="server"):
         description="Whether FastAPI reports spans and metrics of requests to the OpenTelemetry providers that the "
         "program set.",
     )
-    docs: bool = Field(default=True, description="Whether to serve /docs and /openapi.json.")
+    docs: bool = Field(default=True, description="Whether the node serves its /docs and /openapi.json.")
     streams: StreamsProperties = Field(
         default_factory=StreamsProperties, description="Continuous queries: `WS /cubes/{cube}/stream`."
     )

@@ -20,9 +20,11 @@ from collections.abc import Callable, Iterable, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Protocol
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Any, Protocol
 from weakref import ReferenceType, ref
 
+from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from starlette.websockets import WebSocket, WebSocketDisconnect
@@ -40,6 +42,7 @@ from app_framework.security import (
     Authorization,
     ForbiddenError,
     Principal,
+    Role,
     UnauthenticatedError,
 )
 from app_framework.security.access_rules import WEBSOCKET
@@ -47,6 +50,8 @@ from app_framework.security.audit import REFUSALS, AuditedRead
 from app_framework.security.login_watch import LoginWatch
 from app_framework.security.sessions import Sessions, admit
 from app_framework.web.access import AccessCheck
+from app_framework.web.application.ownership import NODE, Destination, Owners
+from app_framework.web.application.paths import routed_path
 from app_framework.web.autowired import REQUEST_CONTEXT, HandlerComponents
 from app_framework.web.errors import (
     BodyTooLargeError,
@@ -66,6 +71,7 @@ if TYPE_CHECKING:
     from starlette.middleware import Middleware
     from starlette.responses import Response
 
+    from app_framework.web.application.login import ApplicationLogin
     from app_framework.web.cors import CorsPolicy
     from app_framework.web.exception_handlers import ExceptionHandlers
     from app_framework.web.guard import ForwardedHeaders
@@ -120,6 +126,8 @@ _READ_HEADERS = frozenset(
         b"tracestate",
     }
 )
+_AUTOMATIC = (b"basic", b"digest", b"negotiate", b"ntlm")
+"""The kinds of credentials that a browser adds by itself. It never adds a token."""
 _UNTRACED = contextlib.nullcontext()
 _OUTCOMES = {1: "INFORMATIONAL", 2: "SUCCESS", 3: "REDIRECTION", 4: "CLIENT_ERROR", 5: "SERVER_ERROR"}
 
@@ -166,6 +174,9 @@ class MiddlewareSettings:
     cors: CorsPolicy | None = None  # the rules for pages of other sites; None without `server.cors`
     forwarded: ForwardedHeaders | None = None  # applies the headers of trusted proxies; None if there are none
     state: dict[str, object] = field(default_factory=dict)  # what the lifespans of routers yield, for `request.state`
+    owners: Owners | None = None  # decides who owns a request; None if the node owns all
+    application_rules: AccessRules | None = None  # the access rules for requests that the application owns
+    application_login: ApplicationLogin | None = None  # admits these requests; None if nobody has to log in
 
     @property
     def access_rules(self) -> AccessRules | None:
@@ -192,6 +203,12 @@ class RequestContext:
         scope: the ASGI scope of the request until its route has answered; None for a WebSocket.
         scoped: delays the answer if the request has components of its own.
         reads: the reads of cubes, for the audit log.
+        destination: the owner of the request.
+        decided_for: the method and the path by which the owner was decided.
+        middleware: the request middleware that serves it.
+        state: that of the node's ASGI application, which a mounted one hides in the scope.
+        wrong_password: the failed login of a request that was passed on without a user.
+        cors_headers: the headers for pages of other sites, unless middleware of the application adds its own.
         written: facts about a change of data for the audit log, such as the number of rows.
     """
 
@@ -200,10 +217,14 @@ class RequestContext:
         "_headers",
         "_send",
         "_tail",
+        "cors_headers",
         "deadline",
+        "decided_for",
+        "destination",
         "error",
         "is_complete",
         "login",
+        "middleware",
         "principal",
         "reads",
         "refusal",
@@ -212,8 +233,10 @@ class RequestContext:
         "scoped",
         "sessions",
         "socket",
+        "state",
         "status",
         "written",
+        "wrong_password",
     )
 
     def __init__(self, request_id: bytes, send: Send, headers: Iterable[tuple[bytes, bytes]] = ()) -> None:
@@ -232,6 +255,12 @@ class RequestContext:
         self._send = send
         self._headers: Iterable[tuple[bytes, bytes]] = ()
         self._tail = ((b"x-request-id", request_id), (b"x-content-type-options", b"nosniff"), *headers)
+        self.destination: Destination = NODE
+        self.decided_for = ("", "")
+        self.middleware: RequestMiddleware | None = None
+        self.state: Any = None
+        self.wrong_password: UnauthenticatedError | None = None
+        self.cors_headers: Sequence[tuple[bytes, bytes]] = ()
         self.scope: Scope | None = None
         self.scoped: ScopedAnswer | None = None
 
@@ -249,7 +278,9 @@ class RequestContext:
         """
         if message["type"] == "http.response.start":
             self.status = message["status"]
-            self._headers = message["headers"] = [*message.get("headers", ()), *self._tail]
+            headers = self._headers = message["headers"] = [*message.get("headers", ()), *self._tail]
+            if self.cors_headers and all(name != b"access-control-allow-origin" for name, _ in headers):
+                headers += self.cors_headers
             if self.deadline is not None and not self.deadline.expired():
                 self.deadline.reschedule(None)
         elif message["type"] == "http.response.body" and not message.get("more_body"):
@@ -275,7 +306,7 @@ class RequestContext:
     def defer(self, call: Callable[[], object]) -> bool:
         """Make a call when the request has succeeded. False if it has ended, or is a WebSocket without components."""
         if self.scope is not None and not self.is_complete:
-            components: HandlerComponents | None = getattr(self.scope["app"].state, "components", None)
+            components: HandlerComponents | None = getattr(self.state, "components", None)
             if components is not None:
                 components.request_scope(self.scope)
         return self.scoped is not None and self.scoped.components.defer(call)
@@ -374,10 +405,7 @@ class RequestMiddleware:
         started_s = time.perf_counter()
         path = routed_path(scope)  # before a router changes the scope
         headers = _read_headers(scope)
-        cors = self._settings.cors
-        preflight = cors.preflight(scope) if cors is not None else None
-        allowed = cors.headers(_text(headers.get(b"origin"))) if cors is not None and preflight is None else ()
-        context = scope[REQUEST_CONTEXT] = RequestContext(_request_id(headers), send, allowed)
+        context = self._begin(scope, headers, send)
         token = request_log_context(request_id=context.request_id.decode(), **_trace(headers))
         context.scope = scope
         reference = ref(context)
@@ -385,11 +413,13 @@ class RequestMiddleware:
         CURRENT_WORK.set(reference)
         self._open.add(context)
         try:
+            self._decide(scope, path, headers, context)
+            preflight = self._apply_cors(scope, headers, context)
             if preflight is not None:
                 context.refusal = bytes(preflight.body).decode() if preflight.status_code >= 400 else ""
                 await preflight(scope, receive, context.send)
                 return
-            bounded = self._limit(path, headers, receive)
+            bounded = self._limit(path if context.destination.is_node else "", headers, receive)
             with _traced(headers):
                 async with asyncio.timeout(self._settings.timeout_s) as context.deadline:
                     try:
@@ -408,7 +438,8 @@ class RequestMiddleware:
             _logger.debug("%s %s: the client went away", scope["method"], _shown_path(scope))
         except Exception as error:
             context.stop_watching()
-            await self._fail(scope, receive, context, error)
+            if error is not context.error or not context.is_complete:  # unless it was answered behind middleware
+                await self._fail(scope, receive, context, error, context._send_now)
         finally:
             context.stop_watching()
             context.scope = None
@@ -423,7 +454,7 @@ class RequestMiddleware:
         It can change things, and any web page may open one, so `RequestGuard` always checks it.
         """
         headers = _read_headers(scope)
-        context = scope[REQUEST_CONTEXT] = RequestContext(_request_id(headers), send)
+        context = self._begin(scope, headers, send)
         token = request_log_context(request_id=context.request_id.decode(), **_trace(headers))
         self._open.sockets.add(context)
         CURRENT_WORK.set(ref(context))
@@ -452,24 +483,90 @@ class RequestMiddleware:
             reset_request_log_context(token)
             await socket.wait_closed()
 
+    def _begin(self, scope: Scope, headers: dict[bytes, bytes], send: Send) -> RequestContext:
+        context = scope[REQUEST_CONTEXT] = RequestContext(_request_id(headers), send)
+        context.middleware, context.state = self, getattr(scope.get("app"), "state", None)
+        return context
+
+    def _decide(self, scope: Scope, path: str, headers: dict[bytes, bytes], context: RequestContext) -> None:
+        """Decide who owns a request, unless that is known for its present method and path."""
+        asked = scope.get("method", WEBSOCKET), path
+        if self._settings.owners is not None and asked != context.decided_for:
+            context.destination = self._settings.owners.decide(scope, path, _text(headers.get(b"origin")))
+            context.decided_for = asked
+
+    def _apply_cors(self, scope: Scope, headers: dict[bytes, bytes], context: RequestContext) -> Response | None:
+        """Return the answer to a preflight, or else note the headers that the answer needs."""
+        cors, own = self._settings.cors, context.destination.cors
+        if cors is None and own is None:
+            return None
+        origin = _text(headers.get(b"origin"))
+        if own is not None and (cors is None or own.allows(origin or "")):
+            cors = own
+        assert cors is not None
+        preflight = cors.preflight(scope)
+        if preflight is None and (cors is not own or cors.allows(origin or "")):
+            context.cors_headers = cors.headers(origin)
+        return preflight
+
     async def _enter(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Check host, origin and login of a request that other middleware may have changed, and pass it on."""
-        headers, context = _read_headers(scope), scope[REQUEST_CONTEXT]
-        if scope["type"] == "http":
-            await self._authorize(scope, routed_path(scope), headers, context)
-        elif not await self._may_open(scope, headers, context):
-            await self._refuse_websocket(scope, receive, send, context)
+        await self._pass_on(scope, receive, send, self._app, is_admitted=False)
+
+    async def _pass_on(self, scope: Scope, receive: Receive, send: Send, app: ASGIApp, *, is_admitted: bool) -> None:
+        """Give a request that has passed middleware of the application to what is behind it.
+
+        An error is answered here, so that the middleware sees the answer. It is then raised again, as in Starlette.
+        """
+        headers, path, context = _read_headers(scope), routed_path(scope), scope[REQUEST_CONTEXT]
+        is_admitted = is_admitted and self._stays_admitted(scope, path, headers, context)
+        if scope["type"] != "http":
+            if is_admitted or await self._may_open(scope, headers, context):
+                await app(scope, receive, send)
+            else:
+                await self._refuse_websocket(scope, receive, send, context)
             return
-        await self._app(scope, receive, send)
+        has_begun = False
+
+        async def send_and_note(message: Message) -> None:
+            nonlocal has_begun
+            has_begun = True
+            await send(message)
+
+        try:
+            if not is_admitted:
+                await self._authorize(scope, path, headers, context)
+            await app(scope, receive, send_and_note)
+        except Exception as error:
+            if not has_begun and not context.status and not isinstance(error, ClientDisconnect):
+                await self._fail(scope, receive, context, error, send)
+            raise
+
+    def _stays_admitted(self, scope: Scope, path: str, headers: dict[bytes, bytes], context: RequestContext) -> bool:
+        """Return whether the login still counts. It does not if middleware has led the request to the node."""
+        before, asked = context.destination, scope.get("method", WEBSOCKET)
+        if context.decided_for in ((asked, path), ("HEAD" if asked == "GET" else asked, path)):
+            return True
+        self._decide(scope, path, headers, context)
+        after = context.destination
+        # A guard has replaced the role only for its own route.
+        return not (after.is_node or after.is_elsewhere or before.is_node or before.guards)
 
     async def _authorize(self, scope: Scope, path: str, headers: dict[bytes, bytes], context: RequestContext) -> None:
         """Refuse requests of foreign pages, and those without the role that the path needs."""
+        self._decide(scope, path, headers, context)
+        if context.destination.is_elsewhere:
+            raise HTTPException(404, f"{path} is served on the management port (management.server.port).")
         if scope["method"] not in SAFE_METHODS:
             self._check(scope, headers)
         elif self._settings.readable is not None:
-            self._check_read(scope, headers, self._settings.readable)
+            self._check_read(scope, headers, self._own_rules(context) or self._settings.readable)
         if self._settings.authorization is not None:
             context.principal = await self._admit(self._settings.authorization, scope["method"], path, headers, context)
+
+    def _own_rules(self, context: RequestContext) -> AccessRules | None:
+        """Return the access rules of the application, if it owns a request."""
+        return None if context.destination.is_node else self._settings.application_rules
 
     async def _admit(
         self,
@@ -481,6 +578,9 @@ class RequestMiddleware:
     ) -> Principal | None:
         """Return the sender of a request, by its credentials or the cookie of a session, and watch that login."""
         credentials, sessions = headers.get(b"authorization"), self._settings.sessions
+        if not context.destination.is_node and self._settings.application_login is not None:
+            note = partial(setattr, context, "wrong_password")
+            authorization = self._settings.application_login.authorization_for(context.destination.guards, note)
         check = partial(admit, authorization, sessions, method, path, credentials, headers.get(b"cookie"))
         principal = await check()
         context.stop_watching()  # middleware of the application may pass a request on twice
@@ -492,6 +592,7 @@ class RequestMiddleware:
     async def _may_open(self, scope: Scope, headers: dict[bytes, bytes], context: RequestContext) -> bool:
         """Return whether a WebSocket may be opened. If not, the reason is in the context of the request."""
         try:
+            self._decide(scope, routed_path(scope), headers, context)
             self._check(scope, headers)
             if self._settings.authorization is not None:
                 context.principal = await self._admit(
@@ -500,6 +601,7 @@ class RequestMiddleware:
         except (UserError, FrameworkError) as error:
             context.error = error
             return False
+        self._audit_password(scope, WEBSOCKET, context, HTTPStatus.SWITCHING_PROTOCOLS)
         return True
 
     async def _refuse_websocket(self, scope: Scope, receive: Receive, send: Send, context: RequestContext) -> None:
@@ -511,7 +613,10 @@ class RequestMiddleware:
         await refuse_websocket(WebSocket(scope, receive, send), problem)
 
     def _limit(self, path: str, headers: dict[bytes, bytes], receive: Receive) -> Receive:
-        """Refuse too large and too many requests. A body of unknown length is limited while it is read."""
+        """Refuse too large and too many requests. A body of unknown length is limited while it is read.
+
+        The path is empty for requests of the application, for which the node's exceptions do not hold.
+        """
         if len(self._open) > self._settings.requests_max:
             raise OverloadedError(self._settings.requests_max)
         encoding = _text(headers.get(b"content-encoding")) or "identity"
@@ -537,16 +642,19 @@ class RequestMiddleware:
 
     def _check(self, scope: Scope, headers: dict[bytes, bytes]) -> None:
         server = scope.get("server")
-        # A browser adds cookies and passwords by itself, but never a bearer token.
-        has_credentials = b"cookie" in headers or headers.get(b"authorization", b"bearer")[:6].lower() != b"bearer"
+        scheme = headers.get(b"authorization", b"").lstrip().lower()
+        has_credentials = b"cookie" in headers or scheme.startswith(_AUTOMATIC)
         self._settings.guard.check(
             _text(headers.get(b"host")),
             _text(headers.get(b"origin")),
             server[0] if server else None,
             has_credentials=has_credentials,
+            own_cors=scope[REQUEST_CONTEXT].destination.cors,
         )
 
-    async def _fail(self, scope: Scope, receive: Receive, context: RequestContext, error: Exception) -> None:
+    async def _fail(
+        self, scope: Scope, receive: Receive, context: RequestContext, error: Exception, send: Send
+    ) -> None:
         """Answer with a problem.
 
         If the answer has already begun, close the connection, which is the only way to show the error.
@@ -580,7 +688,7 @@ class RequestMiddleware:
         if problem.code == "INTERNAL":
             problem = _with_id(problem, context.request_id)
         response = await self._answer_of_application(scope, receive, error) or self._answer(scope, error, problem)
-        await response(scope, _receive_disconnect, context._send_now)
+        await response(scope, _receive_disconnect, send)
 
     def _answer(self, scope: Scope, error: Exception, problem: Problem) -> Response:
         """Return the answer for a problem. A browser that has to log in is led to the login page."""
@@ -592,7 +700,7 @@ class RequestMiddleware:
 
     async def _answer_of_application(self, scope: Scope, receive: Receive, error: Exception) -> Response | None:
         """Return the answer of the application's exception handler, or None if there is none or it fails itself."""
-        handlers: ExceptionHandlers | None = getattr(getattr(scope.get("app"), "state", None), HANDLERS, None)
+        handlers: ExceptionHandlers | None = getattr(scope[REQUEST_CONTEXT].state, HANDLERS, None)
         handler = handlers.find(error) if handlers is not None else None
         if handler is None:
             return None
@@ -629,7 +737,9 @@ class RequestMiddleware:
         audit, status = self._settings.audit, context.status or UNANSWERED
         for read in context.reads:  # all of their rows were sent
             audit.read(_user_name(context), _client_address(scope), method, _shown_path(scope), read)
-        if status in REFUSALS:
+        if context.wrong_password is not None:
+            self._audit_password(scope, method, context, status)
+        elif status in REFUSALS:
             audit.refused(
                 _user_name(context),
                 _client_address(scope),
@@ -638,11 +748,35 @@ class RequestMiddleware:
                 status,
                 _refusal_reason(context),
             )
-        elif method not in SAFE_METHODS and audit.administers(method, path):
+        elif method not in SAFE_METHODS and self._administers(method, path, context):
             audit.administered(_user_name(context), _client_address(scope), method, _shown_path(scope), status)
         elif method not in SAFE_METHODS and context.principal is not None and audit.logs_write(method, path):
             who, source = _user_name(context), _client_address(scope)
             audit.wrote(who, source, method, _shown_path(scope), status, context.written)
+
+    def _administers(self, method: str, path: str, context: RequestContext) -> bool:
+        own = self._own_rules(context)
+        return self._settings.audit.administers(method, path) if own is None else own.needs(method, path) is Role.ADMIN
+
+    def _audit_password(self, scope: Scope, method: str, context: RequestContext, status: int) -> None:
+        """Write the wrong password of a request that was passed on to the audit log."""
+        if (error := context.wrong_password) is not None:
+            source = _client_address(scope)
+            self._settings.audit.refused(error.name, source, method, _shown_path(scope), int(status), error.reason)
+
+
+class BehindMiddleware:
+    """The layer between the application's middleware and the routes. See `RequestMiddleware._pass_on`."""
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request or WebSocket."""
+        if scope["type"] == "lifespan":
+            await self._app(scope, receive, send)
+        else:
+            await scope[REQUEST_CONTEXT].middleware._pass_on(scope, receive, send, self._app, is_admitted=True)
 
 
 def route_template(scope: Scope) -> str:
@@ -653,15 +787,6 @@ def route_template(scope: Scope) -> str:
         return str(getattr(route, "path", "UNKNOWN"))
     mounted = scope.get("root_path", "") if "endpoint" in scope else ""
     return f"{mounted}/**" if mounted else "UNKNOWN"
-
-
-def routed_path(scope: Scope) -> str:
-    """Return the path as the router sees it, without the path at which an outer application mounted this one."""
-    path: str = scope["path"]
-    root: str = scope.get("root_path", "")
-    if root and path.startswith(root) and (len(path) == len(root) or path[len(root)] == "/"):
-        return path[len(root) :]
-    return path
 
 
 def _user_name(context: RequestContext) -> str:

@@ -1,5 +1,6 @@
 """Routing of requests to their handlers, in addition to that of FastAPI.
 
+`NodeRoutes` keeps the routes of the node from requests that the application owns, and the other way round.
 `FastPath` answers the routes that get most requests without FastAPI's routing and dependencies. FastAPI has them too,
 and gets every request that does not match exactly. `HeadRequests` answers HEAD with the routes for GET. `LaterRoutes`
 creates a router with the first request below its paths, so that unused ones do not slow down the start.
@@ -9,16 +10,22 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
 
 from starlette.convertors import PathConvertor, register_url_convertor
+from starlette.datastructures import URLPath
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
-from starlette.routing import BaseRoute, Host, Match, Mount, Router, compile_path
+from starlette.routing import BaseRoute, Match, NoMatchFound, Router, compile_path
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from app_framework.errors import FrameworkError
 from app_framework.web.app import Direct, Later
-from app_framework.web.request_middleware import routed_path
+from app_framework.web.application.paths import covers, routed_path
+from app_framework.web.autowired import REQUEST_CONTEXT
+
+if TYPE_CHECKING:
+    from app_framework.web.application.ownership import Owners
 
 
 class _WholePath(PathConvertor):
@@ -28,6 +35,29 @@ class _WholePath(PathConvertor):
 
 
 register_url_convertor("path", _WholePath())
+
+
+class NodeRoutes(BaseRoute):
+    """The first route of an application. It takes exactly the requests that the node owns.
+
+    Args:
+        router: has the routes of the node.
+    """
+
+    def __init__(self, router: Router) -> None:
+        self._router = router
+
+    def matches(self, scope: Scope) -> tuple[Match, Scope]:
+        """Match by the owner of the request, whatever its path is."""
+        return Match.FULL if scope[REQUEST_CONTEXT].destination.is_node else Match.NONE, {}
+
+    async def handle(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request."""
+        await self._router(scope, receive, send)
+
+    def url_path_for(self, name: str, /, **path_params: Any) -> URLPath:
+        """Find nothing: names of routes are the application's."""
+        raise NoMatchFound(name, path_params)
 
 
 class FastPath:
@@ -44,7 +74,7 @@ class FastPath:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
-        if scope["type"] == "http":
+        if scope["type"] == "http" and scope[REQUEST_CONTEXT].destination.is_node:
             for route in self._routes:
                 if (parameters := route.match(scope)) is not None:
                     response = await route.answer(scope, receive, parameters)
@@ -86,11 +116,6 @@ def usable(direct: Iterable[Direct], routers: Sequence[Router | Later]) -> list[
     return [each for each in direct if not any(_may_hide(path, each.path) for path in own)]
 
 
-def is_at_root(route: BaseRoute) -> bool:
-    """Return whether a route answers every path, at least of a host, so that it must come after all others."""
-    return isinstance(route, Mount | Host) and not getattr(route, "path", "")
-
-
 def _may_hide(own: str, path: str) -> bool:
     """Return whether two paths may begin with the same step. The path of a mount at the root is empty.
 
@@ -106,14 +131,16 @@ class HeadRequests:
 
     Args:
         app: the application that answers the GET request.
+        owners: knows the routes that answer HEAD themselves.
     """
 
-    def __init__(self, app: ASGIApp) -> None:
+    def __init__(self, app: ASGIApp, owners: Owners) -> None:
         self._app = app
+        self._owners = owners
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
-        if scope["type"] != "http" or scope["method"] != "HEAD" or _has_handler(scope):
+        if scope.get("method") != "HEAD" or self._owners.handles_head(scope, scope[REQUEST_CONTEXT].destination):
             await self._app(scope, receive, send)
             return
         answer = _Head(send)
@@ -150,14 +177,6 @@ class _Head:
             raise _HeadSentError("a HEAD has no body")
 
 
-def _has_handler(scope: Scope) -> bool:
-    """Return whether a route of the application handles HEAD itself."""
-    return any(
-        "HEAD" in (getattr(route, "methods", None) or ()) and route.matches(scope)[0] is Match.FULL
-        for route in scope["app"].routes
-    )
-
-
 class LaterRoutes(BaseRoute):
     """A placeholder in a list of routes. The first request below its paths adds the routes of the router behind it.
 
@@ -176,6 +195,10 @@ class LaterRoutes(BaseRoute):
         if self._later is not None and covers(self._later.below, routed_path(scope)):
             self.open()
         return Match.NONE, {}
+
+    def url_path_for(self, name: str, /, **path_params: Any) -> URLPath:
+        """Find nothing, so that the search goes on."""
+        raise NoMatchFound(name, path_params)
 
     def open(self) -> None:
         """Add the router's routes behind this placeholder.
@@ -204,12 +227,3 @@ def open_all(routes: Iterable[BaseRoute]) -> None:
     for route in list(routes):
         if isinstance(route, LaterRoutes):
             route.open()
-
-
-def covers(below: Iterable[str], path: str) -> bool:
-    """Return whether a path equals one of some paths or is below one.
-
-    >>> covers(["/cubes"], "/cubes/flights/query"), covers(["/cubes", "/"], "/cubesque")
-    (True, False)
-    """
-    return any(path == each or path.startswith(f"{each}/") for each in below)

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Protocol
 from app_framework.boot import AddressBound, Events, Lifecycle
 from app_framework.loopback import is_loopback
 from app_framework.security.tls import RenewedCertificate, TlsFiles
+from app_framework.web.application.paths import on_management_port
 from app_framework.web.errors import AddressUnavailableError, PortInUseError
 
 if TYPE_CHECKING:
@@ -34,6 +35,7 @@ _logger = logging.getLogger(__name__)
 LOOPBACK = "127.0.0.1"
 ALL_ADDRESSES = "::"
 """Every address of this machine, of IPv6 and IPv4."""
+MANAGEMENT_SECTION = "management.server"
 PHASE = 1000
 CANCEL_WAIT_S = 1.0
 """Seconds that cancelled requests have to clean up, before the components that they use are closed."""
@@ -43,7 +45,7 @@ never notices, and is cancelled then."""
 
 
 class WebServer(Lifecycle):
-    """Serves an ASGI application on one port, from the start of the application to its stop.
+    """Serves an ASGI application from the start of the application to its stop.
 
     Args:
         app: returns the application to serve. It is called when the server starts, when all components exist.
@@ -56,9 +58,11 @@ class WebServer(Lifecycle):
         header_timeout_s: the time until the head of a request is complete.
         open_requests: the open requests of the application, which the server ends when it stops.
         tls: the files of its certificate; None for HTTP without encryption.
+        management: address and port of a second listener, which serves the routes of the node; None for one port.
 
     Attributes:
         url: the URL of the server, None while it does not listen.
+        management_url: the URL of the management port, None without one.
     """
 
     phase = PHASE
@@ -77,8 +81,11 @@ class WebServer(Lifecycle):
         open_requests: OpenRequests | None = None,
         tls: TlsFiles | None = None,
         nodes: TlsFiles | None = None,
+        management: tuple[str, int] | None = None,
     ) -> None:
         self.url: str | None = None
+        self.management_url: str | None = None
+        self._management = management
         self._app = app
         self._events = events
         self._address = address
@@ -109,22 +116,33 @@ class WebServer(Lifecycle):
 
         tls = RenewedCertificate(self._tls).context if self._tls is not None else None
         nodes = RenewedCertificate(self._nodes).context if self._nodes is not None else None
-        listener = bind(self._address, self._port)
+        listeners = [bind(self._address, self._port)]
         try:
+            app = self._app()
+            if self._management is not None:
+                listeners.append(_bind_management(*self._management, taken=listeners[0].getsockname()[1]))
+                app = on_management_port(app, listeners[1].getsockname()[1])
+            if ALL_ADDRESSES in (self._address, *(self._management or ())):
+                app = _with_plain_addresses(app)
             heads = HeadLimits(self._header_bytes_max, self._header_timeout_s)
-            app = self._app() if self._address != ALL_ADDRESSES else _with_plain_addresses(self._app())
             self._server = owned(app, keep_alive_s=self._keep_alive_s, heads=heads, tls=tls, nodes=nodes)
-            self._serving = asyncio.create_task(self._server.serve([listener]), name="web-server")
+            self._serving = asyncio.create_task(self._server.serve(listeners), name="web-server")
             await _wait_for_first(self._server.listening.wait, self._serving)
         except BaseException:
             if self._serving is not None and not self._serving.done():
                 await self.stop()  # the start was cancelled
             self._server = self._serving = None
-            listener.close()
+            for listener in listeners:
+                listener.close()
             raise
-        self._port = listener.getsockname()[1]
-        self.url = f"{'http' if tls is None else 'https'}://{in_url(self._address)}:{self._port}"
+        scheme = "http" if tls is None else "https"
+        self._port = listeners[0].getsockname()[1]
+        self.url = f"{scheme}://{in_url(self._address)}:{self._port}"
         await self._events.publish(AddressBound("http", self.url, self._address))
+        if self._management is not None:
+            address = self._management[0]
+            self.management_url = f"{scheme}://{in_url(address)}:{listeners[1].getsockname()[1]}"
+            await self._events.publish(AddressBound("management", self.management_url, address))
 
     async def stop(self) -> None:
         """Accept no more requests, wait a limited time for open ones, and close the rest."""
@@ -148,7 +166,7 @@ class WebServer(Lifecycle):
             await asyncio.wait(requests, timeout=CANCEL_WAIT_S)
         self._server.force_exit = True  # uvicorn then waits for nothing else
         await self._serving
-        self._server = self._serving = self.url = None
+        self._server = self._serving = self.url = self.management_url = None
 
     def __repr__(self) -> str:
         return f"<WebServer {self.url or 'not listening'}>"
@@ -231,6 +249,15 @@ def bind(address: str, port: int, section: str = "server") -> socket.socket:
     return socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP, fileno=listener.detach())
 
 
+def _bind_management(address: str, port: int, taken: int) -> socket.socket:
+    """Return the socket of the management port. Requests are told apart by their port, so it must not be `taken`."""
+    listener = bind(address, port, MANAGEMENT_SECTION)
+    if listener.getsockname()[1] == taken:  # on another address
+        with listener:
+            return bind(address, port, MANAGEMENT_SECTION)
+    return listener
+
+
 def safe_address(
     address: str, where: str, *, secured: bool = False, encrypted: bool = False, section: str = "server"
 ) -> str:
@@ -247,9 +274,10 @@ def safe_address(
         return address
     if secured:
         _logger.warning(
-            "server.address %s (%s): this server speaks HTTP, so passwords and data can be read on their way. Set "
+            "%s.address %s (%s): this server speaks HTTP, so passwords and data can be read on their way. Set "
             "server.ssl.certificate. If you trust the network, or a proxy with TLS is in front, write "
             "server.ssl.enabled: false",
+            section,
             address,
             where,
         )

@@ -14,13 +14,11 @@ from starlette.routing import Host, Mount, Router
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from app_framework.errors import RepeatRequestError
+from app_framework.web.application.sources import layers_of
 from app_framework.web.autowired import REQUEST_CONTEXT
 
 if TYPE_CHECKING:
     from app_framework.web.request_middleware import RequestContext
-
-WRAPPERS_MAX = 64
-"""The most middleware that is searched for the application behind a mount."""
 
 
 def wrap_routers(router: Router) -> None:
@@ -38,16 +36,12 @@ def wrap_routers(router: Router) -> None:
 
 
 def _router_behind(route: object) -> Router | None:
-    """Return the router of a mounted application. By convention, middleware keeps what it wraps in `app`."""
+    """Return the router of a mounted application."""
     route = getattr(route, "_mount", route)
     if not isinstance(route, Mount | Host):
         return None
-    app: object = route.app
-    for _ in range(WRAPPERS_MAX):
-        if isinstance(app, Starlette | Router):
-            return app if isinstance(app, Router) else app.router
-        app = getattr(app, "app", None)
-    return None
+    *_, app = layers_of(route.app)
+    return app.router if isinstance(app, Starlette) else app if isinstance(app, Router) else None
 
 
 class RouterLayer:

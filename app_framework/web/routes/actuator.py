@@ -15,8 +15,8 @@ from app_framework.boot.actuator.endpoint import UnknownNameError
 from app_framework.errors import NoSuchNameError
 from app_framework.security.data_use import HEALTH_COMPONENTS, DataUse
 from app_framework.web.access import AccessCheck, access_of, principal_of
+from app_framework.web.application.paths import routed_path
 from app_framework.web.encoding import dumps, loads, read_json
-from app_framework.web.request_middleware import routed_path
 
 if TYPE_CHECKING:
     from fastapi import APIRouter

@@ -52,7 +52,7 @@ class StudioAutoConfiguration:
         """Routes of `/studio/cubes`. The log of the start shows the address of the Studio."""
 
         def remember(bound: AddressBound) -> None:
-            if bound.protocol == "http":
+            if bound.protocol in ("http", "management"):  # the second one comes later
                 context.addresses["studio"] = f"{bound.url}/studio"
 
         def make() -> APIRouter:

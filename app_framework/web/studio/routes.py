@@ -72,18 +72,6 @@ def studio_router(context: ApplicationContext, sections: Sequence[StudioSection]
     return router
 
 
-def docs_router(context: ApplicationContext) -> APIRouter:
-    """Return the route of the page `/docs`, the API documentation. All files of its Swagger UI come from this node."""
-    router = APIRouter(include_in_schema=False)
-
-    @router.get("/docs", name="docs")
-    async def show_docs() -> Response:
-        """Return the page."""
-        return render("docs.html", node=describe_node(context))
-
-    return router
-
-
 def _accessible(section: Mapping[str, Any], access: AccessCheck) -> Mapping[str, object]:
     """Return the JSON of a section without the links that the reader may not open."""
     items = section.get("items")

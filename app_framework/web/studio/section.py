@@ -174,13 +174,24 @@ class ApiSection(StudioSection):
 
     title = "API"
     order = 110
-    pages = (StudioPage("API", "/docs"),)
+
+    def __init__(self, is_moved: Callable[[], bool] = lambda: False) -> None:
+        self._is_moved = is_moved  # whether `/docs` is the application's
+
+    @property
+    def pages(self) -> Sequence[StudioPage]:  # type: ignore[override]
+        """The page with the documentation."""
+        return (StudioPage("API", f"{self._below}/docs"),)
+
+    @property
+    def _below(self) -> str:
+        return "/studio" if self._is_moved() else ""
 
     async def items(self, base_url: str) -> Sequence[StudioItem]:
         """Return the links."""
         return [
-            StudioItem("API documentation", "/docs", "Try every route in the browser"),
-            StudioItem("openapi.json", "/openapi.json", "The same for programs"),
+            StudioItem("API documentation", f"{self._below}/docs", "Try every route in the browser"),
+            StudioItem("openapi.json", f"{self._below}/openapi.json", "The same for programs"),
         ]
 
 

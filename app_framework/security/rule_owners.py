@@ -1,0 +1,111 @@
+"""The access rules for routes of the application, and those for routes of the node.
+
+A rule such as ``/api/**`` also fits routes of the node that its author has never heard of. Unless it says whom it is
+for, it can make them stricter, but it never opens those that write or administer.
+
+>>> rules = NodeRules(AccessRules([AccessRule("/**", ANYONE)]), lambda rule: Reach.READS)
+>>> rules.needs("GET", "/cubes") is ANYONE, str(rules.needs("POST", "/api/cluster/stop"))
+(True, 'admin')
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator
+from enum import IntEnum
+from functools import cached_property
+
+from app_framework.security.access_rules import ANYONE, AccessRule, AccessRules, Needs, _stricter
+from app_framework.security.principal import Role
+from app_framework.security.protected_data import ProtectedData
+
+_TO_READ = (ANYONE, Role.READER)
+
+
+class Reach(IntEnum):
+    """The routes of the node that a rule can open."""
+
+    NOTHING = 0
+    READS = 1
+    EVERYTHING = 2
+
+
+class _Selection(AccessRules):
+    """Some of the access rules of a node, with what these know about the sources of cubes."""
+
+    def __init__(self, rules: AccessRules, own: Iterable[AccessRule]) -> None:
+        super().__init__(own, rules._actuator, rules._parts, rules._databases, rules._tables, rules._restricted)
+
+
+class ApplicationRules(_Selection):
+    """The rules for the routes of the application: all but those with ``for: node``."""
+
+    def __init__(self, rules: AccessRules) -> None:
+        super().__init__(rules, (each for each in rules._given if each.owner != "node"))
+
+
+class ExplicitRules(ApplicationRules):
+    """These rules without the built-in roles, for routes that have a guard of their own."""
+
+    def needs(self, method: str, path: str) -> Needs:
+        """Return the role that a rule of the application requires, `ANYONE` without one."""
+        return self._own_needs(method, path.removesuffix("\n"))
+
+
+class NodeRules(_Selection):
+    """The rules for the routes of the node. A request has to meet all of them, and also those that can open it.
+
+    Args:
+        rules: all access rules. Those with ``for: application`` are left out.
+        reach_of: returns what a rule can open. It is first called with a request, when all routes are known.
+    """
+
+    def __init__(self, rules: AccessRules, reach_of: Callable[[AccessRule], Reach]) -> None:
+        super().__init__(rules, (each for each in rules._given if each.owner != "application"))
+        self._all = _Selection(self, self._given)
+        self._built_in = _Selection(self, ())
+        self._reach_of = reach_of
+        self.protected = ProtectedData(rules.protected.rules, rules.protected._tables, _RulesOfNode(self))
+
+    def needs(self, method: str, path: str) -> Needs:
+        """Return the role that a request needs."""
+        needs = self._all.needs(method, path)
+        return _stricter(needs, self._opening(method, path).needs(method, path)) if self._by_reach else needs
+
+    def restriction(self, method: str, path: str) -> Needs:
+        """Return the role that rules of the application require for the data of a request, `ANYONE` without any."""
+        needs = self._all.restriction(method, path)
+        return _stricter(needs, self._opening(method, path).restriction(method, path)) if self._by_reach else needs
+
+    def missing_groups(self, groups: Collection[str], method: str, path: str) -> frozenset[str]:
+        """Return the groups of which a request needs one, if its sender has none of them."""
+        missing = self._all.missing_groups(groups, method, path)
+        if missing or not self._by_reach:
+            return missing
+        return self._by_reach[Reach.EVERYTHING].missing_groups(groups, method, path)
+
+    def _opening(self, method: str, path: str) -> AccessRules:
+        """Return the rules that can open a request."""
+        own = self._by_reach[Reach.EVERYTHING]
+        only_reads = self._built_in.needs(method, path) in _TO_READ and own.needs(method, path) in _TO_READ
+        return self._by_reach[Reach.READS] if only_reads else own
+
+    @cached_property
+    def _by_reach(self) -> dict[Reach, AccessRules]:
+        """The rules with at least some reach; empty if all of them can open everything."""
+        reaches = [(rule, self._reach_of(rule)) for rule in self._given]
+        if all(reach is Reach.EVERYTHING for _, reach in reaches):
+            return {}
+        return {
+            least: _Selection(self, (rule for rule, reach in reaches if reach >= least))
+            for least in (Reach.READS, Reach.EVERYTHING)
+        }
+
+
+class _RulesOfNode:
+    """The rules that can open every route of the node, which are known only when they are first read."""
+
+    def __init__(self, rules: NodeRules) -> None:
+        self._rules = rules
+
+    def __iter__(self) -> Iterator[AccessRule]:
+        return iter(self._rules._by_reach.get(Reach.EVERYTHING, self._rules)._given)

@@ -1,0 +1,1 @@
+"""The application's own routes beside those of the node: who owns a request, and what follows from that."""

@@ -1,0 +1,88 @@
+"""The login for requests that the application owns, whose users and tokens the node may not know."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
+
+from typing_extensions import override
+
+from app_framework.errors import ServiceUnavailableError
+from app_framework.security import ANYONE, AccessRules, Authenticator, Authorization, Principal, UnauthenticatedError
+from app_framework.security.rule_owners import ApplicationRules, ExplicitRules
+
+if TYPE_CHECKING:
+    from app_framework.web.application.guards import GroupGuard
+
+
+class ApplicationLogin:
+    """Creates the authorization for a route of the application.
+
+    Args:
+        authenticator: authenticates the sender.
+        rules: all access rules. Those with ``for: node`` are left out.
+    """
+
+    def __init__(self, authenticator: Authenticator, rules: AccessRules) -> None:
+        self._authenticator = authenticator
+        self._with_roles, self._without_roles = ApplicationRules(rules), ExplicitRules(rules)
+
+    def rules_for(self, guards: Sequence[GroupGuard]) -> AccessRules:
+        """Return the access rules for a route. `requires` takes the place of the built-in role."""
+        return self._without_roles if guards else self._with_roles
+
+    def authorization_for(
+        self, guards: Sequence[GroupGuard], on_wrong_password: Callable[[UnauthenticatedError], None]
+    ) -> Authorization:
+        """Return what admits one request.
+
+        Args:
+            guards: the `requires` of its route.
+            on_wrong_password: called if it passes with a wrong password of a user. Guessing must leave a trace.
+        """
+        if guards:
+            return _Guarded(self._authenticator, self._without_roles, guards)
+        return _Lenient(self._authenticator, self._with_roles, on_wrong_password)
+
+
+class _Guarded(Authorization):
+    """Also requires a login, and the groups of some guards."""
+
+    def __init__(self, authenticator: Authenticator, rules: AccessRules, guards: Sequence[GroupGuard]) -> None:
+        super().__init__(authenticator, rules)
+        self._guards = guards
+
+    @override
+    async def admit(
+        self, method: str, path: str, authorization: bytes | None, known: Principal | None = None
+    ) -> Principal | None:
+        principal = await super().admit(method, path, authorization, known)
+        for guard in self._guards:
+            guard.check(principal, f"{method} {path}")
+        return principal
+
+
+class _Lenient(Authorization):
+    """Leaves credentials that the node does not know to the application, on paths that are open to anyone."""
+
+    def __init__(
+        self,
+        authenticator: Authenticator,
+        rules: AccessRules,
+        on_wrong_password: Callable[[UnauthenticatedError], None],
+    ) -> None:
+        super().__init__(authenticator, rules)
+        self._on_wrong_password = on_wrong_password
+
+    @override
+    async def admit(
+        self, method: str, path: str, authorization: bytes | None, known: Principal | None = None
+    ) -> Principal | None:
+        try:
+            return await super().admit(method, path, authorization, known)
+        except (UnauthenticatedError, ServiceUnavailableError) as error:
+            if self.doors.needs(method, path) is not ANYONE or self.doors.missing_groups((), method, path):
+                raise
+            if isinstance(error, UnauthenticatedError) and error.name:
+                self._on_wrong_password(error)
+            return None

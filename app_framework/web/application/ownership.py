@@ -1,0 +1,257 @@
+"""Decides whether the application or the node owns a request. Access rules and routing both follow that decision.
+
+The first line that fits applies:
+
+1. Outside the paths of the node: the application.
+2. A file of the Studio below `/assets`: the node, unless the application has one of that name.
+3. A route of the application fits and spells out the node's prefix, such as `/database/mine`: the application.
+4. Actuator endpoints, probes and the routes of the cluster: the node.
+5. Another route of a router fits, or the application has a page at `/`: the application.
+6. The node has a route: the node.
+7. Anything else: the application.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from functools import cache, cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from starlette.applications import Starlette
+from starlette.routing import BaseRoute, Match, Router
+
+from app_framework.boot import EndpointRegistry
+from app_framework.security.access_rules import AccessRule
+from app_framework.security.rule_owners import Reach
+from app_framework.web.application.paths import ON_MANAGEMENT_PORT, covers
+from app_framework.web.application.sources import WebSources
+
+if TYPE_CHECKING:
+    from starlette.types import Scope
+
+    from app_framework.boot import ApplicationContext
+    from app_framework.web.application.guards import GroupGuard
+    from app_framework.web.application.route_tree import OwnRoute, RouteTree
+    from app_framework.web.cors import CorsPolicy
+
+_logger = logging.getLogger(__name__)
+
+STATIC = Path(__file__).parent.parent / "static"
+ASSETS = "/assets"
+DOCS = ("/docs", "/openapi.json")
+STUDIO_DOCS = ("/studio/docs", "/studio/openapi.json", "/studio/application")
+CLUSTER = ("/api/cluster", "/raft/rpc")
+YIELDED = ("/", ASSETS, *DOCS)
+"""Paths of the node that most applications have, too. They only show pages."""
+
+
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """The owner of a request, and what the application says about it."""
+
+    is_node: bool
+    guards: tuple[GroupGuard, ...] = ()  # the `requires` of the route
+    cors: CorsPolicy | None = None  # the application's `CORSMiddleware`, if the request has an origin
+    is_elsewhere: bool = False  # whether the path is served only on the management port
+
+
+NODE, APPLICATION, ELSEWHERE = Destination(True), Destination(False), Destination(False, is_elsewhere=True)
+
+
+class Owners:
+    """Knows the paths of the node and those of the application, which it reads when all components exist.
+
+    Args:
+        context: the running application.
+        prefixes: the paths below which starters have routes.
+        docs: whether the node serves its API description.
+        has_management_port: whether the routes of the node are served on a port of their own.
+        login: the rules with the paths of the login page, which users of the application need on the main port.
+
+    Attributes:
+        node_routes: the routes of the node; empty until the API is built.
+    """
+
+    def __init__(
+        self,
+        context: ApplicationContext,
+        prefixes: Iterable[str],
+        *,
+        docs: bool = True,
+        has_management_port: bool = False,
+        login: Sequence[AccessRule] = (),
+    ) -> None:
+        self.node_routes: list[BaseRoute] = []
+        self.has_management_port = has_management_port
+        self._context = context
+        self._login = login
+        self._docs = DOCS if docs else ()
+        self._prefixes: list[str] = sorted({*prefixes, ASSETS, *self._docs, *(STUDIO_DOCS if docs else ())}, key=len)
+
+    @cached_property
+    def _probes(self) -> list[str]:
+        """The paths at which an orchestrator asks whether the node is alive and ready."""
+        paths: list[str] = []
+        for each in self._context.all(EndpointRegistry):
+            paths += [*each.additional_paths, f"{each.base_path}/health/liveness", f"{each.base_path}/health/readiness"]
+        return paths
+
+    @cached_property
+    def _reserved(self) -> list[str]:
+        """The paths that no parameter of the application's routes may take."""
+        registries = self._context.all(EndpointRegistry)
+        endpoints = (f"{registry.base_path}/{each.id}" for registry in registries for each in registry.exposed)
+        return [*CLUSTER, *self._probes, *endpoints, *self._docs[1:]]
+
+    @cached_property
+    def sources(self) -> WebSources:
+        """The routers, applications and middleware of the application."""
+        return WebSources(self._context)
+
+    @cached_property
+    def tree(self) -> RouteTree:
+        """The routes of the application. It imports FastAPI."""
+        from app_framework.web.application.route_tree import RouteTree
+
+        return RouteTree(self.sources)
+
+    @cached_property
+    def is_shared(self) -> bool:
+        """Whether any request can belong to the application."""
+        return self.has_management_port or self.sources.has_routes
+
+    @cached_property
+    def has_own_docs(self) -> bool:
+        """Whether a FastAPI application is the only source of routes, and so keeps `/docs` and `/openapi.json`."""
+        return hasattr(self.sources.sole_application, "openapi_url")
+
+    def read_routes_again(self) -> None:
+        """Take note of routes that were added since the first use, for example by a lifespan."""
+        vars(self).pop("tree", None)
+
+    def decide(self, scope: Scope, path: str, origin: str | None = None) -> Destination:
+        """Return the owner of a request.
+
+        Args:
+            scope: the request.
+            path: its path as the router sees it.
+            origin: its `Origin` header.
+        """
+        if not self.is_shared or ON_MANAGEMENT_PORT in scope:
+            return NODE
+        if self._is_for_node(scope, path):
+            if not self.has_management_port or self._is_on_both_ports(path):
+                return NODE
+            if covers(self._reserved, path):
+                return ELSEWHERE
+        if origin is None and not self.tree.has_guards:
+            return APPLICATION
+        found = self.tree.find(scope)
+        policies = () if origin is None else found.cors if found else self.tree.cors
+        cors = next((each for each in policies if each.allows(origin or "")), policies[0] if policies else None)
+        return Destination(False, found.guards if found else (), cors)
+
+    def handles_head(self, scope: Scope, destination: Destination) -> bool:
+        """Return whether a route answers HEAD itself."""
+        if destination.is_node:
+            routes = (each for each in self.node_routes if "HEAD" in (getattr(each, "methods", None) or ()))
+            return any(each.matches(scope)[0] is Match.FULL for each in routes)
+        found = self.tree.find(scope)
+        return found is not None and "HEAD" in found.methods
+
+    def reach_of(self, rule: AccessRule) -> Reach:
+        """Return what an access rule may open on the node, where it may have been written for the application."""
+        if rule.owner is not None or not self.sources.has_routes:
+            return Reach.EVERYTHING
+        if not covers(self._prefixes, rule.path):
+            return Reach.READS if rule.first_step is None else Reach.NOTHING
+        return Reach.READS if any(_is_covered(each, rule) for each in self.tree) else Reach.EVERYTHING
+
+    def prefixes_under(self, rule: AccessRule) -> list[str]:
+        """Return the paths of the node to which an access rule applies, without those that only show pages."""
+        tops = (each for each in self._prefixes if each not in YIELDED and self._prefix_of(each) == each)
+        return sorted(each for each in tops if rule.is_within(*each.split("/")[1:]))
+
+    def log_hidden_routes(self) -> None:
+        """Log the routes of the application that take the place of routes of the node."""
+        for own in self.tree if not self.has_management_port else ():
+            prefix = self._prefix_of(own.path)
+            if prefix is None or prefix in YIELDED:
+                continue
+            asked = ({"type": "http", "method": method, "path": _sample(own), "headers": []} for method in own.methods)
+            if own.app is not None or any(self._node_match(each) is Match.FULL for each in asked):
+                _logger.info("%s of the application takes the place of the node's routes there", own.path)
+
+    def _is_for_node(self, scope: Scope, path: str) -> bool:
+        path = path.removesuffix("\n")  # a router ignores it
+        prefix = self._prefix_of(path)
+        if prefix is None or (self.has_own_docs and prefix in DOCS):
+            return False
+        found = self.tree.find(scope)
+        if prefix == ASSETS:
+            return path in _node_assets() and not (found is not None and _has_file(found, path))
+        # Of several applications, none can describe all routes.
+        if found is not None and found.spells_out(prefix) and (found.is_of_router or path not in self._docs):
+            return False
+        if covers(self._reserved, path):
+            return True
+        if found is not None and found.is_of_router:
+            return False
+        if path == "/":
+            is_router = found is None or isinstance(found.app, Starlette | Router)
+            return is_router and not self.tree.has_frontend(scope)
+        match = self._node_match({**scope, "method": "GET"} if scope.get("method") == "HEAD" else scope)
+        if match is Match.FULL or self.sources.at_root:
+            return match is Match.FULL
+        # Nobody else would answer, so the node names the allowed methods, or redirects to the path without its slash.
+        return match is Match.PARTIAL or self._node_match({**scope, "path": scope["path"].rstrip("/")}) is Match.FULL
+
+    def _is_on_both_ports(self, path: str) -> bool:
+        is_page = path in self._docs or path in _node_assets() or any(rule.leads("GET", path) for rule in self._login)
+        return is_page or path in self._probes
+
+    def _prefix_of(self, path: str) -> str | None:
+        """Return the shortest prefix of the node that covers a path."""
+        for each in self._prefixes:
+            if path.startswith(each) and covers((each,), path):
+                return each
+        return None
+
+    def _node_match(self, scope: Scope) -> Match:
+        best = Match.NONE
+        for route in self.node_routes:
+            match = route.matches(scope)[0]
+            if match is Match.FULL:
+                return match
+            best = match if match is Match.PARTIAL else best
+        return best
+
+
+def _is_covered(own: OwnRoute, rule: AccessRule) -> bool:
+    """Return whether a rule applies to a route whose first step is not a parameter."""
+    if not own.path or "{" in own.path[1:].partition("/")[0]:
+        return False
+    return any(rule.leads(method, _sample(own)) for method in own.methods or rule.methods or ("GET",))
+
+
+def _sample(own: OwnRoute) -> str:
+    """Return a path that a route answers."""
+    return re.sub(r"\{[^}]*\}", "1", own.path) + ("/1" if own.app is not None else "")
+
+
+def _has_file(own: OwnRoute, path: str) -> bool:
+    """Return whether a route is exactly for a path, or is a mount with a file at it."""
+    from starlette.staticfiles import StaticFiles
+
+    if isinstance(own.app, StaticFiles):
+        return own.app.lookup_path(path.removeprefix(own.path).lstrip("/"))[1] is not None
+    return own.path == path
+
+
+@cache
+def _node_assets() -> frozenset[str]:
+    return frozenset(f"{ASSETS}/{file.relative_to(STATIC).as_posix()}" for file in STATIC.rglob("*") if file.is_file())

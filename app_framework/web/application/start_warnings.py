@@ -1,0 +1,49 @@
+"""Warnings at the start about settings that do less, or more, than their author may expect."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from app_framework.security import AccessRule, AccessRules, Role
+from app_framework.security.rule_owners import Reach
+
+if TYPE_CHECKING:
+    from app_framework.web.application.ownership import Owners
+
+_logger = logging.getLogger(__name__)
+
+
+def warn_of_unclear_access(owners: Owners, rules: AccessRules | None) -> None:
+    """Warn of rules that fit routes of both owners, and of guards that nobody can pass because there are no `rules`."""
+    if not owners.sources.has_routes:
+        return
+    owners.log_hidden_routes()
+    if rules is not None:
+        for rule in rules._given:
+            _warn_of_rule(owners, rule)
+    elif guarded := next((each for each in owners.tree if each.guards), None):
+        _logger.warning(
+            "%s has %r, but nobody can log in, so it always answers 401. Configure security.users, or provide an "
+            "Authenticator",
+            guarded.path,
+            guarded.guards[0],
+        )
+
+
+def _warn_of_rule(owners: Owners, rule: AccessRule) -> None:
+    reach, prefixes = owners.reach_of(rule), ", ".join(owners.prefixes_under(rule))
+    if reach is Reach.EVERYTHING or not prefixes or not rule.has_role or rule.needs is Role.ADMIN:
+        return
+    effect = (
+        f"It also opens the node's routes that only read (below {prefixes}), but not those that write or administer"
+        if reach is Reach.READS
+        else f"It does not open the node's routes below {prefixes}"
+    )
+    _logger.warning(
+        "the access rule for %s (role: %s) covers routes of the application. %s. Add `for: application` or "
+        "`for: node` to say whose routes it is for",
+        rule.path,
+        rule.needs.value,
+        effect,
+    )

@@ -1,0 +1,226 @@
+"""Rules and users of the application open nothing that writes or administers on the node."""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Annotated, Any
+
+import pytest
+from fastapi import APIRouter, Depends, FastAPI, Request, WebSocket
+from starlette.middleware import Middleware
+from starlette.routing import Mount
+from starlette.testclient import TestClient, WebSocketDenialResponse
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from app_framework.security import AccessRules, Authenticator, Principal, Role, UnauthenticatedError
+from app_framework.testing import Client, ContextRunner
+from app_framework.web import WebApp, requires
+
+EITHER = pytest.mark.parametrize("kind", [APIRouter, FastAPI])
+MODEL = """
+server: {enabled: false}
+management: {endpoints: {web: {exposure: {include: "*"}}}}
+database: {tables: {sales: {columns: {city: varchar, amount: bigint}}}}
+schemas: {Sales: {base: sales, cubes: {sales: {dimensions: {City: [city]}, measures: {total: {sum: amount}}}}}}
+"""
+QUERY, ROWS = {"measures": ["total"]}, "/database/tables/sales/rows"
+EVERYTHING = {"path": "/**", "role": "anyone"}
+
+
+class Users(Authenticator):
+    """Takes a token for the names of its groups. `root` is an administrator of the node."""
+
+    async def authenticate(self, authorization: bytes) -> Principal:
+        name = authorization.decode().removeprefix("Bearer ")
+        if name in ("unknown", "guessed"):
+            raise UnauthenticatedError("wrong name or password", "root" if name == "guessed" else "")
+        return Principal.of(name, ["admin"] if name == "root" else [], groups=name.split("+"))
+
+
+def of(name: str) -> dict[str, str]:
+    return {"Authorization": f"Bearer {name}"}
+
+
+def runner_of(sources: list[object], *rules: Mapping[str, object], has_cubes: bool = False) -> ContextRunner:
+    runner = ContextRunner(sources=[Users, *sources]).only("web", "security", *(["database", "olap"] * has_cubes))
+    runner = runner.yaml(MODEL) if has_cubes else runner.properties({"server.enabled": False})
+    return runner.properties({"security.access-rules": list(rules)})
+
+
+@contextmanager
+def serving(sources: list[object], *rules: Mapping[str, object], has_cubes: bool = False) -> Iterator[Client]:
+    with runner_of(sources, *rules, has_cubes=has_cubes).run() as context, Client(context) as client:
+        yield client
+
+
+def show_token(request: Request) -> str:
+    return request.headers.get("authorization", "")
+
+
+def blog(kind: Any = APIRouter, path: str = "/api/articles") -> Any:
+    own = kind()
+    own.post(path)(show_token)
+    return own
+
+
+@pytest.mark.parametrize("path", ["/**", "/api/**", "/*/**", "/database/**"])
+def test_no_rule_of_the_application_opens_a_route_that_writes_or_administers(path: str) -> None:
+    own = blog(FastAPI)
+    own.get("/database/mine")(show_token)
+    with runner_of([own], {"path": path, "role": "anyone"}, has_cubes=True).run() as context, Client(context) as client:
+        asked = [
+            (method, re.sub(r"\{[^}]*\}", "sales", each.pattern))
+            for each in context[WebApp].mappings
+            for method in each.methods
+        ]
+        closed = [each for each in asked if AccessRules().needs(*each) in (Role.WRITER, Role.ADMIN)]
+        assert len(closed) > 20
+        assert [each for each in closed if client.request(*each).status_code != 401] == []
+
+
+def test_a_rule_for_all_paths_still_publishes_cubes_and_the_start_says_so(caplog: pytest.LogCaptureFixture) -> None:
+    with caplog.at_level(logging.WARNING), serving([blog()], EVERYTHING, has_cubes=True) as client:
+        assert client.post("/cubes/sales/query", json=QUERY).status_code == 200
+        assert client.post("/api/articles").status_code == 200
+    assert re.search(r"rule for /\*\* .* only read \(below .*/cubes.*`for: application`", caplog.text)
+
+
+def test_a_rule_for_the_api_does_not_show_the_cluster(caplog: pytest.LogCaptureFixture) -> None:
+    with serving([blog()], {"path": "/api/**", "role": "anyone"}) as client:
+        assert client.get("/api/cluster").status_code == 401
+    assert "It does not open the node's routes below /api/cluster" in caplog.text
+
+
+@pytest.mark.parametrize(("owner", "statuses"), [("application", [200, 401, 401]), ("node", [401, 200, 200])])
+def test_a_rule_can_say_whom_it_is_for(owner: str, statuses: list[int], caplog: pytest.LogCaptureFixture) -> None:
+    with serving([blog()], {**EVERYTHING, "for": owner}, has_cubes=True) as client:
+        asked = ("/api/articles", None), ("/cubes/sales/query", QUERY), (ROWS, [{"city": "Graz", "amount": 1}])
+        assert [client.post(path, json=body).status_code for path, body in asked] == statuses
+    assert "access rule" not in caplog.text
+
+
+def test_rules_for_the_node_keep_working_beside_those_of_the_application() -> None:
+    rules = EVERYTHING, {"path": "/cubes/sales/**", "groups": ["sales"]}, {"path": ROWS, "role": "anyone"}
+    with serving([blog()], *rules, has_cubes=True) as client:
+        assert client.post(ROWS, json=[{"city": "Graz", "amount": 1}]).status_code == 200
+        assert client.post("/cubes/sales/query", json=QUERY).status_code == 401
+
+
+class StripVersion:
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await self._app({**scope, "path": scope["path"].removeprefix("/v1")}, receive, send)
+
+
+@pytest.mark.parametrize("has_routes", [True, False])
+def test_a_path_that_middleware_turns_into_one_of_the_node_is_checked_again(has_routes: bool) -> None:
+    sources = [Middleware(StripVersion), *[blog()] * has_routes]
+    with serving(sources, {"path": "/v1/**", "role": "anyone"}, has_cubes=True) as client:
+        assert client.post(f"/v1{ROWS}", json=[]).status_code == 401
+        assert client.post("/v1/cubes/sales/query", json=QUERY).status_code == 401
+        assert client.post("/v1/cubes/sales/query", json=QUERY, headers=of("root")).status_code == 200
+        assert not has_routes or client.post("/v1/api/articles").status_code == 200
+
+
+@EITHER
+def test_unknown_credentials_reach_only_open_paths_of_the_application(kind: Any) -> None:
+    own = blog(kind)
+    own.post("/closed")(show_token)
+    with serving([own], {"path": "/api/**", "role": "anyone"}) as client:
+        assert client.post("/api/articles", headers=of("unknown")).json() == "Bearer unknown"
+        assert client.post("/closed", headers=of("unknown")).status_code == 401
+        assert client.get("/actuator/health", headers=of("unknown")).status_code == 401
+
+
+def test_a_wrong_password_of_a_user_is_audited_on_an_open_path(caplog: pytest.LogCaptureFixture) -> None:
+    with serving([blog()], {**EVERYTHING, "for": "application"}) as client:
+        assert [client.post("/api/articles", headers=of(name)).status_code for name in ("unknown", "guessed")] == [
+            200
+        ] * 2
+    assert [each.getMessage() for each in caplog.records if each.name == "app_framework.audit"] == [
+        'refused user=root from=127.0.0.1 method=POST path=/api/articles status=200 reason="wrong name or password"'
+    ]
+
+
+def editor(user: Annotated[Principal, requires("editor", "owner")]) -> str:
+    return user.name
+
+
+def guarded(place: str) -> object:
+    guard = [requires("editor", "owner")]
+    router = APIRouter(dependencies=guard if place == "router" else [])
+    router.post("/articles", dependencies={"route": guard, "nested": [Depends(editor)]}.get(place))(show_token)
+    if place in ("route", "router", "nested"):
+        outer = APIRouter()
+        outer.include_router(router, prefix="/v1")
+        return outer
+    own = FastAPI(dependencies=guard if place != "include" else [])
+    own.include_router(
+        router, prefix="" if place == "mount" else "/v1", dependencies=guard if place == "include" else []
+    )
+    return Mount("/v1", own) if place == "mount" else own
+
+
+@pytest.mark.parametrize("place", ["route", "nested", "router", "include", "application", "mount"])
+def test_requires_takes_the_place_of_the_built_in_role(place: str) -> None:
+    with serving([guarded(place)]) as client:
+        names = "editor", "customer+owner", "customer", "root", "unknown"
+        assert [client.post("/v1/articles", headers=of(name)).status_code for name in names] == [
+            200,
+            200,
+            403,
+            403,
+            401,
+        ]
+        assert client.post("/v1/articles").status_code == 401
+        assert client.get("/studio/status", headers=of("editor+admin+writer+reader")).status_code == 403
+
+
+def test_requires_counts_only_for_its_own_route_and_beside_the_rules() -> None:
+    own = APIRouter()
+    own.post("/items/mine", dependencies=[requires()])(show_token)
+    own.post("/items/{id}")(show_token)
+    own.post("/v1/items/7", dependencies=[requires()])(show_token)
+    own.get("/items/mine", dependencies=[requires()])(show_token)
+    own.post("/strict", dependencies=[requires()])(show_token)
+    with serving([own, Middleware(StripVersion)], {"path": "/strict", "role": "writer"}) as client:
+        paths = "/items/mine", "/items/7", "/v1/items/7", "/strict"
+        assert [client.post(path, headers=of("customer")).status_code for path in paths] == [200, 403, 403, 403]
+        assert client.head("/items/mine", headers=of("customer")).status_code == 200
+
+
+@EITHER
+def test_requires_guards_websockets(kind: Any) -> None:
+    own, included = kind(), APIRouter()
+
+    @included.websocket("/talk")
+    async def talk(socket: WebSocket) -> None:
+        await socket.accept()
+        await socket.send_text("hello")
+        await socket.close()
+
+    own.include_router(included, dependencies=[requires("editor")])
+    with runner_of([own]).run() as context:
+        client = TestClient(context[WebApp])
+        with client.websocket_connect("/talk", headers=of("editor")) as socket:
+            assert socket.receive_text() == "hello"
+        with pytest.raises(WebSocketDenialResponse) as refused, client.websocket_connect("/talk", headers=of("guest")):
+            pass
+    assert refused.value.status_code == 403
+
+
+def test_requires_without_a_login_admits_nobody_and_says_why(caplog: pytest.LogCaptureFixture) -> None:
+    runner = ContextRunner(sources=[guarded("route")]).only("web").properties({"server.enabled": False})
+    with runner.run() as context, Client(context) as client:
+        assert client.post("/v1/articles").status_code == 401
+    assert "/v1/articles has requires('editor', 'owner'), but nobody can log in" in caplog.text
+
+
+def test_requires_refuses_a_list() -> None:
+    with pytest.raises(TypeError, match="names of groups"):
+        requires(["editor"])  # type: ignore[arg-type]
