@@ -28,7 +28,7 @@ from app_framework.olap.calculation import (
     Siblings,
 )
 from app_framework.olap.cells import CalendarDays
-from app_framework.olap.dimension import MEMBERS, Computed, Dimension, Hierarchy, Level, is_date, place_of
+from app_framework.olap.dimension import MEMBERS, Computed, Dimension, Hierarchy, Level, is_date, levels_of, place_of
 from app_framework.olap.expressions import ExpressionReader
 from app_framework.olap.model import CalculatedMeasure, CubeModel, built_on, unknown_level
 
@@ -83,7 +83,8 @@ class LevelComputer:
             self._reader.add(path, "TYPE_MISMATCH", f"a level cannot have members of type {kind.name}.")
             return None
         computed = Computed(sql, tuple(read.values()))
-        joins = frozenset(path for level in computed.of for path in level.joins)
+        rule = self._model.joins.rule  # filters by this level test it first
+        joins = frozenset(path for level in (*computed.of, *(levels_of(rule) if rule else ())) for path in level.joins)
         over_rows = computed.over(lambda level: level.sql)
         date, of_day = _over_day(computed)
         own = Level(name, name, name, 0, kind, over_rows, joins, expression, computed=computed)

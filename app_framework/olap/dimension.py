@@ -332,9 +332,11 @@ class JoinTree:
     Attributes:
         sources: the SQL after FROM for tables that are not read by their name.
         rule: the condition that the rows of the base table pass; None if it has all of its rows.
+        rule_sql: this condition as SQL over the joined tables; empty without one.
     """
 
     rule: Condition | None = None
+    rule_sql = ""
 
     def __init__(self, base: TableSchema, tables: Mapping[str, TableSchema], references: Sequence[Reference]) -> None:
         self.base = base

@@ -42,6 +42,10 @@ class MeasuredRows(RowSource):
             return level.computed.over(self.level)
         return level.sql if level in self._levels else self._rows.level(level)
 
+    def rule_sql(self) -> str:
+        """Return the SQL that tests whether the user may read a row."""
+        return self._rows.rule_sql()
+
     def sort_key(self, level: Level, member: str) -> str:
         """Return the SQL of a level's sort key over a row. Levels from measures have none."""
         return self._rows.sort_key(level, member)

@@ -270,6 +270,7 @@ class ReadableRows(JoinTree):
         self.joins = whole.joins
         self.base = names.base
         self.rule = rule
+        self.rule_sql = "" if rule is None else write_rule(rule, BaseRows(whole))
         self._names = names
         self._whole = whole
         self.sources = self._readable()
@@ -288,7 +289,7 @@ class ReadableRows(JoinTree):
         base = self._whole.joins[()]
         rows = BaseRows(self._whole)
         source = rows.source(path for level in levels_of(self.rule) for path in level.joins).replace("\n", " ")
-        readable = f"(SELECT {quote(base.alias)}.* FROM {source} WHERE {write_rule(self.rule, rows)})"
+        readable = f"(SELECT {quote(base.alias)}.* FROM {source} WHERE {self.rule_sql})"
         return {**self._whole.sources, base.table.name: readable}
 
     def from_referenced(self, root: Path, joins: Iterable[Join]) -> str:

@@ -106,6 +106,30 @@ def test_cells_are_those_of_the_readable_rows(pairs: dict[str, Pair], rule: str,
                 assert all(map(same, one, other)), (word, query, one, other)
 
 
+@pytest.mark.parametrize("aggregated", [False, True])
+@pytest.mark.parametrize("rule", [{"city": "Wien"}, {"item": "tea"}, {"city": ["Wien", *"abcdefghijklmnopqrstuvwxyz"]}])
+def test_a_filter_never_fails_for_the_rows_of_others(rule: dict[str, object], aggregated: bool) -> None:
+    """Otherwise its errors would tell their values, bit by bit."""
+    tables = [
+        Table("orders", columns={"shop": "int", "item": "text"}),
+        Table("shops", columns={"id": "int", "city": "text"}, key=["id"]),
+    ]
+    dimensions = {"City": ["shops.city"], "Item": ["item"]}
+    definition = CubeDefinition.of("orders", base="orders", dimensions=dimensions, measures={"n": {"count": "*"}})
+    with Database.open(tables=tables, references=["orders.shop -> shops.id"]) as opened:
+        orders = [{"shop": 2, "item": "gold"}, {"shop": 1, "item": "tea"}, {"shop": 3, "item": "gold"}]
+        shops = [{"id": id_, "city": city} for id_, city in enumerate(["Wien", "Boston", "Atlanta"], 1)]
+        opened.commit([Insert("orders", orders), Insert("shops", shops)])
+        whole = Cube.of(definition, opened)
+        if aggregated:
+            whole.aggregates.build(whole.aggregates.shape(["city", "item"])).result()
+        cube = ReadableCube(whole, ReadablePart((rule,)))
+        for level, own in (("city", "Wien"), ("item", "tea")):
+            define = {"x": {"expression": f"CAST(CASE WHEN {level} = '{own}' THEN '1' ELSE {level} END AS int)"}}
+            assert cube.query_sync(CubeQuery(["n"], where={"x": 1}, define=define)).rows == [(1,)]
+            assert cube.query_sync(CubeQuery(["n"], where={"x": {"not": [1]}}, define=define)).rows == [(0,)]
+
+
 @settings(max_examples=examples(16, soak=5000))
 @given(
     FACTS, SHOPS, REGIONS, CITIES, st.lists(FILTERS.filter(bool), min_size=1, max_size=2),

@@ -327,6 +327,11 @@ def test_other_data_and_other_users_are_not_affected(node: ApplicationContext) -
 
 def test_writes_are_audited(node: ApplicationContext, caplog: pytest.LogCaptureFixture) -> None:
     """With their number of rows, and without values. Queries by POST are not writes."""
+
+    def lines() -> list[str]:
+        start = "write user=ben from=127.0.0.1 method="
+        return [line.removeprefix(start) for line in caplog.messages if line.startswith(start)]
+
     with caplog.at_level("INFO", "app_framework.audit"), as_user(node, "ben") as ben:
         ben.post("/databases/open/query", json={}).raise_for_status()
         ben.post("/database/branches", json={"name": "my-plan"}).raise_for_status()
@@ -334,9 +339,9 @@ def test_writes_are_audited(node: ApplicationContext, caplog: pytest.LogCaptureF
         ben.delete("/database/branches/my-plan").raise_for_status()
         ben.put("/databases/open/docs/b", json={"name": "Quirin"}).raise_for_status()
         ben.post("/database/tables/weather/rows", json=[{"wrong": 1}])
-        asyncio.run(until(lambda: len(caplog.messages) == 5))  # a line is written when its answer has been sent
+        asyncio.run(until(lambda: len(lines()) == 5))  # a line is written when its answer has been sent
     facts = f"branch=my-plan rows=1 version={deleted.json()['version']}"
-    assert [line.removeprefix("write user=ben from=127.0.0.1 method=") for line in caplog.messages] == [
+    assert lines() == [
         "POST path=/database/branches status=200 branch=my-plan",
         f"POST path=/database/tables/orders/delete status=200 {facts}",
         "DELETE path=/database/branches/my-plan status=200",

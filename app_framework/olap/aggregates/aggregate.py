@@ -209,7 +209,11 @@ class AggregateRows(RowSource):
         groups = self._groups()
         if self._rule is None:
             return groups
-        return f"(\n  SELECT * FROM {groups} WHERE {write_rule(self._rule, self)}\n) AS {KEPT}"
+        return f"(\n  SELECT * FROM {groups} WHERE {self.rule_sql()}\n) AS {KEPT}"
+
+    def rule_sql(self) -> str:
+        """Return the SQL that tests whether the user may read a group."""
+        return "" if self._rule is None else write_rule(self._rule, self)
 
     def _groups(self) -> str:
         table = self.aggregate.table
