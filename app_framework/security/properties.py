@@ -293,6 +293,10 @@ class AuditProperties(ConfigProperties, prefix="management.audit"):
         default="restricted",
         description="Reads of cubes that are logged: of those with cube rules (`restricted`), `all` or `none`.",
     )
+    writes: Literal["all", "none"] = Field(
+        default="all",
+        description="Changes of rows, branches, documents and entries by users and tokens that are logged.",
+    )
     keep: Annotated[Duration | None, AfterValidator(_whole_days)] = Field(
         default=None,
         description="Time for which the audit log is also kept in files, such as `400d`. There is one for each day "

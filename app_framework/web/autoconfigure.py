@@ -362,7 +362,7 @@ class WebAutoConfiguration(RequestComponents, BackupComponents):
             application_login=ApplicationLogin(authenticator, every) if authenticator else None,
             sessions=sessions,
             readable=None if authenticator else rules,
-            audit=Audit(rules, audited.cubes(cube_rules)),
+            audit=Audit(rules, audited.cubes(cube_rules), writes=audited.writes == "all"),
         )
         threads = limit_threads(properties.threads.max, properties.threads.max_queue_capacity, is_unanswered)
         if metrics is not None:

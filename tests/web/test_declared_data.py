@@ -24,7 +24,7 @@ from app_framework.security.access_rules import WEBSOCKET
 from app_framework.security.data_use import ENDPOINTS, HEALTH_COMPONENTS, ROUTES, DataUse
 from app_framework.sql_endpoint.commands import _READERS, STATEMENT_DATA
 from app_framework.sql_endpoint.session_commands import SESSION_COMMANDS
-from app_framework.testing import ContextRunner
+from app_framework.testing import Client, ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web import WebApp
 
@@ -348,6 +348,19 @@ def test_writes_are_audited(node: ApplicationContext, caplog: pytest.LogCaptureF
         "PUT path=/databases/open/docs/b status=201",
         "POST path=/database/tables/weather/rows status=400",
     ]
+
+
+def test_the_audit_of_writes_can_be_turned_off(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    model = """
+management.audit.writes: none
+server.enabled: false
+database.tables.notes.columns: {text: text}
+security.tokens.ben: {token: ben-0123456789abcdef, roles: writer}
+"""
+    with start(tmp_path, model).run() as context, Client(context, token="ben-0123456789abcdef") as ben:
+        with caplog.at_level("INFO", "app_framework.audit"):
+            ben.post("/database/tables/notes/rows", json=[{"text": "a"}]).raise_for_status()
+        assert not [line for line in caplog.messages if line.startswith("write ")]
 
 
 def test_a_proof_has_the_members_of_levels_over_hidden_columns(node: ApplicationContext) -> None:
