@@ -90,7 +90,7 @@ WITH_LATE_CIRCLES = ("boot", "olap", "web")
 
 LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "alembic": ("sql",),
-    "anyio": ("web",),
+    "anyio": ("web", "sql.waiting"),
     "click": ("cli",),
     "dependency_injector": ("boot.container",),
     "duckdb": ("database.duckdb", "sql_endpoint"),
