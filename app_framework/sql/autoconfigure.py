@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from app_framework.boot import (
     ApplicationContext,
+    Condition,
     ConditionContext,
     Environment,
     FailureAnalysis,
@@ -16,6 +17,7 @@ from app_framework.boot import (
     auto_configuration,
     bean,
     failure_analyzer,
+    none_of,
     on_component,
     on_condition,
 )
@@ -28,14 +30,15 @@ from app_framework.sql.properties import MAIN, SECTION, SqlProperties, section_o
 if TYPE_CHECKING:
     from sqlalchemy import URL, Engine, MetaData, QueuePool
     from sqlalchemy.exc import SQLAlchemyError
-    from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
-    from sqlalchemy.orm import Session
+    from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, async_sessionmaker
+    from sqlalchemy.orm import Session, sessionmaker
 
     from app_framework.database.database import Database
     from app_framework.sql.database import SqlDatabase
     from app_framework.sql.errors import MissingMigrationsError
     from app_framework.sql.health import SqlHealth, SqlTablesEndpoint, SqlTablesHealth
     from app_framework.sql.migrations import Migrations
+    from app_framework.sql.session_classes import AsyncModelSession, ModelSession
     from app_framework.sql.tables import SqlTableQueries, SqlTables
     from app_framework.sql.transactions import RequestTransaction
 
@@ -43,10 +46,11 @@ __getattr__, __dir__ = lazy_exports(
     __name__,
     {
         "..database.database": "Database",
-        ".database": "AsyncEngine AsyncSession Engine Session SqlDatabase",
+        ".database": "AsyncEngine AsyncSession Engine Session SqlDatabase async_sessionmaker sessionmaker",
         ".errors": "MissingMigrationsError",
         ".health": "SQLAlchemyError SqlHealth SqlTablesEndpoint SqlTablesHealth",
         ".migrations": "MetaData Migrations",
+        ".session_classes": "AsyncModelSession ModelSession",
         ".tables": "SqlTableQueries SqlTables",
         ".transactions": "RequestTransaction",
     },
@@ -99,6 +103,20 @@ def blocking_databases(main: str) -> Callable[[Environment], Iterable[str]]:
         return [main if name == MAIN else name for name, url in _urls(environment) if has_blocking_driver(url)]
 
     return databases_with_blocking_driver
+
+
+def without_own(wanted: str) -> Condition:
+    """Match unless the application or another starter defines a component of a class, written ``module:Class``."""
+
+    def has_no_own_component(context: ConditionContext) -> Outcome:
+        own = [each.name for each in context.find(wanted) if each.owner != SECTION]
+        return Outcome(not own, f"found {', '.join(own) or 'no other ' + wanted}")
+
+    return on_condition(has_no_own_component)
+
+
+_NO_ASYNC_MODEL_SESSION = without_own("sqlmodel.ext.asyncio.session:AsyncSession")
+_NO_MODEL_SESSION = without_own("sqlmodel:Session")
 
 
 @auto_configuration(
@@ -161,17 +179,43 @@ class SqlAutoConfiguration:
 
     # With `Lazy`, a request that can use the session gets a transaction before its handler runs.
 
-    @bean(each=async_databases("session"))
+    @bean(_NO_ASYNC_MODEL_SESSION, each=async_databases("session"))
     def async_session(
         self, name: str, databases: dict[str, SqlDatabase], request: Lazy[RequestTransaction]
-    ) -> AsyncSession:
+    ) -> AsyncModelSession:
         """The session of the current transaction, for functions with `async`."""
         return _named(name, databases).async_session
 
-    @bean(each=blocking_databases("session"))
-    def session(self, name: str, databases: dict[str, SqlDatabase], request: Lazy[RequestTransaction]) -> Session:
+    @bean(_NO_MODEL_SESSION, each=blocking_databases("session"))
+    def session(self, name: str, databases: dict[str, SqlDatabase], request: Lazy[RequestTransaction]) -> ModelSession:
         """The session of the current transaction, for functions without `async`."""
         return _named(name, databases).session
+
+    @bean(none_of(_NO_ASYNC_MODEL_SESSION), each=async_databases("session"))
+    def plain_async_session(
+        self, name: str, databases: dict[str, SqlDatabase], request: Lazy[RequestTransaction]
+    ) -> AsyncSession:
+        """The session for functions with `async`, without the type of SQLModel, which the application provides."""
+        return _named(name, databases).async_session
+
+    @bean(none_of(_NO_MODEL_SESSION), each=blocking_databases("session"))
+    def plain_session(self, name: str, databases: dict[str, SqlDatabase], request: Lazy[RequestTransaction]) -> Session:
+        """The same for functions without `async`."""
+        return _named(name, databases).session
+
+    @bean(without_own("sqlalchemy.ext.asyncio:async_sessionmaker"), each=async_databases("session"))
+    def async_session_maker(
+        self, name: str, databases: dict[str, SqlDatabase], request: Lazy[RequestTransaction]
+    ) -> async_sessionmaker:  # type: ignore[type-arg]  # it fits the sessions of SQLAlchemy and of SQLModel
+        """The maker of sessions that their users commit, for functions with `async`."""
+        return _named(name, databases).async_session_maker
+
+    @bean(without_own("sqlalchemy.orm:sessionmaker"), each=blocking_databases("session"))
+    def session_maker(
+        self, name: str, databases: dict[str, SqlDatabase], request: Lazy[RequestTransaction]
+    ) -> sessionmaker:  # type: ignore[type-arg]
+        """The same for functions without `async`."""
+        return _named(name, databases).session_maker
 
     @bean(each=database_names)
     def health(self, name: str, databases: dict[str, SqlDatabase]) -> SqlHealth:

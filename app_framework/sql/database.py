@@ -16,14 +16,16 @@ from typing import Any, TypeVar, cast
 from sqlalchemy import URL, Connection, Engine, QueuePool, create_engine, event, make_url, text
 from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.exc import ArgumentError, NoSuchModuleError, TimeoutError  # noqa: A004
-from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, create_async_engine
-from sqlalchemy.orm import Session
+from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, async_sessionmaker, create_async_engine
+from sqlalchemy.orm import Session, sessionmaker
 from sqlalchemy.pool import AsyncAdaptedQueuePool, PoolProxiedConnection
 
 from app_framework.sql.errors import NoFreeConnectionError, TransactionError, UnreachableDatabaseError
 from app_framework.sql.postgresql import refuse_aborted_commits
 from app_framework.sql.postgresql_address import split_parameters
 from app_framework.sql.session import SharedSession
+from app_framework.sql.session_classes import AsyncModelSession, ModelSession
+from app_framework.sql.session_makers import AsyncSessionMaker, SessionMaker
 from app_framework.sql.sqlite import READ_ONLY, SqliteFile
 from app_framework.sql.sqlite import WRITES_FIRST as WRITES_FIRST
 from app_framework.sql.transactions import DATABASE, Transaction, note_commit
@@ -129,6 +131,16 @@ class SqlDatabase:
         self._add_listeners(engine)
         return engine
 
+    @cached_property
+    def async_session_maker(self) -> async_sessionmaker[AsyncSession]:
+        """The maker of sessions with transactions of their own, for functions with `async`."""
+        return AsyncSessionMaker(self._async_session_engine, lambda: self._test_options(AsyncConnection))
+
+    @cached_property
+    def session_maker(self) -> sessionmaker[Session]:
+        """The same for functions without `async`."""
+        return SessionMaker(self._session_engine, lambda: self._test_options(Connection))
+
     async def begin_test(self, *, blocking: bool) -> None:
         """Let all sessions use one connection, whose transaction `end_test` rolls back.
 
@@ -184,17 +196,17 @@ class SqlDatabase:
 
     def _open_async(self, transaction: Transaction) -> AsyncSession:
         if self._bound_to is not None:
-            return AsyncSession(self._shared(AsyncConnection), **self._session_options())
+            return AsyncModelSession(self._shared(AsyncConnection), **self._session_options())
         options = self._execution_options(transaction)
         engine = self.async_engine.execution_options(**options) if options else self._async_session_engine
-        return AsyncSession(engine, **self._session_options())
+        return AsyncModelSession(engine, **self._session_options())
 
     def _open(self, transaction: Transaction) -> Session:
         if self._bound_to is not None:
-            return Session(self._shared(Connection), **self._session_options())
+            return ModelSession(self._shared(Connection), **self._session_options())
         options = self._execution_options(transaction)
         engine = self.engine.execution_options(**options) if options else self._session_engine
-        return Session(engine, **self._session_options())
+        return ModelSession(engine, **self._session_options())
 
     @cached_property
     def _async_session_engine(self) -> AsyncEngine:
@@ -203,6 +215,9 @@ class SqlDatabase:
     @cached_property
     def _session_engine(self) -> Engine:
         return self._file.queued(self.engine) if self._is_sqlite else self.engine
+
+    def _test_options(self, kind: type[C]) -> dict[str, Any]:
+        return {} if self._bound_to is None else {"bind": self._shared(kind), **self._session_options()}
 
     def _shared(self, kind: type[C]) -> C:
         """Return the connection that all sessions share in a test."""

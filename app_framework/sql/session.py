@@ -10,6 +10,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from app_framework.sql.errors import TransactionError
+from app_framework.sql.session_classes import AsyncModelSession, ModelSession
 from app_framework.sql.transactions import AnySession, Transaction, current_transaction
 
 ENDS_WITH_TRANSACTION = ("aclose", "begin", "close", "commit", "invalidate", "reset", "rollback")
@@ -25,7 +26,8 @@ class SharedSession:
     """
 
     def __init__(self, kind: type[AnySession], opened: Callable[[Transaction], AnySession]) -> None:
-        self.__dict__.update(_kind=kind, _opened=opened, _names=frozenset(dir(kind())))
+        names = frozenset(dir(AsyncModelSession() if kind is AsyncSession else ModelSession()))
+        self.__dict__.update(_kind=kind, _opened=opened, _names=names)
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):  # also while this object is being copied, and has no attributes yet
