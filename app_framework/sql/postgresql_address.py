@@ -15,7 +15,7 @@ from urllib.parse import urlencode
 
 from sqlalchemy import URL
 
-from app_framework.errors import did_you_mean, near_matches
+from app_framework.errors import near_matches
 
 LOST_SERVER = {
     "keepalives_idle": 30,
@@ -144,8 +144,8 @@ def _refuse_unknown(given: Collection[str], known: Collection[str], driver: str)
         if name in ("schema", "currentSchema"):  # as Prisma and JDBC call it
             raise ValueError(f"has the parameter `{name}`. For {driver}, write options=-csearch_path%3DNAME")
         if name not in known:
-            cure = did_you_mean(near_matches(name, sorted(known))) or "Remove it"
-            raise ValueError(f"has the parameter `{name}`, which the driver {driver} does not know. {cure}")
+            cure = "".join(f"write `{near}`, or " for near in near_matches(name, sorted(known), 1))
+            raise ValueError(f"has the parameter `{name}`, which the driver {driver} does not know: {cure}remove it")
 
 
 def _libpq_names() -> set[str]:

@@ -54,6 +54,7 @@ class _Use:
     has_written: bool = False
     has_yielded: bool = False  # whether it has given the lock to a related transaction, and has to begin again
     savepoints: list[str] = field(default_factory=list)  # the statements to repeat then
+    was_open: bool = False  # whether the current statement began in a transaction; scripts may end it themselves
     aborted_by: BaseException | None = None  # the error after which SQLite has rolled back
 
 
@@ -189,6 +190,7 @@ class SqliteFile:
             with self._mutex:
                 if not use.has_yielded:
                     use.has_written |= is_first_write
+                    use.was_open = use.driver.in_transaction
                     break
             self._open(connection, use)
         if is_first_write and not use.is_locked:
@@ -201,7 +203,13 @@ class SqliteFile:
         if not isinstance(error, sqlite3.Error) or connection is None or connection.invalidated:
             return None
         use: _Use | None = connection.info.get(_USE)
-        if use is not None and use.driver is not None and not use.has_yielded and not use.driver.in_transaction:
+        if (
+            use is not None
+            and use.driver is not None
+            and use.was_open
+            and not use.has_yielded
+            and not use.driver.in_transaction
+        ):
             use.aborted_by = error  # such as a full disk, or `ON CONFLICT ROLLBACK`
         if getattr(error, "sqlite_errorcode", 0) & 0xFF != sqlite3.SQLITE_BUSY:
             return None

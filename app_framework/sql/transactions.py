@@ -168,7 +168,6 @@ class Transaction:
             await _close(session)  # this rolls back what was not committed
         self._sessions.clear()
         self._followed.clear()
-        self._enclosing = None
         self._has_ended = True
         if failure is None:
             await self._make_deferred()
@@ -288,7 +287,10 @@ def note_commit() -> None:
 def _running() -> Transaction | None:
     """Return the whole transaction of the running code, also while it is being committed."""
     found = _current.get()
-    return found.whole if found is not None and not found.whole._has_ended else None
+    running = found.whole if found is not None else None
+    while running is not None and running._has_ended:  # calls after the commit of one with `new=True`
+        running = running._enclosing
+    return running
 
 
 class TransactionBlock(AbstractAsyncContextManager[None], AbstractContextManager[None]):
@@ -360,6 +362,8 @@ class RequestTransaction:
         self._transaction.may_write = may_write
         self._is_repeatable = is_repeatable
         self._request = CURRENT_WORK.get()
+        while isinstance(work := self._request(), Transaction):  # one of middleware, which ends by itself
+            self._request = work._outer_work
 
     def begin(self) -> None:
         """Let the request use it."""

@@ -46,6 +46,7 @@ def pooler(postgres_address: str) -> Iterator[Pooler]:
     if program is None:
         pytest.skip("needs PgBouncer: apt-get install pgbouncer")
     url = make_url(postgres_address)
+    host = url.host or url.query["host"]
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port = probe.getsockname()[1]
@@ -54,7 +55,7 @@ def pooler(postgres_address: str) -> Iterator[Pooler]:
         authority = Certificates.made(folder).authority
         (folder / "users").write_text(f'"postgres" "{url.password or ""}"\n')
         (folder / "pool.ini").write_text(
-            f"[databases]\npooled = host={url.host or url.query['host']} port={url.port or 5432} dbname={url.database}\n"
+            f"[databases]\npooled = host={host} port={url.port or 5432} dbname={url.database}\n"
             f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = trust\n"
             "auth_file = users\npool_mode = transaction\nserver_round_robin = 1\ndefault_pool_size = 2\n"
             "client_tls_sslmode = require\nclient_tls_cert_file = node.crt\nclient_tls_key_file = node.key\n"
@@ -186,7 +187,7 @@ def test_no_driver_commits_an_aborted_transaction(postgres_address: str, driver:
 @pytest.mark.parametrize(
     ("address", "expected"),
     [
-        ("postgresql://db/shop?sslmod=require", "Did you mean 'sslmode'"),
+        ("postgresql://db/shop?sslmod=require", "write `sslmode`, or remove it"),
         ("postgresql://db/shop?sslmode=required", "Write one of disable, allow"),
         ("postgresql://db/shop?prepare_threshold=never", "prepare_threshold=never. Write a whole number"),
         ("postgresql://db/shop?schema=public", "write options=-csearch_path"),

@@ -32,7 +32,7 @@ from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.sql import transaction
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.testing import ContextRunner
-from app_framework.web import exception_handler
+from app_framework.web import WebApp, exception_handler
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
 INSERT = text("INSERT INTO orders VALUES (:name, :parent)")
@@ -133,11 +133,11 @@ def place_at_end_blocking(order: Ordered) -> Iterator[None]:
         order.place_blocking()
 
 
-def replaced() -> None: ...
+def do_nothing() -> None: ...
 
 
 for _kind, _dependency in (("async", place_at_end), ("sync", place_at_end_blocking)):
-    router.post(f"/{_kind}/dependency", dependencies=[Depends(_dependency)])(replaced)
+    router.post(f"/{_kind}/dependency", dependencies=[Depends(_dependency)])(do_nothing)
 
     @router.post(f"/{_kind}/dependency-and-error", dependencies=[Depends(_dependency)])
     def not_found() -> None:
@@ -230,6 +230,11 @@ async def pass_on(request: Request, call_next: Callable[[Request], Awaitable[Res
     return await call_next(request)
 
 
+async def in_transaction(request: Request, call_next: Callable[[Request], Awaitable[Response]]) -> Response:
+    async with transaction():
+        return await call_next(request)
+
+
 async def buffer(request: Request, call_next: Callable[[Request], Awaitable[Any]]) -> Response:
     answer = await call_next(request)
     return Response(b"".join([piece async for piece in answer.body_iterator]), answer.status_code)
@@ -242,6 +247,7 @@ class Fronts:
         self._apps: dict[bytes, ASGIApp] = {
             b"middleware": BaseHTTPMiddleware(BaseHTTPMiddleware(app, pass_on), pass_on),
             b"gzip": GZipMiddleware(BaseHTTPMiddleware(GZipMiddleware(app, 1), pass_on), 1),
+            b"transaction": BaseHTTPMiddleware(app, in_transaction),
             b"buffer": BaseHTTPMiddleware(app, buffer),
         }
         self._app = app
@@ -267,7 +273,8 @@ def conflict(error: IntegrityError) -> str:
     return "conflict"
 
 
-FRONTS = {"none": "", "middleware": "", "gzip": "", "buffer": "", "mount": "/mount", "nested": "/nested"}
+FRONTS = dict.fromkeys(("none", "middleware", "gzip", "buffer", "transaction"), "")
+FRONTS |= {"mount": "/mount", "nested": "/nested"}
 WAYS: dict[str, tuple[int | str, int | str]] = {  # the answer if the commit would succeed, and if it would fail
     "plain": (200, 409),
     "no-content": (204, 409),
@@ -318,8 +325,6 @@ def stored(shop: ApplicationContext, name: str) -> list[str]:
 
 async def settle(shop: ApplicationContext) -> None:
     """Wait until all requests have ended, with their background tasks."""
-    from app_framework.web import WebApp
-
     async with asyncio.timeout(60):
         while len(shop[WebApp].open_requests):  # noqa: ASYNC110
             await asyncio.sleep(0.001)
@@ -328,7 +333,7 @@ async def settle(shop: ApplicationContext) -> None:
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize(
     "front",
-    [each if each in ("middleware", "nested") else pytest.param(each, marks=pytest.mark.acceptance) for each in FRONTS],
+    [each if each in ("middleware", "mount") else pytest.param(each, marks=pytest.mark.acceptance) for each in FRONTS],
 )
 def test_status_rows_and_mails_agree(
     shop: ApplicationContext, client: httpx.Client, address: str, front: str, way: str

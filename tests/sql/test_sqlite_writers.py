@@ -246,6 +246,19 @@ def test_related_transactions_do_not_wait_for_themselves(context: ApplicationCon
     assert (context.call(work()), value_of(context)) == (3, 4)
 
 
+def test_a_call_after_an_inner_commit_does_not_wait_for_the_outer_transaction(context: ApplicationContext) -> None:
+    counter = context[Counter]
+
+    async def work() -> None:
+        async with transaction():
+            await counter.read()
+            async with transaction(new=True):
+                await after_commit(Counter.increase_apart)(counter)
+
+    context.call(work())
+    assert value_of(context) == 1
+
+
 def test_a_request_that_has_committed_something_is_not_repeated(context: ApplicationContext) -> None:
     with Client(context) as client:
         answer = client.get("/shop/twice")
