@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -125,6 +125,31 @@ _OPTIONS = (
     ),
 )
 _NAMES = ("url", "daemon", "user", "password", "token", "ca", "cert")
+
+
+def use_configured_node(connection: Connection, given: Mapping[str, Any]) -> Connection:
+    """Return a connection to the node that the current folder configures, unless the options name another one.
+
+    Raises:
+        CommandError: if `server.port` does not say where the node listens.
+    """
+    if given.get("daemon") or given.get("url"):
+        return connection
+    from app_framework.boot import Environment
+
+    environment = Environment.from_process()
+    if (port := environment.get("server.port")) is None:
+        return connection
+    if not f"{port}".isdecimal() or not 0 < int(f"{port}") < 1 << 16:
+        raise CommandError(
+            f"server.port is {port} ({environment.origin('server.port')}), so the port of the node is unknown.",
+            "Add --url with the URL that the node printed at its start, or set AF_URL.",
+        )
+    host = f"{environment.get('server.address', '127.0.0.1')}".strip("[]")
+    host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)  # noqa: S104 - nothing listens here
+    is_enabled = f"{environment.get('server.ssl.enabled', True)}".lower() not in ("false", "no", "off", "0")
+    scheme = "https" if is_enabled and environment.get("server.ssl.certificate") else "http"
+    return replace(connection, url=f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}")
 
 
 def connection_of(given: Mapping[str, Any]) -> Connection:

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from app_framework.cli.failures import NotPreparedError
+from app_framework.cli.failures import CommandError, NotPreparedError
 from app_framework.errors import did_you_mean, near_matches
 
 if TYPE_CHECKING:
@@ -29,6 +29,7 @@ TAKES_SETTINGS: dict[str, Any] = {"context_settings": {"ignore_unknown_options":
 
 
 _ENV_FILE = "--app.env-file"
+MAIN_MODULE = "main"
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +42,17 @@ class Selection:
     config: Path | None = None  # a file or folder to use instead of the default locations
     profiles: tuple[str, ...] = ()  # the profiles to activate
     debug: bool = False  # whether to print tracebacks
+
+    @property
+    def overlooks_main(self) -> bool:
+        """Whether the current folder has a `main.py`, although no application is named."""
+        return self.target is None and Path(f"{MAIN_MODULE}.py").is_file()
+
+    def suggest_main(self) -> str:
+        """Return a sentence that suggests `main:app` if the command overlooks it, or else an empty text."""
+        if not self.overlooks_main:
+            return ""
+        return f"{MAIN_MODULE}.py is not loaded. To use its application, add {MAIN_MODULE}:app to the command."
 
     def application(self) -> Application:
         """Return the application.
@@ -124,11 +136,14 @@ def prepare(context: ApplicationContext, work: Callable[[ApplicationContext], No
         raise NotPreparedError(context.failure(error), context.redactor()) from error
 
 
-def selecting(word: str | None = None) -> Callable[[Callable[..., None]], Callable[..., None]]:
+def selecting(
+    word: str | None = None, *, suggests_main: bool = True
+) -> Callable[[Callable[..., None]], Callable[..., None]]:
     """Add the application and configuration options to a command, which receives them as one `Selection`.
 
     Args:
         word: the name of an additional argument, such as ``KEY``. An argument with a colon is always the application.
+        suggests_main: whether errors suggest `main:app`; not for a command that uses it without being told.
     """
 
     def decorate(function: Callable[..., None]) -> Callable[..., None]:
@@ -147,7 +162,12 @@ def selecting(word: str | None = None) -> Callable[[Callable[..., None]], Callab
                 settings = (*settings, f"{_ENV_FILE}={','.join(env_file)}")
             profiles = tuple(name.strip() for each in profile for name in each.split(",") if name.strip())
             selection = Selection(target, settings, config, profiles, debug)
-            function(selection, **({"word": extra} if word else {}), **others)
+            try:
+                function(selection, **({"word": extra} if word else {}), **others)
+            except CommandError as error:
+                if suggests_main and selection.overlooks_main:
+                    error.action = f"{selection.suggest_main()}\n{error.action}"
+                raise
 
         shown = "[MODULE:app] " + (f"{word} " if word else "") + "[--KEY=VALUE]..."
         for option in reversed((click.argument("words", nargs=-1, type=click.UNPROCESSED, metavar=shown), *_OPTIONS)):

@@ -143,3 +143,15 @@ def test_the_schema_covers_the_installed_starters(af: Af, folder: Path) -> None:
     done = af("config", "schema", "--output", ".app/application.schema.json")
     assert done.stdout == ""
     assert json.loads((folder / ".app" / "application.schema.json").read_text()) == schema
+
+
+def test_messages_suggest_the_main_module_without_importing_it(af: Af, folder: Path) -> None:
+    assert "main:app" not in af("config", "check").output
+    (folder / "main.py").write_text("raise SystemExit('imported')\n")
+    assert "add main:app to the command" in af("config", "check").stderr
+    (folder / "application.yml").write_text("greeting: {word: Servus}\n")
+    for command in (["config", "check"], ["config", "show"], ["run", "--server.port=0"]):
+        done = af(*command)
+        assert done.exit_code == 1
+        assert "add main:app to the command" in done.stderr
+        assert "imported" not in done.stderr

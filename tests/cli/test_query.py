@@ -222,3 +222,11 @@ def test_decimals_are_compared_as_they_are_written(af: Af) -> None:
             url = context.addresses["http"]
             done = af("query", "shop", "--measure", "lines", "--where", where, "-o", "csv", "--url", url)
             assert done.stdout.splitlines()[1:] == [f"{lines},0"], done.stderr
+
+
+def test_without_a_url_the_node_of_the_folder_is_asked(af: Af, folder: Path, url: str) -> None:
+    (folder / "application.yml").write_text(f"server: {{port: '${{PORT:{httpx.URL(url).port}}}'}}\nown: {{a: 1}}\n")
+    assert af("query", "sales", "--measure", "lines").exit_code == 0
+    (folder / "application.yml").write_text("server: {port: 0}\n")
+    assert "server.port is 0 (application.yml:1" in af("query", "sales", "--measure", "lines").stderr
+    assert af("query", "sales", "--measure", "lines", env={"AF_URL": url}).exit_code == 0

@@ -35,6 +35,8 @@ def check(selection: Selection) -> None:
         click.echo(line)
     for problem in context.environment.warnings:
         say(f"{toned('warning', 'yellow')}: {problem}")
+    if selection.overlooks_main:
+        say(selection.suggest_main())
     click.echo(toned("ok", "green"))
 
 

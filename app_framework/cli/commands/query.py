@@ -16,7 +16,7 @@ from click.core import ParameterSource
 
 from app_framework.cli.cluster_call import cluster_call
 from app_framework.cli.completion import complete_cube, completes
-from app_framework.cli.connection import Connection, connecting
+from app_framework.cli.connection import Connection, connecting, use_configured_node
 from app_framework.cli.failures import CommandError
 from app_framework.cli.output import DEBUG, say
 from app_framework.cli.query_words import alternatives, definitions, names, orders, where
@@ -165,11 +165,15 @@ def command(
     cell: tuple[str, ...],
     follow: bool,
 ) -> None:
-    """Query a cube of a running node."""
+    """Query a cube of a running node.
+
+    Without --url and AF_URL, this is the node at server.port of the configuration in the current folder.
+    """
     if output in FILES and _at_terminal():
         raise CommandError(
             f"{FILES[output]} is not for a terminal.", f"Write it to a file: af query … -o {output} > answer.{output}"
         )
+    connection = use_configured_node(connection, click.get_current_context().params)
     if sql is not None:
         _answer_sql(connection, sql, time_zone, timeout, output)
         return

@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from app_framework.cli.foreground import READY_FILE, run_in_foreground
+from app_framework.cli.output import say
 from app_framework.cli.selection import TAKES_SETTINGS, Selection, selecting
 
 
@@ -22,6 +23,8 @@ def command(selection: Selection, ready_file: Path | None, reload: bool, reload_
     MODULE:app names an Application, looked up in the current folder first. Without it the application is what
     application.yml and the installed starters make of it. Every setting is an option: --server.port=0.
     """
+    if selection.overlooks_main and reload_socket is None:
+        say(selection.suggest_main())
     if reload:
         from app_framework.cli.reload import Reloader
 
