@@ -118,7 +118,7 @@ class Reloader:
         """Run until a signal arrives or the application stops by itself, and return the exit code."""
         for number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(number, self._request_stop)
-        self._read()
+        self._read(is_restart=False)
         code: int | None = None
         wait_s = 0.0
         while code is None and not self._stop:
@@ -145,7 +145,7 @@ class Reloader:
                     process.process.kill()
         self._stop = True
 
-    def _read(self) -> None:
+    def _read(self, *, is_restart: bool = True) -> None:
         """Let a successor read code and configuration. One that reads already has an old state of them."""
         if self._successor is not None and self._is_reading:
             self._successor.process.kill()
@@ -153,7 +153,7 @@ class Reloader:
             self._successor = None
         if self._successor is None:
             self._successor = ReloadedProcess(self._arguments)
-        self._successor.send(do="read")
+        self._successor.send(do="read", is_restart=is_restart)
         self._is_reading = True
 
     def _handle(self, process: ReloadedProcess, message: dict[str, Any]) -> int | None:
@@ -261,6 +261,8 @@ class ReloaderLink:
             for name in command["modules"]:
                 with contextlib.suppress(Exception):  # the application will report it, if it matters
                     importlib.import_module(name)
+        if command["is_restart"]:  # nobody has read a migration that was just generated, so the start leaves it
+            os.environ["AF_RELOADED"] = "1"
 
     def before_start(self, context: ApplicationContext) -> None:
         """Report that the application can start, and wait until the previous one has stopped."""

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
     from app_framework.database.database import Database
     from app_framework.sql.database import SqlDatabase
-    from app_framework.sql.errors import MissingMigrationsError
+    from app_framework.sql.errors import MigrationError, MissingMigrationsError
     from app_framework.sql.health import SqlHealth, SqlTablesEndpoint, SqlTablesHealth
     from app_framework.sql.migrations import Migrations
     from app_framework.sql.session_classes import AsyncModelSession, ModelSession
@@ -47,9 +47,9 @@ __getattr__, __dir__ = lazy_exports(
     {
         "..database.database": "Database",
         ".database": "AsyncEngine AsyncSession Engine Session SqlDatabase async_sessionmaker sessionmaker",
-        ".errors": "MissingMigrationsError",
+        ".errors": "MigrationError MissingMigrationsError",
         ".health": "SQLAlchemyError SqlHealth SqlTablesEndpoint SqlTablesHealth",
-        ".migrations": "MetaData Migrations",
+        ".migrations.runner": "MetaData Migrations",
         ".session_classes": "AsyncModelSession ModelSession",
         ".tables": "SqlTableQueries SqlTables",
         ".transactions": "RequestTransaction",
@@ -133,9 +133,8 @@ class SqlAutoConfiguration:
         database = open_database(name, context.environment)
         migrate = properties.by_name[name].migrate
         try:
-            if migrate != "never":
-                migrations = migrations_of(name, database, context, models)
-                await (migrations.upgrade() if migrate == "on-start" else migrations.require())
+            if migrate != "never" or (models and database.settings.url.get_backend_name() == "sqlite"):
+                await migrations_of(name, database, context, models)._prepare(migrate)
             yield database
         finally:
             await database.close()
@@ -259,6 +258,13 @@ class SqlAutoConfiguration:
         return FailureAnalysis(
             f"{text[0].upper()}{text[1:]}.", f"Run `af migrate`, or set `{error.section}.migrate: on-start`."
         )
+
+    @failure_analyzer
+    def explain_failed_migration(self, error: MigrationError) -> FailureAnalysis:
+        """Show which migration failed, and why."""
+        from app_framework.sql.migrations.runner import describe_failure
+
+        return FailureAnalysis(*describe_failure(error))
 
     @failure_analyzer
     def explain_refusal(self, error: SQLAlchemyError, environment: Environment) -> FailureAnalysis:

@@ -82,3 +82,28 @@ def test_another_database_is_named(project: Af) -> None:
 def test_without_an_address_the_setting_is_named(project: Af, folder: Path) -> None:
     (folder / "application.yml").write_text("")
     assert "sql.url is not set." in project("migrate").output
+
+
+def test_drops_are_announced_and_no_file_is_overwritten(project: Af, folder: Path) -> None:
+    with sqlite3.connect(folder / "shop.db") as connection:
+        connection.executescript("CREATE TABLE orders (id INTEGER PRIMARY KEY, note TEXT); CREATE TABLE old (a INT)")
+    connection.close()
+    text = 'fix """ C:\\new'
+    warnings = project("migrate", "new", text).stderr
+    assert "warning: This migration drops the column orders.note with all its data." in warnings
+    assert "warning: This migration drops the table old with all its data." in warnings
+    assert project("migrate").output.endswith(f"({text})\n")
+    assert project("migrate", "new", text).stderr == ""
+    assert len(list((folder / "migrations").glob("*.py"))) == 2
+
+
+def test_two_heads_are_merged(project: Af, folder: Path) -> None:
+    assert "nothing to merge" in project("migrate", "merge").stderr
+    (folder / "migrations").mkdir()
+    for name in ("left", "right"):
+        script = f"revision, down_revision = {name!r}, None\ndef upgrade(): pass\n"
+        (folder / "migrations" / f"{name}.py").write_text(script)
+    merged = folder / project("migrate", "merge").stdout.strip()
+    assert "'left'" in merged.read_text()
+    assert "'right'" in merged.read_text()
+    assert project("migrate").output.count("done: ") == 3

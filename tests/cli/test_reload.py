@@ -99,8 +99,8 @@ def _read(url: str) -> str:
 def reloading(folder: Path, environ: Callable[..., dict[str, str]]) -> Iterator[Callable[..., Reloading]]:
     started: list[Reloading] = []
 
-    def start(*arguments: str) -> Reloading:
-        started.append(Reloading(folder, environ("web"), *arguments))
+    def start(*arguments: str, starters: tuple[str, ...] = ("web",)) -> Reloading:
+        started.append(Reloading(folder, environ(*starters), *arguments))
         return started[-1]
 
     yield start
@@ -151,6 +151,30 @@ def test_a_change_of_configuration_replaces_an_application_without_code(
     assert run.process.wait(DEADLINE_S) == 0
     with pytest.raises(ProcessLookupError):
         os.killpg(run.process.pid, 0)
+
+
+@pytest.mark.acceptance
+def test_only_the_first_start_runs_migrations(folder: Path, reloading: Callable[..., Reloading]) -> None:
+    """Nobody has read a migration that was just written."""
+
+    def add_migration(name: str, after: str | None) -> None:
+        (folder / "migrations" / f"{name}.py").write_text(
+            f"import pathlib\nrevision, down_revision = {name!r}, {after!r}\n"
+            f"def upgrade(): pathlib.Path('{name}.ran').touch()\n"
+        )
+
+    (folder / "main.py").write_text(MAIN)
+    (folder / "application.yml").write_text("sql: {url: 'sqlite:///shop.db'}\n")
+    (folder / "migrations").mkdir()
+    add_migration("first", None)
+    run = reloading("main:app", starters=("web", "sql"))
+    run.answers("/version", "1")
+    add_migration("second", "first")
+    run.edit("main.py", "return 1", "return 2")
+    run.answers("/version", "2")
+    run.says("Read them and run `af migrate`: second")
+    assert [each.name for each in folder.glob("*.ran")] == ["first.ran"]
+    run.interrupt()
 
 
 def test_only_source_and_configuration_files_are_watched(tmp_path: Path) -> None:

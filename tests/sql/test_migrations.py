@@ -16,7 +16,7 @@ from app_framework.boot import ApplicationContext
 from app_framework.sql import MigrationError, Migrations
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.sql.database import read_address
-from app_framework.sql.migrations import LOCKS
+from app_framework.sql.migrations.locks import LOCKS
 from app_framework.testing import ContextRunner, fresh_database
 
 

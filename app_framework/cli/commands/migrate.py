@@ -13,7 +13,8 @@ import click
 
 from app_framework.cli.failures import CommandError
 from app_framework.cli.lazy import CommandGroup
-from app_framework.cli.selection import TAKES_SETTINGS, Selection, selecting
+from app_framework.cli.output import say, toned
+from app_framework.cli.selection import MAIN_MODULE, TAKES_SETTINGS, Selection, selecting
 from app_framework.installation import install_command
 
 if TYPE_CHECKING:
@@ -26,7 +27,6 @@ HELP = """Run, write and compare the migrations of a relational database.
 Without a command, `af migrate` runs the missing ones. The application is main:app of the current folder, unless you
 name another one: af migrate shop.main:app
 """
-MAIN_MODULE = "main"
 
 
 class _Commands(CommandGroup):
@@ -42,7 +42,7 @@ _DATABASE = click.option("--database", metavar="NAME", help="One of sql.database
 
 
 @command.command("run", **TAKES_SETTINGS)
-@selecting()
+@selecting(suggests_main=False)
 @_DATABASE
 def run(selection: Selection, database: str | None) -> None:
     """Run the missing migrations."""
@@ -52,25 +52,38 @@ def run(selection: Selection, database: str | None) -> None:
 
 @command.command("new", **TAKES_SETTINGS)
 @click.argument("text")
-@selecting()
+@selecting(suggests_main=False)
 @_DATABASE
 def new(selection: Selection, text: str, database: str | None) -> None:
-    """Write a migration from the difference between models and tables. TEXT says what it does."""
-    path = _with_migrations(selection, database, lambda migrations: migrations.create(text))
+    """Write a migration from the difference between models and tables. TEXT says what it does.
+
+    A warning names each table and column that the migration drops.
+    """
+    path, warnings = _with_migrations(selection, database, lambda migrations: migrations._draft(text))
     click.echo(f"{_shown(path)}\nRead it before you run it.")
+    _warn(warnings)
+
+
+@command.command("merge", **TAKES_SETTINGS)
+@selecting("[TEXT]", suggests_main=False)
+@_DATABASE
+def merge(selection: Selection, word: str | None, database: str | None) -> None:
+    """Write a migration that joins several heads, such as those of two branches."""
+    click.echo(_shown(_with_migrations(selection, database, lambda migrations: migrations.merge(word or "merge"))))
 
 
 @command.command("check", **TAKES_SETTINGS)
-@selecting()
+@selecting(suggests_main=False)
 @_DATABASE
 def check(selection: Selection, database: str | None) -> None:
     """Compare the models with the tables. The exit code is 1 if they differ."""
-    _with_migrations(selection, database, lambda migrations: migrations.check())
+    notes = _with_migrations(selection, database, lambda migrations: migrations._check())
     click.echo("The tables are those of the models.")
+    _warn(notes)
 
 
 @command.command("status", **TAKES_SETTINGS)
-@selecting()
+@selecting(suggests_main=False)
 @_DATABASE
 def status(selection: Selection, database: str | None) -> None:
     """List the migrations: which are done, and which are missing."""
@@ -84,7 +97,7 @@ def status(selection: Selection, database: str | None) -> None:
 
 @command.command("down", **TAKES_SETTINGS)
 @click.argument("revision")
-@selecting()
+@selecting(suggests_main=False)
 @_DATABASE
 def down(selection: Selection, revision: str, database: str | None) -> None:
     """Undo all migrations after REVISION. `base` undoes all of them."""
@@ -93,7 +106,7 @@ def down(selection: Selection, revision: str, database: str | None) -> None:
 
 
 @command.command("sql", **TAKES_SETTINGS)
-@selecting()
+@selecting(suggests_main=False)
 @_DATABASE
 def sql(selection: Selection, database: str | None) -> None:
     """Print the SQL of the missing migrations, and run nothing."""
@@ -101,7 +114,7 @@ def sql(selection: Selection, database: str | None) -> None:
 
 
 @command.command("adopt", **TAKES_SETTINGS)
-@selecting()
+@selecting(suggests_main=False)
 @_DATABASE
 def adopt(selection: Selection, database: str | None) -> None:
     """Take over a database that has the tables of the models already.
@@ -118,7 +131,7 @@ def _with_migrations(selection: Selection, name: str | None, work: Callable[[Mig
     if importlib.util.find_spec("alembic") is None:
         action = f"Install the starter: {install_command('app-framework-starter-sql')}"
         raise CommandError("Relational databases are not installed.", action)
-    if selection.target is None and Path(f"{MAIN_MODULE}.py").is_file():
+    if selection.overlooks_main:
         selection = replace(selection, target=MAIN_MODULE)
     context = selection.prepared()
 
@@ -127,6 +140,7 @@ def _with_migrations(selection: Selection, name: str | None, work: Callable[[Mig
 
     from app_framework.sql.autoconfigure import migrations_of, open_database
     from app_framework.sql.errors import MigrationError
+    from app_framework.sql.migrations.runner import describe_failure
     from app_framework.sql.properties import MAIN, SqlProperties
 
     known = context.environment.bind(SqlProperties).by_name
@@ -145,10 +159,14 @@ def _with_migrations(selection: Selection, name: str | None, work: Callable[[Mig
     try:
         return asyncio.run(run())
     except MigrationError as error:
-        description, _, action = f"{error}".rpartition(". ")
-        raise CommandError(f"{description[:1].upper()}{description[1:]}.", f"{action}.") from error
+        raise CommandError(*describe_failure(error)) from error
     except SQLAlchemyError as error:
         raise CommandError(f"{getattr(error, 'orig', None) or error}".strip(), "See the settings of `sql`.") from error
+
+
+def _warn(warnings: list[str]) -> None:
+    for each in warnings:
+        say(f"{toned('warning', 'yellow')}: {each}")
 
 
 def _shown(path: Path) -> Path:

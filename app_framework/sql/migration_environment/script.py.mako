@@ -1,4 +1,5 @@
-"""${message}"""
+<% title = message.replace(chr(92), chr(92) * 2).replace(chr(34), chr(92) + chr(34)) %>\
+"""${title}"""
 
 import sqlalchemy as sa
 from alembic import op
