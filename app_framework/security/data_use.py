@@ -69,8 +69,11 @@ _DECLARED = {
         GET /openapi.json
         GET /raft/rpc/status
         DELETE,GET,PATCH,POST,PUT /raft/rpc/{method}
+        GET /studio/application/openapi.json
         GET /studio/cluster
         POST /studio/cubes/{cube}/workbook
+        GET /studio/docs
+        GET /studio/openapi.json
         GET /studio/status
         POST /studio/views
         POST /tables

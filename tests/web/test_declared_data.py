@@ -137,7 +137,8 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApplicationContex
 
 def assert_no_secret(asked: object, answer: str) -> None:
     """Check an answer. An error may repeat what the request contains."""
-    assert not [each for each in SECRETS if each in answer and each not in str(asked)], (asked, answer)
+    found = [each for each in SECRETS if re.search(rf"(?<![\w.]){each}(?!\w)", answer)]  # not the digits of a time
+    assert not [each for each in found if each not in str(asked)], (asked, answer)
 
 
 def text_of(answer: httpx.Response) -> str:

@@ -61,7 +61,7 @@ JSON_TEXTS = "application/json; numbers=text"
 SPREADSHEET_CSV = "text/csv; formulas=text"
 """The media type of CSV in which text that a spreadsheet would run as a formula begins with an apostrophe."""
 FORMS = (JSON, ARROW, CSV, JSON_TEXTS, XLSX, SPREADSHEET_CSV)
-FORMATS = {"json": JSON, "csv": CSV, "spreadsheet-csv": SPREADSHEET_CSV, "arrow": ARROW, "xlsx": XLSX}
+FORMATS = {"json": JSON, "csv": CSV, "arrow": ARROW, "xlsx": XLSX, "spreadsheet-csv": SPREADSHEET_CSV}
 """The media types by the names that an address has for them."""
 MEMBERS_MAX = 10_000
 MISSING_CHARS_MAX = 4_000
@@ -72,7 +72,7 @@ QUERY_CODES = ("INVALID_QUERY", "UNKNOWN_MEASURE", "UNKNOWN_LEVEL", "UNKNOWN_BRA
 _ROWS_CODES = tuple(code for code in QUERY_CODES if code != "UNKNOWN_MEASURE")
 
 
-_FORMATS = {ARROW: BINARY, CSV: TEXT, SPREADSHEET_CSV: TEXT, XLSX: BINARY}
+_FORMATS = {ARROW: BINARY, CSV: TEXT, XLSX: BINARY}
 _ROW_HEADERS = {
     "X-Cube": "The cube, percent-encoded (all but JSON).",
     "X-Versions": "The data version of each node that was read, as JSON (all but JSON).",
@@ -165,7 +165,8 @@ async def query_cube(
 ) -> Response:
     """Query a cube.
 
-    The answer has its measures by levels, as JSON, Arrow stream, CSV or workbook according to `Accept`.
+    The answer has its measures by levels, as JSON, Arrow stream, CSV or workbook according to `Accept`. With
+    `text/csv; formulas=text`, no text runs as a formula in a spreadsheet.
     """
     return await _answer_query(cube, request, manager, cache)
 
