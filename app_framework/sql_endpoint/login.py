@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from functools import partial
-
-from typing_extensions import override
+from typing import Any
 
 from app_framework.boot import Lazy
 from app_framework.olap import Manager
@@ -25,7 +25,7 @@ from app_framework.sql_endpoint.catalog import SqlCatalog
 from app_framework.sql_endpoint.cube_statements import CubeStatements
 from app_framework.sql_endpoint.errors import WRONG_PASSWORD, SqlError
 from app_framework.sql_endpoint.startup import Startup
-from app_framework.sql_endpoint.statement import StatementReader
+from app_framework.sql_endpoint.statement import CheckedStatement, StatementReader
 from app_framework.web.access import AccessCheck
 from app_framework.web.request_middleware import MiddlewareSettings
 
@@ -80,34 +80,38 @@ class CubeLogin:
             principal, check = await _authenticated(authorization, self._sessions, startup.user, password, source)
         name = principal.name if principal else ""
         access = AccessCheck(self._rules, principal, partial(self._audit.read, name, source, METHOD, ""))
-        statements = _UserStatements(
+        statements = CubeStatements(
             self._manager.get().seen_by(principal),
             access,
             name or startup.user,
             catalog=self._catalog,
             database=startup.database,
         )
-        if principal is not None and check is not None:
-            statements.login = (principal, check)
-        return statements
+        return statements if principal is None or check is None else _WatchedStatements(statements, principal, check)
 
 
-class _UserStatements(CubeStatements):
+@dataclass(eq=False)
+class _WatchedStatements:
     """The statements of a connection that ends with the login of its user. See `WatchedReader`."""
 
-    login: tuple[Principal, LoginCheck] | None = None
+    statements: StatementReader  # reads the statements
+    principal: Principal  # the user
+    check: LoginCheck  # repeats the login
     _watch: LoginWatch | None = None
+
+    async def read(self, *arguments: Any, **options: Any) -> CheckedStatement:
+        """Read a statement, see `StatementReader`."""
+        return await self.statements.read(*arguments, **options)
 
     def watch_login(self, on_end: Callable[[], None]) -> None:
         """Call a function when the login has ended."""
-        if self.login is not None:
-            self._watch = LoginWatch(*self.login, on_end)
+        self._watch = LoginWatch(self.principal, self.check, on_end)
 
-    @override
     def close(self) -> None:
+        """Stop watching, and release what the connection holds."""
         if self._watch is not None:
             self._watch.cancel()
-        super().close()
+        self.statements.close()
 
 
 async def _authenticated(

@@ -249,9 +249,8 @@ def test_access_ends_with_a_change_in_the_directory_of_the_application(tmp_path:
 def test_a_changed_user_ends_the_sessions_for_good(tmp_path: Path, change: dict[str, str]) -> None:
     """Also one that release 0.2 began, and also if the change is undone. Other users stay logged in."""
     with test_sessions.runner(tmp_path).run() as node, new_browser(node.addresses["http"]) as browser:
-        sessions, cookies = node[BrowserSessions], []
-        for form in (ANA, {"name": "ben", "password": "ben-pass-1234"}):
-            cookies.append(browser.post("/login", data=form, follow_redirects=False).cookies[sessions.cookie])
+        sessions, forms = node[BrowserSessions], (ANA, {"name": "ben", "password": "ben-pass-1234"})
+        cookies = [browser.post("/login", data=form, follow_redirects=False).cookies[sessions.cookie] for form in forms]
         old = Session("ana", time.time() + 600, ("reader",))
         asyncio.run(sessions.records.begin(SessionRecord(old.id, "ana", 0, old.ends_s), SessionDetails()))
         cookies.append(asyncio.run(sessions.key()).seal("session", old.to_document()))
