@@ -41,6 +41,7 @@ from app_framework.cluster.registry import KEY
 from app_framework.cluster.releases import MemberReleases
 from app_framework.cluster.rules import ClusterRules
 from app_framework.cluster.session import ClusterSession
+from app_framework.cluster.snapshot import find_snapshot
 from app_framework.cluster.status import raft_status
 from app_framework.cluster.view import ClusterView, Decision, NodeDocument, NodeType
 from app_framework.errors import FrameworkError, UserError
@@ -250,8 +251,9 @@ class ClusterAgent:
         self._me.remember(await self._backend.enter(identity, [route for route in routes if route]))
         if not identity.servers:
             await self._backend.drop_servers(())
+        known = find_snapshot(self.folder.snapshot_path, identity.cluster_uid) if identity.servers else None
         for server in identity.servers:
-            ported, _ = await self._backend.run_server(self._me.identity, server)
+            ported, _ = await self._backend.run_server(self._me.identity, server, known)
             self._me.remember(ported)
         session = ClusterSession(
             self._me,

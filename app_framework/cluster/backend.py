@@ -14,6 +14,7 @@ from app_framework.cluster.store import ConsensusStore
 
 if TYPE_CHECKING:
     from app_framework.cluster.identity import NodeIdentity, OwnServer, StoreKind
+    from app_framework.cluster.snapshot import Snapshot
     from app_framework.cluster.voters import Observation
     from app_framework.messaging.messenger import Messenger
 
@@ -23,6 +24,9 @@ class QuorumStore(ConsensusStore, Protocol):
 
     async def create_stream(self, replicas: int, first_revision: int) -> None:
         """Create the store, with this revision for its first write. Does nothing if it exists."""
+
+    async def continue_after(self, revision: int) -> None:
+        """Give later writes larger revisions than this one, which a lost state of the store has used."""
 
 
 class ClusterBackend(ABC):
@@ -63,17 +67,28 @@ class ClusterBackend(ABC):
             routes: ``host:port`` of the other members' servers.
         """
 
-    async def run_server(self, identity: NodeIdentity, server: OwnServer) -> tuple[NodeIdentity, str]:
-        """Run a voting server, unless it runs already. Returns the identity with its ports, and its route."""
+    async def run_server(
+        self, identity: NodeIdentity, server: OwnServer, known: Snapshot | None = None
+    ) -> tuple[NodeIdentity, str]:
+        """Run a voting server, unless it runs already. Returns the identity with its ports, and its route.
+
+        Args:
+            identity: the identity of the node.
+            server: the server.
+            known: the node's copy of the decisions, with which the files of the server are compared first.
+        """
         raise NotImplementedError
 
     async def mend_servers(self, names: Collection[str]) -> str:
-        """Restart the voting servers of this node that a failed write has stopped, once their disk accepts data.
+        """Restart the voting servers of this node that a failed write has stopped, and repair damaged ones.
 
         Returns:
             Why one of them does not vote, with its disk; empty if there is nothing to report.
         """
         return ""
+
+    async def replace_copies(self, reason: str) -> None:  # noqa: B027 - not every backend has some
+        """Let the voting servers of this node give up their copies, and wait until `mend_servers` has done that."""
 
     async def drop_servers(self, keep: Sequence[str]) -> None:  # noqa: B027 - not every backend has some
         """Stop every voting server except these, and delete the folders of the stopped ones."""

@@ -10,9 +10,23 @@ import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from app_framework.cluster.store import Entry
 from app_framework.json_text import write
 
 FOLDER = "conflicts"
+DECISIONS = "decisions"
+"""The file with decisions that lost against later ones."""
+EARLIER_DISKS = "earlier-disks"
+"""The file with all decisions that a node had when it noticed that most voters had lost some."""
+DAMAGED_STORE = "damaged-store"
+"""The file that names a damaged store, which was rebuilt from the copy of the decisions."""
+
+_EXPLANATIONS = {
+    EARLIER_DISKS: "most voting nodes returned with earlier disks and lost acknowledged decisions. This node writes "
+    "them again, unless they have changed since. All decisions that it had are in {}; check them, and delete the file",
+    DAMAGED_STORE: "the file with the decisions was damaged, and was rebuilt from a copy. Decisions of the last second "
+    "before the node stopped may be lost. The details are in {}; delete the file when you have read it",
+}
 
 
 def conflicts_folder(data_dir: Path) -> Path:
@@ -31,10 +45,19 @@ def keep_conflicts(folder: Path, name: str, changes: Iterable[Mapping[str, objec
     return path
 
 
+def keep_entries(folder: Path, name: str, entries: Iterable[Entry]) -> Path:
+    """Add entries of the consensus store durably to a file, and return its path."""
+    lines = [{"key": each.key, "value": each.value.decode(errors="replace")} for each in entries]
+    return keep_conflicts(folder, name, lines)
+
+
 def explain_conflicts(folder: Path) -> str:
     """Return what to do about the files in a folder; empty without any."""
-    names = ", ".join(str(path) for path in sorted(folder.glob("*.jsonl")))
-    return names and (
-        f"entries were changed on two sides while this node was away. The changes that lost are in {names}; write "
-        "again what you need, and delete the file"
-    )
+    paths = sorted(folder.glob("*.jsonl"))
+    found = [_EXPLANATIONS[path.stem].format(path) for path in paths if path.stem in _EXPLANATIONS]
+    if names := ", ".join(str(path) for path in paths if path.stem not in _EXPLANATIONS):
+        found.append(
+            f"entries were changed on two sides while this node was away. The changes that lost are in {names}; write "
+            "again what you need, and delete the file"
+        )
+    return "; ".join(found)

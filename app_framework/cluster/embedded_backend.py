@@ -12,6 +12,7 @@ import json
 import logging
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,12 +22,20 @@ from app_framework.cluster.identity import NodeIdentity, OwnServer, StoreKind
 from app_framework.cluster.jetstream_api import group_members, peer_id
 from app_framework.cluster.jetstream_store import JetStreamConsensusStore
 from app_framework.cluster.servers import ServerSet
+from app_framework.cluster.snapshot import Snapshot
+from app_framework.cluster.voter_repair import VoterRepair
 from app_framework.cluster.voters import Observation
 from app_framework.disk import MEGABYTE, disk_trouble
 from app_framework.errors import FrameworkError
 from app_framework.messaging.connection import NatsConnection
 from app_framework.messaging.credentials import NatsCredentials
-from app_framework.messaging.errors import DeadlineExceededError, DisconnectedError, MessengerError, NoRespondersError
+from app_framework.messaging.errors import (
+    DeadlineExceededError,
+    DisconnectedError,
+    MessengerError,
+    NatsServerError,
+    NoRespondersError,
+)
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.nats_bus import NatsBus
 from app_framework.security.node_certificate import NodeCertificate
@@ -43,6 +52,8 @@ MEND_PAUSE_S = 10.0
 """The shortest time between two such starts, after which the server has had the time to write something."""
 FAILED_WRITES = ("JetStream not enabled", "write error", "not running")
 """Parts of what a server reports when it has stopped to vote because of a failed write. It needs a restart then."""
+CORRUPT = "corrupt"
+"""Part of what a server reports when it cannot read the files of a Raft group."""
 
 
 class EmbeddedBackend(ClusterBackend):
@@ -75,6 +86,7 @@ class EmbeddedBackend(ClusterBackend):
         if certificate is not None:
             certificate.on_renewed(self._use_new_certificate)
         self._servers: ServerSet | None = None
+        self._repair: VoterRepair | None = None
         self._bus: NatsBus | None = None
         self._system: Messenger | None = None
         self._cluster = ""
@@ -97,6 +109,7 @@ class EmbeddedBackend(ClusterBackend):
             self._servers = ServerSet(
                 self._directory, self._binary, self._host, self._advertise, identity.ports, self._tls
             )
+            self._repair = VoterRepair(self._servers, self._binary, lambda: self.quorum_store(identity).barrier())
         elif self._cluster != identity.cluster_uid:
             await self._leave()
         self._cluster = identity.cluster_uid
@@ -115,32 +128,53 @@ class EmbeddedBackend(ClusterBackend):
             await self._bus.move(server.connection())
         return replace(identity, ports=dict(self._servers.ports))
 
-    async def run_server(self, identity: NodeIdentity, server: OwnServer) -> tuple[NodeIdentity, str]:
-        """Run a voting server beside the messenger server."""
+    async def run_server(
+        self, identity: NodeIdentity, server: OwnServer, known: Snapshot | None = None
+    ) -> tuple[NodeIdentity, str]:
+        """Run a voting server beside the messenger server. A damaged one waits for `mend_servers`."""
         servers = self._running()
         sibling = "witness" if server.kind == "voter" else "voter"
         routes = [servers.route("messenger"), *server.routes]
         if not server.routes:
             routes.append(servers.route(sibling))  # the founding pair: each server knows the route of the other
         async with self._changing:
-            await servers.run(
-                server.kind,
-                server.name,
-                cluster=f"af-{identity.cluster_uid[:16]}",
-                credentials=credentials(identity),
-                routes=routes,
-                jetstream=True,
-            )
+            if server.name in self._repairs().damages:
+                return identity, servers.route(server.kind)
+            has_files = (self._directory / server.name / "store").exists()
+            try:
+                await servers.run(
+                    server.kind,
+                    server.name,
+                    cluster=f"af-{identity.cluster_uid[:16]}",
+                    credentials=credentials(identity),
+                    routes=routes,
+                    jetstream=True,
+                    check=partial(self._repairs().check, known=known) if has_files and known else None,
+                )
+            except NatsServerError as error:
+                if not has_files or CORRUPT not in error.reason:
+                    raise
+                self._repairs().report(server.name, error.reason)
         return replace(identity, ports=dict(servers.ports)), servers.route(server.kind)
 
     async def mend_servers(self, names: Collection[str]) -> str:
-        """Restart the voting servers that a failed write has stopped.
+        """Restart the voting servers that a failed write has stopped, and repair the damaged ones.
 
         They have no vote any more, so their restart takes none from a majority that still works.
         """
         servers, now_s = self._running(), asyncio.get_running_loop().time()
+        repair, waiting = self._repairs(), ""
         for slot, name in tuple(servers.names.items()):
-            if name not in names or not await self._has_failed(name):
+            is_checked = name in names and name not in repair.damages
+            complaint = await self._read_complaint(slot) if is_checked else ""
+            if CORRUPT in complaint:
+                repair.report(name, complaint)
+            if name in repair.damages:
+                async with self._changing:
+                    if servers.names.get(slot) == name:
+                        waiting = await repair.advance(slot) or waiting
+                continue
+            if not any(sign in complaint for sign in FAILED_WRITES):
                 continue
             if trouble := await asyncio.to_thread(disk_trouble, self._directory, ROOM_BYTES):
                 return trouble
@@ -149,15 +183,29 @@ class EmbeddedBackend(ClusterBackend):
                     self._mended_s[name] = now_s
                     _logger.warning("the disk of voter %s accepts data again, so the server is restarted", name)
                     await servers.restart(slot)
-        return ""
+        return waiting
 
-    async def _has_failed(self, name: str) -> bool:
-        """Return whether a voting server reports a failed write. One that does not answer may just be starting."""
+    async def replace_copies(self, reason: str) -> None:
+        """Let the voting servers of this node give up their copies, and wait until `mend_servers` has done that."""
+        servers, repair = self._running(), self._repairs()
+        for slot, name in servers.names.items():
+            if slot != "messenger":
+                repair.report(name, reason, can_vote=True)
+        while repair.damages.keys() & servers.names.values():  # noqa: ASYNC110 (the leader may also remove a server)
+            await asyncio.sleep(PROBE_TIMEOUT_S)
+
+    async def _read_complaint(self, slot: str) -> str:
+        """Return why a voting server is not healthy. One that does not answer may just be starting."""
+        if slot not in self._running():  # the leader has just removed it
+            return ""
+        server = self._running()[slot]
+        if not server.running and CORRUPT in server.reason:
+            return server.reason
         with contextlib.suppress(FrameworkError):
-            which = {"server_name": name, "exact_match": True}
+            which = {"server_name": server.settings.name, "exact_match": True}
             health = (await self._ask_system("$SYS.REQ.SERVER.PING.HEALTHZ", which)).get("data", {})
-            return any(sign in health.get("error", "") for sign in FAILED_WRITES)
-        return False
+            return str(health.get("error", ""))
+        return ""
 
     async def drop_servers(self, keep: Sequence[str]) -> None:
         """Stop the voting servers except these, and delete the folders of the stopped ones."""
@@ -229,6 +277,10 @@ class EmbeddedBackend(ClusterBackend):
     def _running(self) -> ServerSet:
         assert self._servers is not None, "the cluster backend was not entered"
         return self._servers
+
+    def _repairs(self) -> VoterRepair:
+        assert self._repair is not None, "the cluster backend was not entered"
+        return self._repair
 
     def _use_new_certificate(self) -> None:
         if self._servers is not None:

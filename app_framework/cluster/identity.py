@@ -8,9 +8,11 @@ the same identity.
 from __future__ import annotations
 
 import json
+import logging
 import os
 import secrets
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import IO, Any, Literal
@@ -20,7 +22,11 @@ from app_framework.disk import replace_file, try_lock
 
 StoreKind = Literal["sqlite", "jetstream", "memory"]
 
+_logger = logging.getLogger(__name__)
+
 FORMAT = 1
+COPY = "node.json.copy"
+"""The second file with the identity of a node that has peers. Without its identity, a node is no longer a member."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +139,10 @@ class NodeFolder:
     def remember(self, identity: NodeIdentity) -> NodeIdentity:
         """Store the identity durably, and return it."""
         data = json.dumps({"format": FORMAT, **asdict(identity)}, indent=1).encode()
+        with suppress(OSError):
+            (self.path / COPY).unlink(missing_ok=True)  # no copy is better than an outdated one
         replace_file(self.path / "node.json", data)
+        self._keep_copy(identity, data)
         return identity
 
     def close(self) -> None:
@@ -141,20 +150,44 @@ class NodeFolder:
         self._lock.close()
 
     def _read(self) -> NodeIdentity | None:
+        """Return the stored identity, from its copy if the file is damaged; None in a new folder."""
         file = self.path / "node.json"
         try:
-            fields: dict[str, Any] = json.loads(file.read_bytes())
-            if fields.pop("format") != FORMAT:
-                raise ClusterDataError(str(file), "a newer version wrote it", "Upgrade this node")
-            servers = tuple(OwnServer(**{**each, "routes": tuple(each["routes"])}) for each in fields.pop("servers"))
-            peers = tuple(KnownPeer(**each) for each in fields.pop("peers"))
-            return replace(NodeIdentity(**fields), servers=servers, peers=peers)
-        except FileNotFoundError:
-            return None
-        except (ValueError, TypeError, KeyError, AttributeError) as error:
+            data = file.read_bytes()
+            identity = _parse(data, file)
+        except (FileNotFoundError, *_MALFORMED) as error:
+            damage = "it is missing" if isinstance(error, FileNotFoundError) else f"it is damaged ({error})"
+            with suppress(FileNotFoundError, *_MALFORMED):
+                identity = _parse((self.path / COPY).read_bytes(), file)
+                _logger.warning("%s is restored from its copy, because %s", file, damage)
+                return self.remember(identity)
+            if isinstance(error, FileNotFoundError) and not self.snapshot_path.exists():
+                return None
             raise ClusterDataError(
-                str(file), f"it is damaged ({error})", "Move the folder away and let the node join again as a new one"
+                str(file),
+                damage,
+                "If its cluster has other nodes, run 'af cluster deregister NAME' on one of them. Move the folder away "
+                "and let the node join again as a new one",
             ) from error
+        self._keep_copy(identity, data)  # earlier versions wrote none
+        return identity
+
+    def _keep_copy(self, identity: NodeIdentity, data: bytes) -> None:
+        if len(identity.peers) > 1:
+            with suppress(OSError):  # the disk is full; the next start writes it
+                replace_file(self.path / COPY, data, is_durable=False)
+
+
+_MALFORMED = (ValueError, TypeError, KeyError, AttributeError)
+
+
+def _parse(data: bytes, file: Path) -> NodeIdentity:
+    fields: dict[str, Any] = json.loads(data)
+    if fields.pop("format") != FORMAT:
+        raise ClusterDataError(str(file), "a newer version wrote it", "Upgrade this node")
+    servers = tuple(OwnServer(**{**each, "routes": tuple(each["routes"])}) for each in fields.pop("servers"))
+    peers = tuple(KnownPeer(**each) for each in fields.pop("peers"))
+    return replace(NodeIdentity(**fields), servers=servers, peers=peers)
 
 
 def cluster_folder(data_dir: Path) -> Path:

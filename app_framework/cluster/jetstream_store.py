@@ -50,6 +50,8 @@ from app_framework.messaging.messenger import Messenger
 
 T = TypeVar("T")
 
+STREAM = "af_consensus"
+PREFIX = "af.consensus"
 TIMEOUT_S = 5.0
 """The time after which a call gives up."""
 DUPLICATE_WINDOW_S = 120
@@ -94,8 +96,8 @@ class JetStreamConsensusStore(ConsensusStore):
         self,
         messenger: Messenger,
         *,
-        stream: str = "af_consensus",
-        prefix: str = "af.consensus",
+        stream: str = STREAM,
+        prefix: str = PREFIX,
         timeout_s: float = TIMEOUT_S,
         deletions_kept_s: int = DELETIONS_KEPT_S,
         relist_s: float = RELIST_S,
@@ -210,6 +212,11 @@ class JetStreamConsensusStore(ConsensusStore):
         except RefusedError as error:
             if error.number != STREAM_EXISTS:
                 raise
+
+    async def continue_after(self, revision: int) -> None:
+        """Give later writes larger revisions than this one. A stream cannot skip numbers, so marks use them up."""
+        while (missing := revision - await self.barrier()) > 0:
+            await _gathered([self.barrier() for _ in range(min(missing, READS_IN_FLIGHT**2))])
 
     async def info(self, servers: Collection[str] = ()) -> StreamInfo:
         """Return the state of the stream.

@@ -181,6 +181,12 @@ class LocalConsensusStore(FollowedStore):
         self._end_watches()  # they begin again
         return revision
 
+    def import_entries(self, entries: Iterable[Entry]) -> None:
+        """Write entries with their own revisions into an empty store, all or none."""
+        with self._writing("import") as db:
+            rows = [(each.revision, each.key, each.value) for each in entries]
+            db.executemany("INSERT INTO entry (revision, key, value) VALUES (?, ?, ?)", rows)
+
     async def continue_after(self, revision: int) -> None:
         """Give later writes larger revisions than this one, which a lost state of the file has used."""
         with self._writing("revision") as db:

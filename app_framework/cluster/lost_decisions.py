@@ -36,13 +36,15 @@ RETRY_S = 0.1
 STARTS = "folders.store"
 """The key of the list of starts. Each has an id, and the last revision before it."""
 STARTS_KEPT = 100
+VOTER_STARTS = "starts"
+"""The key of the list of starts once voters have the decisions, and the prefix of an entry for each start."""
 TOGETHER = ("documents.transactions", "documents.values")
 """The prefixes of entries that count each other. Those of one database are all kept, or all written again."""
 PROGRESS = "progress"
 """The field of subscriptions and tasks with the changes that were delivered."""
 DECIDED_BY_PEOPLE = ("query", "document", "settings", "replication_factor", "is_dynamic", "is_deleted")
 """The fields of records that nobody misses if they are equal. Nodes decide the others again from what they have."""
-PASSING = ("cmd", "distribution", "folders", "task")
+PASSING = ("cmd", "distribution", "folders", "task", VOTER_STARTS)
 """The prefixes of entries that nodes write again by themselves, so nobody misses the other one."""
 
 
@@ -86,6 +88,22 @@ async def bring_back(store: LocalConsensusStore | RemoteConsensusStore, known: S
         return Returned()
     await store.continue_after(known.revision)  # so everything that is written from now on is new for every node
     present = {entry.key: entry for entry in await store.entries()}
+    founder = Registry.from_bytes(present[KEY].value).founder if KEY in present else ""
+    return await restore_lost_entries(store, known, present, since, earlier_node=founder)
+
+
+async def restore_lost_entries(
+    store: ConsensusStore, known: Snapshot, present: Mapping[str, Entry], since: int, *, earlier_node: str = ""
+) -> Returned:
+    """Write the entries of a copy again that a store has lost, unless they have changed there since.
+
+    Args:
+        store: the store, whose revisions continue after those of the copy.
+        known: the copy of a node.
+        present: the entries of the store by key.
+        since: the last revision that the store and the copy have in common.
+        earlier_node: the node that has the earlier disk, if that is known.
+    """
     former = {entry.key: entry for entry in known.entries}
     lost = {key for key, entry in former.items() if entry.revision > since}
     lost |= {key for key, revision in known.deleted.items() if revision > since}
@@ -94,13 +112,14 @@ async def bring_back(store: LocalConsensusStore | RemoteConsensusStore, known: S
         for key, entry in present.items()
         if entry.revision > since and not (key in lost and key in former and former[key].value == entry.value)
     }
-    founder = Registry.from_bytes(present[KEY].value).founder if KEY in present else ""
     for key, entry in [*former.items()]:
+        if key.partition(".")[0] == VOTER_STARTS:  # they tell the histories apart
+            lost.discard(key)
         if key.startswith("folders.") and key != STARTS:
             # The other folders on this disk are earlier ones, too. Their node notices that by a larger age here. The
             # other nodes notice by a smaller age that the store is an earlier one.
             lost.discard(key)
-            if key.endswith(f".{founder.encode().hex()}"):
+            if key.endswith(f".{earlier_node.encode().hex()}"):
                 age = max(int(each.value) for each in (entry, present.get(key, entry))) + 1
                 former[key] = Entry(key, str(age).encode(), entry.revision)
                 lost.add(key)

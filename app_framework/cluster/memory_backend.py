@@ -18,6 +18,7 @@ from app_framework.cluster.backend import ClusterBackend, QuorumStore
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.identity import NodeIdentity, OwnServer, StoreKind
 from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.snapshot import Snapshot
 from app_framework.cluster.store import Change, ConsensusStore, Entry
 from app_framework.cluster.voters import Observation
 from app_framework.messaging.memory import MemoryNetwork
@@ -89,7 +90,9 @@ class MemoryBackend(ClusterBackend):
         self._cluster = identity.cluster_uid
         return identity
 
-    async def run_server(self, identity: NodeIdentity, server: OwnServer) -> tuple[NodeIdentity, str]:
+    async def run_server(
+        self, identity: NodeIdentity, server: OwnServer, known: Snapshot | None = None
+    ) -> tuple[NodeIdentity, str]:
         """Add a server to the group."""
         quorum = self._hub.quorums[self._cluster]
         quorum.servers[server.name] = self._node
@@ -196,6 +199,10 @@ class _ReachableQuorumStore(ConsensusStore):
             self._quorum.created = True
             self._quorum.fill()
         self._check()
+
+    async def continue_after(self, revision: int) -> None:
+        """Give later writes larger revisions than this one."""
+        await self._store().continue_after(revision)
 
     @override
     async def get(self, key: str) -> Entry | None:

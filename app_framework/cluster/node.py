@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from typing_extensions import override
 
 from app_framework.cluster.conflicts import conflicts_folder, explain_conflicts
-from app_framework.cluster.errors import ClusterDataError, NoQuorumError
+from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.event_loop import CallerLoop, ThreadLoop
 from app_framework.cluster.service import ClusterService
 from app_framework.cluster.view import UNTAGGED, ClusterView, Decision, NodeDocument
@@ -19,11 +19,15 @@ from app_framework.features import ClusterFeatures, Feature, former_meanings
 
 if TYPE_CHECKING:
     from app_framework.cluster.agent import ClusterAgent
+    from app_framework.cluster.session import ClusterSession
     from app_framework.cluster.store import ConsensusStore, Entry
     from app_framework.cluster.store_follower import StoreFollower
 
 T = TypeVar("T")
 MAJORITY_CHECK_S = 0.5
+COPY_S = 3.0
+"""The time that a node which has just found its leader gets to read the decisions."""
+COPY_POLL_S = 0.02
 
 Listener = Callable[[ClusterView], None]
 MakeAgent = Callable[[Callable[[ClusterView], None], Callable[[], Awaitable[None]]], "ClusterAgent"]
@@ -141,10 +145,14 @@ class ClusterNode(ClusterService, ClusterFeatures):
             NoQuorumError: the node has no cluster, or no majority can be reached.
         """
 
+        async def run(session: ClusterSession) -> T:
+            await session.wait_for_comparison()
+            return await work(session.registry_store.store)
+
         async def there(agent: ClusterAgent) -> T:
             if agent.session is None:
                 raise NoQuorumError(str(agent.ready_reason()))
-            status, call = agent.session.status, asyncio.ensure_future(work(agent.session.registry_store.store))
+            status, call = agent.session.status, asyncio.ensure_future(run(agent.session))
             try:
                 while is_read and not (await asyncio.wait({call}, timeout=MAJORITY_CHECK_S))[0]:
                     if refusal := status.no_majority():
@@ -161,19 +169,22 @@ class ClusterNode(ClusterService, ClusterFeatures):
         """Return the entries of the consensus store below a prefix, as this node last knew them.
 
         Raises:
-            NoQuorumError: the node has read none since its start, and has no copy on its disk.
+            NoQuorumError: the node has not joined its cluster, or has read none and has no copy on its disk.
         """
-        from app_framework.cluster.snapshot import read_snapshot
 
         async def there(agent: ClusterAgent) -> Sequence[Entry]:
-            if agent.session is None:
-                raise NoQuorumError(str(agent.ready_reason()))
-            if agent.session.registry_store.is_copied:
-                return agent.session.registry_store.follower.entries(prefix)
-            try:
-                copy = await asyncio.to_thread(read_snapshot, agent.session.me.folder.snapshot_path)
-            except ClusterDataError:
-                raise NoQuorumError(str(agent.ready_reason())) from None
+            session, loop = agent.session, asyncio.get_running_loop()
+            end_s = loop.time() + COPY_S
+            while session is not None and not session.registry_store.is_copied and loop.time() < end_s:
+                if session.status.leader_id() is None:
+                    break
+                await asyncio.sleep(COPY_POLL_S)
+            if session is not None and session.registry_store.is_copied:
+                return session.registry_store.follower.entries(prefix)
+            copy = await asyncio.to_thread(session.known_decisions) if session is not None else None
+            if copy is None:
+                reason = agent.ready_reason() or "it is still reading the decisions"
+                raise NoQuorumError(f"node {agent.node_name!r} does not know what its cluster has yet: {reason}")
             return [entry for entry in copy.entries if f"{entry.key}.".startswith(f"{prefix}.")]
 
         return await self._call(there)

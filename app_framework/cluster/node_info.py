@@ -8,6 +8,7 @@ from dataclasses import replace
 from app_framework.cluster.identity import NodeFolder, NodeIdentity
 from app_framework.cluster.local_store import LocalConsensusStore
 from app_framework.cluster.registry import COMMANDS, KEY, Member, Registry
+from app_framework.cluster.store_repair import open_store
 from app_framework.cluster.view import NodeType
 
 CUBES = "distribution"
@@ -46,7 +47,8 @@ class NodeInfo:
             ClusterDataError: the folder belongs to another node or is damaged.
         """
         try:
-            return cls(folder, folder.identity(name, default_name), wants, LocalConsensusStore(folder.store_path))
+            identity = folder.identity(name, default_name)
+            return cls(folder, identity, wants, open_store(folder, identity))
         except BaseException:
             folder.close()
             raise

@@ -14,15 +14,21 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import suppress
 
-from app_framework.cluster.errors import ConflictError, UnknownOutcomeError
+from app_framework.cluster.errors import ConflictError, UnknownOutcomeError, UnstableError
 from app_framework.cluster.store import Change, ConsensusStore, Entry
 from app_framework.errors import ServiceUnavailableError
 
 ATTEMPTS_MAX = 50
 RETRY_S = 1.0
+RECEIVE_S = 3.0
+"""The time that a listing waits for records which the node has read and is still opening."""
+RECEIVE_POLL_S = 0.02
+
+KnownEntries = Callable[[str], Awaitable[Sequence[Entry]]]
+"""Returns the entries below a prefix as a node last knew them, and refuses while it does not know its cluster."""
 
 
 async def write_record(
@@ -84,6 +90,20 @@ async def change_record(
         else:
             return Entry(key, value, written) if value is not None else None
     raise AssertionError("the last attempt returns or raises")
+
+
+async def wait_for_records(known: KnownEntries, prefix: str, is_received: Callable[[Entry], bool]) -> None:
+    """Wait until the follower of some records has all that its node knows, so that it can list them.
+
+    Raises:
+        ServiceUnavailableError: the node does not know its cluster yet, or the follower is behind.
+    """
+    loop = asyncio.get_running_loop()
+    end_s = loop.time() + RECEIVE_S
+    while missing := [entry.key.removeprefix(f"{prefix}.") for entry in await known(prefix) if not is_received(entry)]:
+        if loop.time() > end_s:
+            raise UnstableError(f"this node has not opened {missing[0]!r} yet, so its list would be incomplete")
+        await asyncio.sleep(RECEIVE_POLL_S)
 
 
 async def follow_records(store: ConsensusStore, prefix: str) -> AsyncGenerator[Change, None]:

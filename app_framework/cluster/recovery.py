@@ -16,6 +16,7 @@ from app_framework.cluster.identity import NodeFolder, NodeIdentity, cluster_fol
 from app_framework.cluster.local_store import LocalConsensusStore
 from app_framework.cluster.registry import KEY, LeaderLease, Member, Registry
 from app_framework.cluster.snapshot import read_snapshot
+from app_framework.cluster.store_repair import find_damage
 
 REVISION_LEAP = 1_000_000
 """Distance to the new revisions, because the lost majority may have used more revisions than the copy has."""
@@ -87,9 +88,9 @@ def _recover(folder: NodeFolder, identity: NodeIdentity, cluster_id: str) -> Rec
 def _newest_copy(folder: NodeFolder, identity: NodeIdentity) -> tuple[list[tuple[str, bytes]], int]:
     """Return the newest entries and their revision.
 
-    They come from the founder's own store if it has the decisions, else from the snapshot.
+    They come from the founder's own store if it has the decisions and is not damaged, else from the snapshot.
     """
-    if identity.has_decisions and folder.store_path.exists():
+    if identity.has_decisions and not find_damage(folder.store_path, has_decisions=True):
         store = LocalConsensusStore(folder.store_path)
         try:
             rows = [(row.key, row.value) for row in store.rows() if row.value is not None]

@@ -7,7 +7,7 @@ import contextlib
 import contextvars
 import logging
 import shutil
-from collections.abc import Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from pathlib import Path
 
 from app_framework.cluster.errors import brief
@@ -78,10 +78,12 @@ class ServerSet:
         credentials: NatsCredentials,
         routes: Collection[str],
         jetstream: bool,
+        check: Callable[[NatsServerSettings], Awaitable[bool]] | None = None,
     ) -> NatsServer:
         """Run a server in a slot, unless it runs there already.
 
-        If another process uses one of its stored ports by now, the server gets new ones.
+        If another process uses one of its stored ports by now, the server gets new ones. If `check` refuses its files,
+        the server takes the slot without running; see `suspend`.
 
         Raises:
             NatsServerError: the server does not start.
@@ -106,9 +108,13 @@ class ServerSet:
                 jetstream=jetstream,
             )
             server = NatsServer(settings, self._binary)
+            if check is not None and not await check(settings):
+                self._servers[slot] = server
+                return server
             try:
                 await server.start()
             except NatsServerError as error:
+                self._servers[slot] = server
                 if last or _TAKEN not in error.reason:
                     raise
                 _logger.warning(
@@ -125,12 +131,20 @@ class ServerSet:
     async def restart(self, slot: str) -> None:
         """Stop the server in a slot and start it again."""
         server = self._servers[slot]
-        await self.stop(slot)
-        self._servers[slot] = server
+        await self.suspend(slot)
         try:
             await server.start()
         finally:
-            self._watches[slot] = self._watching(slot, server)  # which starts it again if it did not start now
+            if server.pid is not None:  # otherwise it has never run
+                self._watches[slot] = self._watching(slot, server)  # which starts it again if it did not start now
+
+    async def suspend(self, slot: str) -> None:
+        """Stop the server in a slot until `restart`. It keeps the slot and its folder."""
+        server = self._servers[slot]
+        try:
+            await self.stop(slot)
+        finally:
+            self._servers[slot] = server
 
     def reload(self) -> None:
         """Let all servers read their certificate again."""

@@ -17,25 +17,27 @@ from typing import Any
 
 from app_framework.background import BackgroundTasks, begin_again, wait_briefly
 from app_framework.clock import Clock
-from app_framework.cluster.backend import ClusterBackend
+from app_framework.cluster.backend import ClusterBackend, QuorumStore
 from app_framework.cluster.calls import Handler, NodeCalls
 from app_framework.cluster.command_log import CommandLog
-from app_framework.cluster.conflicts import conflicts_folder, keep_conflicts
+from app_framework.cluster.conflicts import DECISIONS, conflicts_folder, keep_entries
 from app_framework.cluster.election_state import LeaderReported, NodeStopped, RegistryRead, Tick
-from app_framework.cluster.errors import ClusterDataError, brief
+from app_framework.cluster.errors import ClusterDataError, NoQuorumError, brief
 from app_framework.cluster.heartbeat import Heartbeat, HeartbeatMonitor
 from app_framework.cluster.identity import KnownPeer, StoreKind
 from app_framework.cluster.leader_election import LeaderElection
 from app_framework.cluster.lost_decisions import StoreComparison, note_start
 from app_framework.cluster.node_info import NodeInfo
-from app_framework.cluster.registry import KEY, Registry, eligible
+from app_framework.cluster.registry import Registry, eligible
 from app_framework.cluster.registry_store import RegistryStore
 from app_framework.cluster.releases import MemberReleases
 from app_framework.cluster.remote_store import RemoteConsensusStore, serve_store
 from app_framework.cluster.rules import ClusterRules
-from app_framework.cluster.snapshot import Snapshot, read_snapshot, write_snapshot
+from app_framework.cluster.snapshot import Snapshot, find_snapshot, write_snapshot
 from app_framework.cluster.status import ClusterStatus
 from app_framework.cluster.store import Entry
+from app_framework.cluster.view import DAMAGED_FILES
+from app_framework.cluster.voter_comparison import VoterComparison
 from app_framework.errors import FrameworkError
 from app_framework.messaging.bus import Message, Subscription
 from app_framework.messaging.errors import MessengerError
@@ -109,12 +111,14 @@ class ClusterSession:
         )
         self._tasks = BackgroundTasks("the cluster")
         self._subscriptions: list[Subscription] = []
+        self._writing_snapshot = asyncio.Lock()
         self._snapshot_failed = False
         self._caught_up_s = 0.0
         self._stopping = False
         self._comparison = StoreComparison(
-            me.identity.founder, self._founders_store, self._known_decisions, self._keep_conflicts
+            me.identity.founder, self._founders_store, self.known_decisions, self._keep_conflicts
         )
+        self._voter_comparison: VoterComparison | None = None
 
     # -- life ----------------------------------------------------------------------------------------------------------
 
@@ -128,7 +132,7 @@ class ClusterSession:
         if self.me.identity.founder_uid == self.me.identity.uid:
             # Also after the migration, so that callers learn that the decisions have moved.
             self._subscriptions.append(await serve_store(self.me.local, messenger, self.me.identity.uid))
-        self._follow()
+        self._follow(is_start=True)
         if isinstance(self.registry_store.store, RemoteConsensusStore):
             await wait_briefly(self._comparison.done, COMPARISON_S)
         await self.registry_store.read()
@@ -145,7 +149,10 @@ class ClusterSession:
         with contextlib.suppress(MessengerError):
             await self.send_heartbeat()
             await self.backend.messenger.flush(1.0)
-        await self.abandon()
+        async with self._writing_snapshot:
+            if self._snapshot_due.is_set() and self.registry_store.is_copied:
+                await self._write_snapshot()
+            await self.abandon()
 
     async def abandon(self) -> None:
         """End the session without an announcement."""
@@ -244,10 +251,27 @@ class ClusterSession:
             self.run(former.close(), "close-store")
         self.changed()
 
-    def _follow(self) -> None:
+    async def wait_for_comparison(self) -> None:
+        """Wait a moment until the voters' store is known to have all decisions that this node has.
+
+        Raises:
+            NoQuorumError: that is not known yet.
+        """
+        comparison = self._voter_comparison
+        if comparison is not None and not comparison.done.is_set():
+            await wait_briefly(comparison.done, CATCH_UP_S)
+            if not comparison.done.is_set():
+                raise NoQuorumError("this node has not yet compared its decisions with those of the voting nodes")
+
+    def _follow(self, *, is_start: bool = False) -> None:
         identity = self.me.identity
         if identity.place != "sqlite":
-            self.registry_store.store = self.backend.quorum_store(identity)
+            store = self.registry_store.store = self.backend.quorum_store(identity)
+            if self._voter_comparison is None:
+                self._compare_with_voters(is_start=is_start)
+            if is_start:  # until the comparison, the copy on the disk must not be replaced
+                self.run(self._follow_after_comparison(store), "follow")
+                return
         elif identity.has_decisions:
             self.registry_store.store = self.me.local
         else:
@@ -255,6 +279,19 @@ class ClusterSession:
             if not self._comparison.has_begun:
                 self._keep_running(self._comparison.run, "comparison")
         self.registry_store.follower.follow(self.registry_store.store)
+
+    def _compare_with_voters(self, *, is_start: bool) -> None:
+        store, folder = self.backend.quorum_store(self.me.identity), conflicts_folder(self.me.folder.path.parent)
+        self._voter_comparison = VoterComparison(store, self.backend, self.known_decisions, folder)
+        if not is_start:  # the decisions have just moved there
+            self._voter_comparison.done.set()
+        self._keep_running(self._voter_comparison.run, "comparison with the voters")
+
+    async def _follow_after_comparison(self, store: QuorumStore) -> None:
+        assert self._voter_comparison is not None
+        await self._voter_comparison.done.wait()
+        if self.registry_store.store is store:
+            self.registry_store.follower.follow(store)
 
     def _founders_store(self, gate: Callable[[], None] | None = None) -> RemoteConsensusStore:
         identity = self.me.identity
@@ -269,21 +306,15 @@ class ClusterSession:
                 _logger.debug("the start is recorded later: %s", error)
                 await asyncio.sleep(MEND_EVERY_S)
 
-    def _known_decisions(self) -> Snapshot | None:
+    def known_decisions(self) -> Snapshot | None:
         """Return the decisions that this node knows: those of its disk until it has received all."""
         if self.registry_store.is_copied:
             copy = self.registry_store.follower
-            return Snapshot(copy.entries(), copy.revision, copy.deleted)
-        with contextlib.suppress(ClusterDataError):
-            known = read_snapshot(self.me.folder.snapshot_path)
-            entry = known.entry(KEY)
-            if entry is not None and Registry.from_bytes(entry.value).cluster_uid == self.me.identity.cluster_uid:
-                return known
-        return None
+            return Snapshot(copy.entries(), copy.revision, {**copy.deleted}, copy.followed)
+        return find_snapshot(self.me.folder.snapshot_path, self.me.identity.cluster_uid)
 
     def _keep_conflicts(self, lost: Sequence[Entry]) -> Path:
-        changes = [{"key": each.key, "value": each.value.decode(errors="replace")} for each in lost]
-        return keep_conflicts(conflicts_folder(self.me.folder.path.parent), "decisions", changes)
+        return keep_entries(conflicts_folder(self.me.folder.path.parent), DECISIONS, lost)
 
     def _moved(self) -> None:
         if self.me.identity.place == "sqlite" and not self.me.identity.has_decisions:
@@ -364,14 +395,15 @@ class ClusterSession:
             self.leader_event.set()
 
     async def _mend_servers(self) -> None:
-        """Let the voting servers of this node vote again after their disk was full."""
+        """Let the voting servers of this node vote again after their disk was full or their files were damaged."""
         while self.backend.manages_servers:
             # A server that the cluster has removed must not come back.
             servers = self.status.registry.servers if self.status.registry else ()
             names = [each.name for each in servers if each.node == self.me.identity.name]
             trouble = await self.backend.mend_servers(names)
             if trouble and not self.status.disk_trouble:
-                _logger.error("this node cannot store decisions: %s. Make room; it continues by itself", trouble)
+                advice = "" if trouble.startswith(DAMAGED_FILES) else ". Make room; it continues by itself"
+                _logger.error("this node cannot store decisions: %s%s", trouble, advice)
             self.status.disk_trouble = trouble
             await asyncio.sleep(MEND_EVERY_S)
 
@@ -392,13 +424,14 @@ class ClusterSession:
             while not self.registry_store.is_copied:  # noqa: ASYNC110 (the copy of the last run has more until then)
                 await asyncio.sleep(COPY_POLL_S)
             began_s = self.clock.monotonic_s()
-            await self._write_snapshot()
+            async with self._writing_snapshot:
+                await self._write_snapshot()
             await asyncio.sleep(max(SNAPSHOT_PAUSE_S, 10 * (self.clock.monotonic_s() - began_s)))
 
     async def _write_snapshot(self) -> None:
         """Write the snapshot in a thread, so that heartbeats do not wait for the disk."""
         copy = self.registry_store.follower
-        known = copy.entries(), copy.revision, {**copy.deleted}
+        known = copy.entries(), copy.revision, {**copy.deleted}, copy.followed
         try:
             await asyncio.to_thread(write_snapshot, self.me.folder.snapshot_path, *known)
         except (ClusterDataError, OSError) as error:

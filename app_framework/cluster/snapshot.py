@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Any
 
 from app_framework.cluster.errors import ClusterDataError
+from app_framework.cluster.registry import KEY, Registry
 from app_framework.cluster.store import Entry
 from app_framework.disk import replace_file
 
@@ -42,19 +43,22 @@ class Snapshot:
     revision: int  # the newest revision that they contain
     # The revisions of the last deletions by key. Copies of earlier versions of this program have none.
     deleted: Mapping[str, int] = field(default_factory=dict)
+    followed: int = 0  # the revision up to which no write is missing; 0 in copies of earlier versions
 
     def entry(self, key: str) -> Entry | None:
         """Return one entry."""
         return next((entry for entry in self.entries if entry.key == key), None)
 
 
-def write_snapshot(path: Path, entries: Iterable[Entry], revision: int, deleted: Mapping[str, int] = {}) -> None:
+def write_snapshot(
+    path: Path, entries: Iterable[Entry], revision: int, deleted: Mapping[str, int] = {}, followed: int = 0
+) -> None:
     """Replace the snapshot. The previous one is kept beside it.
 
     Raises:
         ClusterDataError: the folder cannot be written. The snapshot has not changed.
     """
-    content = _content(entries, revision) | {"deleted": dict(deleted)}
+    content = _content(entries, revision) | {"deleted": dict(deleted), "followed": followed}
     document = {"format": FORMAT, "sha256": _checksum(content), "content": content}
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -82,6 +86,16 @@ def read_snapshot(path: Path) -> Snapshot:
     raise failure
 
 
+def find_snapshot(path: Path, cluster_uid: str) -> Snapshot | None:
+    """Return the snapshot if it can be read and is of this cluster. A node may have had another cluster before."""
+    with suppress(ClusterDataError):
+        snapshot = read_snapshot(path)
+        entry = snapshot.entry(KEY)
+        if entry is not None and Registry.from_bytes(entry.value).cluster_uid == cluster_uid:
+            return snapshot
+    return None
+
+
 def _read(path: Path) -> Snapshot:
     try:
         with path.open("rb") as file:
@@ -107,7 +121,7 @@ def _read(path: Path) -> Snapshot:
         raise ClusterDataError(str(path), "it is damaged: its checksum does not agree with its content", _ACTION)
     try:
         entries = tuple(Entry(key, base64.b64decode(value), revision) for key, value, revision in content["entries"])
-        return Snapshot(entries, content["revision"], content.get("deleted", {}))
+        return Snapshot(entries, content["revision"], content.get("deleted", {}), content.get("followed", 0))
     except (ValueError, KeyError, TypeError, binascii.Error):
         raise ClusterDataError(str(path), "it is damaged: its entries cannot be read", _ACTION) from None
 

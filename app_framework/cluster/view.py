@@ -21,6 +21,8 @@ NodeState = Literal["LEADER", "FOLLOWER", "CANDIDATE", "PASSIVE"]
 COLLECTION = "_system._clusternodes"
 """The collection of the membership documents."""
 
+DAMAGED_FILES = "its files are damaged"
+"""The beginning of a trouble that has its own advice, because room on the disk does not help."""
 UNTAGGED = "?"
 """The tag of a node before the first operation of its cluster."""
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Literal, NoReturn
 
 from app_framework.cluster.service import ClusterService
-from app_framework.cluster.view import ClusterView, Decision, NodeDocument
+from app_framework.cluster.view import DAMAGED_FILES, ClusterView, Decision, NodeDocument
 from app_framework.web.errors import NoClusterError
 
 Level = Literal["healthy", "degraded", "no-quorum", "none"]
@@ -84,7 +84,9 @@ def _obstacles(view: ClusterView) -> str:
         absent = f"{_are(others, 'not active')}. "
     elif others and not view.quorum.is_lost:
         absent = f"{view.node_id} cannot reach {_joined(others)}. "
-    return absent + (f"{view.trouble}. Make room there, and it continues by itself. " if view.troubles else "")
+    is_full = not all(why.startswith(DAMAGED_FILES) for why in view.troubles.values())
+    advice = "Make room there, and it continues by itself. " if is_full else ""
+    return absent + (f"{view.trouble}. {advice}" if view.troubles else "")
 
 
 def _without_leader(obstacles: str, view: ClusterView) -> str:

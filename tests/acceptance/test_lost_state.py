@@ -1,0 +1,203 @@
+"""Real nodes that do not have the decisions of their cluster: new ones, earlier disks of a majority, damaged files."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import time
+from collections.abc import Callable, Iterable
+from pathlib import Path
+
+import pytest
+
+from app_framework.cluster.snapshot import read_snapshot
+from tests.acceptance.cluster import Cluster, ClusterNode, cluster, until
+from tests.acceptance.documents import create, put
+from tests.acceptance.processes import af
+
+pytestmark = pytest.mark.acceptance
+
+HEALTH = "--management.endpoint.health.show-details=always"
+SOON = "--cluster.join-timeout=1s"
+RULES = [f"/tables/rules/entries/e{number}" for number in range(12)]
+NAME = "/databases/Shop/compare-exchange/names/ada"
+DAMAGES: dict[str, Callable[[bytes], bytes | None]] = {
+    "truncated": lambda content: content[: len(content) // 2],
+    "garbage": lambda content: os.urandom(len(content)),
+    "empty": lambda content: b"",
+    "missing": lambda content: None,
+}
+
+
+def damage(files: Iterable[Path], kind: str) -> None:
+    found = list(files)
+    assert found
+    for file in found:
+        content = DAMAGES[kind](file.read_bytes())
+        file.unlink()
+        if content is not None:
+            file.write_bytes(content)
+
+
+def write_rules(node: ClusterNode, value: str) -> None:
+    for path in RULES:
+        until(lambda path=path: node.put(path, {"value": value}).is_success, "a write", node.log)  # type: ignore[misc]
+
+
+def rules(node: ClusterNode) -> set[object]:
+    answers = [node.get(path, timeout=30) for path in RULES]
+    return {answer.json()["value"] if answer.is_success else answer.status_code for answer in answers}
+
+
+def health(node: ClusterNode) -> str:
+    return str(node.get("/actuator/health").json()["components"]["cluster"])
+
+
+def start_trio(nodes: Cluster) -> list[ClusterNode]:
+    nodes.trio(HEALTH, SOON)
+    assert nodes["node1"].post("/tables", {"name": "rules", "policy": "consensus"}).is_success
+    write_rules(nodes["node1"], "old")
+    return list(nodes.nodes.values())
+
+
+def until_copied(node: ClusterNode, text: str) -> None:
+    """Wait until the copy of the decisions on the disk of a node has a text."""
+    path = node.folder / "data/cluster/snapshot.json"
+    until(lambda: any(text.encode() in each.value for each in read_snapshot(path).entries), "the copy is written")
+
+
+def test_a_node_that_has_not_joined_refuses_every_list_until_it_has(tmp_path: Path) -> None:
+    lists = {
+        "/databases": "Shop",
+        "/tables": "prices",
+        "/tables/prices": "prices",
+        "/tables/prices/partitions": "prices",
+        "/tables/prices/entries?scope=cluster": "k1",
+        "/tables/entries/entries?scope=cluster": "k1",
+        "/tables/_system._clusternodes/entries": "first",
+        "/backups": "Shop",
+        "/backups?consistency=stale": "prices",
+        "/backups/databases/Shop": "false",
+        "/backups/tables/prices": "false",
+        "/studio/tables?format=json": "prices",
+        "/studio/databases?format=json": "Shop",
+        "/studio/conflicts?format=json": "Shop",
+    }
+    with cluster(tmp_path) as nodes:
+        first = nodes.start("first").ready()
+        create(first, "Shop")
+        assert put(first, "Shop/orders/1", {}).is_success
+        assert first.post("/tables", {"name": "prices"}).is_success
+        for table in ("prices", "entries"):
+            assert first.put(f"/tables/{table}/entries/k1", {"value": 1}).is_success
+        assert first.stop() == 0
+        new = nodes.start("new", "--peer", first.url, SOON).ready()
+        assert {path: new.get(path).status_code for path in lists} == dict.fromkeys(lists, 503)
+        for path in ("/backups/tables/prices", "/backups/nodes/first", "/backups/cluster/cubes"):
+            assert new.post(path, {}).status_code == 503, path
+        for only in ((), ("--database", "Shop")):
+            refused = af(tmp_path, "backup", "--to", "backups", "--url", new.url, *only)
+            assert (refused.code != 0, "no member could be reached" in refused.err) == (True, True), refused
+        assert not [path for path in (tmp_path / "backups").rglob("*") if path.is_file()]
+        first.start()
+        for path, content in lists.items():  # the first answer is complete
+            answers = []
+            until(lambda: answers.append(new.get(path, timeout=30)) or answers[-1].status_code != 503, path)  # noqa: B023
+            assert content in answers[-1].text or '"partial":true' in answers[-1].text, path
+
+
+def test_without_a_majority_a_backup_fails_at_once_and_one_database_is_rescued(tmp_path: Path) -> None:
+    with cluster(tmp_path) as nodes:
+        a = nodes.start("a").ready()
+        b = nodes.start("b", "--peer", a.url, SOON).ready()
+        create(a, "Shop", members=["b"])
+        assert a.post("/databases/Shop/subscriptions", {"name": "all"}).is_success
+        assert a.post("/tables", {"name": "prices", "copies": 1}).is_success
+        assert a.put(f"{NAME}?index=0", {"value": "users/1"}).is_success
+        until_copied(b, "names/ada")
+        a.kill_machine()
+        b.kill_machine()
+        b.start().ready()
+        assert [each["name"] for each in b.get("/databases").json()] == ["Shop"]
+        assert [each["name"] for each in b.get("/databases/Shop/tasks", timeout=20).json()] == ["all"]
+        for only in ((), ("--database", "prices")):
+            began_s = time.monotonic()
+            refused = af(tmp_path, "backup", "--to", "backups", "--url", b.url, *only)
+            assert (refused.code != 0, "cannot decide" in refused.err) == (True, True), refused
+            assert time.monotonic() - began_s < 25, "the table's own limit is 30 s"
+        assert af(tmp_path, "backup", "--to", "backups", "--url", b.url, "--database", "Shop").code == 0
+        other = nodes.start("other").ready()
+        assert af(tmp_path, "restore", "backups", "--url", other.url).code == 0
+        assert other.get(NAME).json()["value"] == "users/1"
+
+
+@pytest.mark.parametrize("third", ["returns later", "keeps running", "starts with them"])
+def test_decisions_that_two_earlier_disks_lack_come_back_from_the_third(third: str, tmp_path: Path) -> None:
+    with cluster(tmp_path) as nodes:
+        a, b, c = start_trio(nodes)
+        create(a, "Shop", members=["node1", "node2", "node3"])
+        for node in (a, b):
+            node.pause()
+            shutil.copytree(node.folder / "data", tmp_path / f"{node.name}-snapshot")
+            node.resume()
+        write_rules(a, "new")
+        assert a.put(f"{NAME}?index=0", {"value": "users/1"}).is_success
+        until_copied(c, "names/ada")
+        for node in (a, b) if third == "keeps running" else (a, b, c):
+            node.kill_machine()
+        if third == "keeps running":
+            c.pause()  # so the other two choose a leader among themselves
+        for node in (a, b):
+            shutil.rmtree(node.folder / "data")
+            shutil.move(tmp_path / f"{node.name}-snapshot", node.folder / "data")
+        for node in [each.start() for each in ((a, b, c) if third == "starts with them" else (a, b))]:
+            node.ready()
+        if third != "starts with them":
+            until(lambda: rules(a) == {"old"}, "two go on with their earlier state", nodes.describe)
+            assert a.put("/tables/rules/entries/other", {"value": "later"}).is_success
+            c.resume() if third == "keeps running" else c.start().ready()
+        until(lambda: all(rules(each) == {"new"} for each in (a, b, c)), "all are new", nodes.describe, 120)
+        until(lambda: c.get(NAME, timeout=30).is_success, "the name is back", nodes.describe)
+        assert b.put(f"{NAME}?index=0", {"value": "users/2"}).status_code == 409
+        if third != "starts with them":  # then the newest server may win the election, and nothing is ever lost
+            assert "earlier disks" in health(c)
+            assert "names/ada" in (c.folder / "data/conflicts/earlier-disks.jsonl").read_text()
+        nodes.until_tolerates(1)
+        a.kill_machine()
+        until(lambda: rules(c) == {"new"}, "the third one's copy is that of the others", nodes.describe)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "kind"),
+    [
+        ("nats/**/streams/*/msgs/*.blk", "truncated"),
+        ("nats/**/_meta_/snapshots/*", "garbage"),
+        ("[ns]*.*[nb]", "empty"),
+    ],
+)
+def test_a_voter_with_damaged_files_recovers_from_the_others(pattern: str, kind: str, tmp_path: Path) -> None:
+    with cluster(tmp_path) as nodes:
+        a, b, c = start_trio(nodes)
+        assert b.stop() == 0
+        damage((b.folder / "data/cluster").glob(pattern), kind)
+        b.start().ready()
+        for dead in (a, c):
+            until(lambda: "cannot store" not in health(b), "it is repaired", nodes.describe)
+            nodes.until_tolerates(1)
+            dead.kill_machine()
+            until(lambda: rules(b) == {"old"}, f"it has everything without {dead.name}", nodes.describe)
+            dead.start().ready()
+
+
+def test_a_damaged_voter_keeps_its_files_until_the_others_have_a_majority(tmp_path: Path) -> None:
+    with cluster(tmp_path) as nodes:
+        a, b, c = start_trio(nodes)
+        for node in (b, c):
+            assert node.stop() == 0
+        damage((b.folder / "data/cluster").glob("nats/**/snapshots/*"), "truncated")
+        b.start().ready()
+        until(lambda: f"af cluster recover --data-dir {b.folder / 'data'}" in health(b), "it names the way out", b.log)
+        assert not list((b.folder / "data/cluster/nats").glob("*/store.damaged"))
+        c.start().ready()
+        nodes.until_tolerates(1)
+        assert rules(a) == {"old"}
