@@ -24,6 +24,7 @@ from app_framework.backup.errors import (
 from app_framework.backup.repository import BackupContent, Kind
 from app_framework.backup.storage import UNFINISHED
 from app_framework.backup.tables import is_free, read_entries, write_entries
+from app_framework.cluster.errors import NoQuorumError
 from app_framework.database.database import Database
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import DatabaseExistsError, DatabaseSettingsError
@@ -41,7 +42,9 @@ CUBES = "cubes"
 """The name of the decisions on distributed cubes, which are the only item of the kind ``cluster``."""
 
 DECISIONS_S = 5.0
-"""The time in which the consensus store has to answer. Without it, the documents are backed up alone."""
+"""The time in which the consensus store has to answer. Without it, a database has the entries last known."""
+STALL_S = 3.0
+"""The time that the backup of a table waits for its next entries while the cluster has no majority."""
 FREE_BYTES = 64 << 20
 """The space that a backup on its way leaves on the disk of the node."""
 
@@ -78,17 +81,45 @@ class NodeBackups:
             shutil.rmtree(interrupted, ignore_errors=True)
 
     async def contents(self) -> list[tuple[Kind, str]]:
-        """Return the kind and the name of everything that the nodes of the cluster share."""
-        databases = sorted(name for name, record in self._databases.records.items() if not record.is_deleted)
-        records = self._tables.records if self._tables is not None else {}
+        """Return the kind and the name of everything that the nodes of the cluster share, as this node knows it.
+
+        Raises:
+            ServiceUnavailableError: this node does not know its cluster yet.
+        """
+        databases = [record.name for record in await self._databases.registry.list_records()]
+        records = await self._tables.list_records() if self._tables is not None else []
         # The other tables are document databases.
-        tables = sorted(name for name, record in records.items() if record.settings.on_split == "consistent")
+        tables = [record.name for record in records if record.settings.on_split == "consistent"]
         found: list[tuple[Kind, str]] = [("databases", name) for name in databases]
         found += [("tables", name) for name in tables]
         cubes = self._find_cubes()
         if cubes is not None and not await cubes.is_empty():
             found.append(("cluster", CUBES))
         return found
+
+    async def check_joined(self) -> None:
+        """Check that this node knows the databases and tables of its cluster.
+
+        Raises:
+            ServiceUnavailableError: it does not know them yet.
+        """
+        await self._databases.registry.list_records()
+        if self._tables is not None:
+            await self._tables.list_records()
+
+    async def check_majority(self) -> None:
+        """Check that the cluster can decide, without which nobody knows whether a backup has everything.
+
+        Raises:
+            NoQuorumError: it cannot.
+        """
+        if not self._databases.registry.is_in_cluster:
+            return
+        try:
+            async with asyncio.timeout(DECISIONS_S):
+                await self._databases.store.barrier()
+        except TimeoutError:
+            raise NoQuorumError(f"the voting nodes did not answer within {DECISIONS_S:g} s") from None
 
     def has(self, kind: Kind, name: str) -> bool:
         """Return whether this node can write a backup of something without other nodes, or as well as any of them."""
@@ -148,8 +179,7 @@ class NodeBackups:
             if kind == "databases":
                 return await self._write_documents(name, position, path)
             if kind == "tables":
-                assert self._tables is not None
-                return await write_entries(self._tables, name, position, path)
+                return await self._write_table(name, position, path)
         except sqlite3.OperationalError as error:  # the disk is full, for example
             raise BackupAddressError(str(path.parent), str(error)) from None
         if kind == "cluster":
@@ -174,6 +204,18 @@ class NodeBackups:
             raise NothingToBackUpError(f"the cluster has no {name!r}; its distributed cubes are called {CUBES!r}")
         return cubes
 
+    async def _write_table(self, name: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:
+        assert self._tables is not None
+        await self._tables.find(name)
+        try:
+            await self.check_majority()
+        except NoQuorumError as refusal:  # no node takes over the partitions of another one now, so waiting is in vain
+            try:
+                return await write_entries(self._tables, name, position, path, stall_s=STALL_S)
+            except TimeoutError:
+                raise refusal from None
+        return await write_entries(self._tables, name, position, path)
+
     async def _write_documents(self, name: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:
         database = self._databases[name]
         record = database.record
@@ -183,9 +225,9 @@ class NodeBackups:
             async with asyncio.timeout(DECISIONS_S):
                 entries = await self._databases.entries(name)
         except (ServiceUnavailableError, TimeoutError) as error:
-            _logger.warning("the backup of %r has no compare-exchange values and subscriptions: %s", name, error)
-        else:
-            content = await asyncio.to_thread(add_entries, path, entries, content, position)
+            entries = await self._databases.entries(name, is_stale=True)
+            _logger.warning("the backup of %r has the compare-exchange values that this node knew: %s", name, error)
+        content = await asyncio.to_thread(add_entries, path, entries, content, position)
         facts = {
             **content.facts,
             "settings": record.settings,
@@ -207,6 +249,7 @@ class NodeBackups:
 
     async def is_free(self, kind: Kind, name: str) -> bool:
         """Return whether something can be restored under a name, because nothing would be overwritten."""
+        await self.check_joined()  # otherwise every name would look free
         if kind == "databases":
             return await self._databases.is_free(name)
         if kind == "cluster":

@@ -22,7 +22,7 @@ from app_framework.backup.node import NodeBackups
 from app_framework.backup.repository import Backup, BackupRepository, Kind
 from app_framework.clock import Clock
 from app_framework.documents.ongoing_task import OngoingTask, TaskSource
-from app_framework.errors import FrameworkError, UserError
+from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 
 _logger = logging.getLogger(__name__)
 
@@ -36,6 +36,8 @@ SLEEP_MAX_S = 30.0
 """The longest sleep. The clock is read again afterwards, because it may have been changed."""
 
 BackupItem = tuple[Kind, str]
+CONTENTS: BackupItem = ("cluster", "contents")
+"""The item that fails while this node does not know the databases and tables of its cluster."""
 
 
 class Times(Protocol):
@@ -131,7 +133,9 @@ class BackupSchedule(TaskSource):
     async def _back_up_all(self, due: datetime, *, incremental: bool) -> None:
         """Take care of everything until it has a backup, or the next ones are due."""
         following = self.next_due()
-        waiting = await self.items()
+        waiting = await self._wait_for_items(due, following[0] if following else None, incremental=incremental)
+        if waiting is None:
+            return
         for gone in (self.failures.keys() | self.newest.keys()) - set(waiting):  # deleted, or on other nodes now
             self._forget(gone)
         random.shuffle(waiting)  # the nodes should not all begin with the same one
@@ -154,6 +158,22 @@ class BackupSchedule(TaskSource):
                     waiting.remove(each)
         for each in waiting:
             self.failures.setdefault(each, f"there is no backup since {due:%Y-%m-%d %H:%M} UTC")
+
+    async def _wait_for_items(
+        self, due: datetime, following: datetime | None, *, incremental: bool
+    ) -> list[BackupItem] | None:
+        """Return `items` when this node knows its cluster; None if the next backups are due before that."""
+        while True:
+            try:
+                return await self.items()
+            except ServiceUnavailableError as error:
+                self.failures[CONTENTS] = str(error)
+            own: BackupItem = ("nodes", self._backups.node)
+            if self._backups.has(*own):
+                await self._attempt(own, due, self._clock.now(), incremental=incremental)
+            if following is not None and self._clock.now() + timedelta(seconds=AGAIN_S) >= following:
+                return None
+            await asyncio.sleep(AGAIN_S)
 
     def _forget(self, item: BackupItem) -> None:
         self.failures.pop(item, None)

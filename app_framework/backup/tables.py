@@ -30,7 +30,9 @@ _SCHEMA = "CREATE TABLE entries(key TEXT PRIMARY KEY, entry TEXT) WITHOUT ROWID"
 _PUT = "INSERT INTO entries VALUES(?, ?) ON CONFLICT(key) DO UPDATE SET entry = excluded.entry"
 
 
-async def write_entries(tables: KeyedTables, name: str, before: Mapping[str, Any] | None, path: Path) -> BackupContent:
+async def write_entries(
+    tables: KeyedTables, name: str, before: Mapping[str, Any] | None, path: Path, *, stall_s: float | None = None
+) -> BackupContent:
     """Write a backup of a table into a file.
 
     Args:
@@ -38,6 +40,7 @@ async def write_entries(tables: KeyedTables, name: str, before: Mapping[str, Any
         name: the name of the table.
         before: the position of the backup before; None for a full one.
         path: the new file.
+        stall_s: the longest wait for the next entries, which ends with `TimeoutError`; None for that of the table.
     """
     record = tables.record(name)
     positions: dict[int, FeedPosition] = {}
@@ -49,7 +52,7 @@ async def write_entries(tables: KeyedTables, name: str, before: Mapping[str, Any
         connection.execute(_SCHEMA)
         connection.execute("BEGIN")
         async with aclosing(tables.read_all(name, positions)) as changes:
-            async for found in changes:
+            while (found := await asyncio.wait_for(anext(changes, None), stall_s)) is not None:
                 if is_incremental and any(each.begins_again for each in found.values()):
                     break  # the traces of removed entries are gone
                 await asyncio.to_thread(_store, connection, [row for each in found.values() for row in each.rows])
@@ -67,7 +70,7 @@ async def write_entries(tables: KeyedTables, name: str, before: Mapping[str, Any
                     is_empty=is_incremental and not changed,
                 )
     await asyncio.to_thread(path.unlink)
-    return await write_entries(tables, name, None, path)
+    return await write_entries(tables, name, None, path, stall_s=stall_s)
 
 
 async def read_entries(tables: KeyedTables, name: str, files: Sequence[Path], settings: Mapping[str, Any]) -> None:

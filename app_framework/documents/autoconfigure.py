@@ -537,4 +537,5 @@ def _membership(node: ClusterNode) -> dict[str, Any]:
         "inactive": lambda: {member.id for member in node.view().nodes if member.status != "ACTIVE"},
         "cluster": lambda: node.cluster_uid,
         "begin": node.give_tags,
+        "known": node.known_entries,
     }

@@ -42,6 +42,15 @@ class DatabaseRecords(Generic[R]):
         key = self.key(database)
         return [self._parse(entry.value, entry.revision) for entry in self._databases.store.known(key)]
 
+    async def list_known(self, database: str) -> list[R]:
+        """Return `known` for people. After a start without a majority, these are the records of the last run.
+
+        Raises:
+            NoQuorumError: this node does not know its cluster yet.
+        """
+        entries = await self._databases.registry.known_entries(self.key(database))
+        return [self._parse(entry.value, entry.revision) for entry in entries]
+
     def find(self, key: str) -> R | None:
         """Return the record with a key, as this node last knew it."""
         return next((self._parse(entry.value, entry.revision) for entry in self._databases.store.known(key)), None)

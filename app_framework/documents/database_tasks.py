@@ -190,7 +190,7 @@ class DatabaseTasks(TaskSource):
 
     async def tasks_of(self, database: str) -> list[OngoingTask]:
         """Return the tasks as people see them, without those that fill tables."""
-        records = [record for record in self.records(database) if not record.fills_table]
+        records = [record for record in await self.list_records(database) if not record.fills_table]
         paused = await pause_reason(self._databases.store) if records else ""
         return [await self._as_task(self._databases[database], record, paused) for record in records]
 
@@ -234,6 +234,10 @@ class DatabaseTasks(TaskSource):
     def records(self, database: str) -> list[TaskRecord]:
         """Return the tasks of a database, as far as this node knows them."""
         return self._records.known(database)
+
+    async def list_records(self, database: str) -> list[TaskRecord]:
+        """Return the tasks of a database for people; see `DatabaseRecords.list_known`."""
+        return await self._records.list_known(database)
 
     def names(self, database: str) -> set[str]:
         """Return the names of the tasks of a database, as far as this node knows."""

@@ -25,6 +25,7 @@ from app_framework.cluster.errors import (
     StoreMovedError,
     UnknownOutcomeError,
 )
+from app_framework.cluster.records import KnownEntries
 from app_framework.cluster.store import FollowedStore
 from app_framework.cluster.view import Decision
 from app_framework.deprecation import deprecated
@@ -83,6 +84,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         threads: the threads that write.
         resolvers: functions that resolve conflicts, which the settings of databases name.
         is_durable: see `DatabaseFile`.
+        known: returns entries of the consensus store as this node last knew them, also without a majority.
     """
 
     def __init__(
@@ -103,13 +105,14 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         threads: Executor | None = None,
         resolvers: Sequence[ConflictResolver] = (),
         is_durable: bool = True,
+        known: KnownEntries | None = None,
     ) -> None:
         limits, clock = limits or DocumentLimits(), clock or SystemClock()
         self.node = node
         self._folder = folder
         self._messenger = messenger
         self._nodes = DatabaseNodes(node, nodes, inactive, lacking, tag, limits.databases_max)
-        self.registry = DatabaseRegistry(self._nodes, folder, store, cluster, begin, clock)
+        self.registry = DatabaseRegistry(self._nodes, folder, store, cluster, begin, clock, known)
         """The records of all databases."""
         self.versions = ResolverVersions(node, resolvers, self._nodes.members)
         """The versions of the functions that resolve conflicts, on this node and on the others."""
@@ -320,13 +323,16 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         for folder in (record.folder, f"{record.folder}{RESTORING}"):
             await asyncio.to_thread(shutil.rmtree, self._folder / folder, ignore_errors=True)
 
-    async def entries(self, name: str) -> Mapping[str, bytes]:
-        """Return what the consensus store has of a database beside its record, in the form for `restore`."""
-        id_ = self.record(name).id
+    async def entries(self, name: str, *, is_stale: bool = False) -> Mapping[str, bytes]:
+        """Return what the consensus store has of a database beside its record, in the form for `restore`.
+
+        With `is_stale`, return it as this node last knew it, which needs no majority.
+        """
+        id_, read = self.record(name).id, self.registry.known_entries if is_stale else self.store.entries
         return {
             f"{prefix}/{entry.key.removeprefix(f'{prefix}.{id_}').removeprefix('.')}": entry.value
             for prefix in RESTORED_ENTRIES
-            for entry in await self.store.entries(f"{prefix}.{id_}")
+            for entry in await read(f"{prefix}.{id_}")
         }
 
     async def is_free(self, name: str) -> bool:

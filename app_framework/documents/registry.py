@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -16,7 +16,7 @@ from pathlib import Path
 from app_framework.background import BackgroundTasks
 from app_framework.clock import Clock
 from app_framework.cluster.errors import ConflictError, EntryExistsError
-from app_framework.cluster.records import change_record, follow_records
+from app_framework.cluster.records import KnownEntries, change_record, follow_records, wait_for_records
 from app_framework.cluster.registry import KEY as REGISTRY
 from app_framework.cluster.registry import Registry
 from app_framework.cluster.store import Entry, FollowedStore
@@ -60,6 +60,7 @@ class DatabaseRegistry:
         cluster: returns the id of the cluster of the node; empty while it has none yet.
         begin: called before the first change of the cluster, which gives its nodes their tags.
         clock: the time of decisions.
+        known: returns entries of the consensus store as this node last knew them; None without a cluster.
     """
 
     def __init__(
@@ -70,6 +71,7 @@ class DatabaseRegistry:
         cluster: Callable[[], str],
         begin: Callable[[], Awaitable[object]] | None,
         clock: Clock,
+        known: KnownEntries | None = None,
     ) -> None:
         self.changed: Callable[[str], object] = lambda name: None
         """Called with the name of a database when its record has changed."""
@@ -83,6 +85,7 @@ class DatabaseRegistry:
         self._cluster = cluster
         self._begin = begin
         self._clock = clock
+        self._known_entries = known
         self._is_open = False
         self._looking_up = asyncio.Lock()  # one record at a time
         self._unsaved = asyncio.Event()
@@ -119,6 +122,11 @@ class DatabaseRegistry:
         return self._known.records
 
     @property
+    def is_in_cluster(self) -> bool:
+        """Whether the node is configured for a cluster."""
+        return self._nodes.is_in_cluster
+
+    @property
     def obsolete(self) -> set[str]:
         """The folders of databases that were deleted and created again while this node was away."""
         return self._known.obsolete
@@ -143,6 +151,32 @@ class DatabaseRegistry:
             known = [each.name for each in self.records.values() if not each.is_deleted]
             raise UnknownDatabaseError(name, near_matches(name, known))
         return self.records[name]
+
+    async def list_records(self) -> list[DatabaseRecord]:
+        """Return the records of all databases of the cluster by name, without deleted ones.
+
+        Raises:
+            ServiceUnavailableError: this node does not know its cluster yet.
+        """
+        if self._known_entries is not None:
+            await wait_for_records(self._known_entries, PREFIX, self._is_received)
+        return [record for _, record in sorted(self.records.items()) if not record.is_deleted]
+
+    def _is_received(self, entry: Entry) -> bool:
+        if self.has(entry.key.removeprefix(f"{PREFIX}.")):
+            return True
+        try:
+            return DatabaseRecord.from_bytes(entry.value, entry.revision).is_deleted
+        except DatabaseChangeError:  # a newer node wrote it, which is logged; waiting does not help
+            return True
+
+    async def known_entries(self, prefix: str) -> Sequence[Entry]:
+        """Return entries of the consensus store as this node last knew them, also before its last start.
+
+        Raises:
+            NoQuorumError: this node does not know its cluster yet.
+        """
+        return await self._known_entries(prefix) if self._known_entries is not None else self.store.known(prefix)
 
     def has(self, name: str) -> bool:
         """Return whether the cluster has a database of this name, as far as this node knows."""

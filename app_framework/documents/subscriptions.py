@@ -160,7 +160,7 @@ class Subscriptions(TaskSource):
 
         Any node of the database serves their workers.
         """
-        records = self._records.known(database)
+        records = await self._records.list_known(database)
         paused = await pause_reason(self._databases.store) if records else ""
         return [await self._as_task(self._databases[database], record, paused) for record in records]
 

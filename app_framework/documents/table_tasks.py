@@ -232,7 +232,7 @@ class TableTasks(TaskSource):
         found = self._own(database)
         found += [OngoingTask.of(task) for answer in answers if answer is not None for task in json.loads(answer)]
         names = {task.name for task in found}
-        for record in self._tasks.records(database):
+        for record in await self._tasks.list_records(database):
             if record.fills_table and record.name not in names:
                 reason = f"no node that answers fills table {record.document['table']['name']!r}"
                 found.append(OngoingTask(record.name, "etl", "waiting", reason=reason))

@@ -9,13 +9,13 @@ from __future__ import annotations
 import asyncio
 import json
 import secrets
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 from pathlib import Path
 from random import random
 from typing import Any
 
 from app_framework.cluster.errors import ConflictError, NoQuorumError, UnknownOutcomeError
-from app_framework.cluster.records import write_record
+from app_framework.cluster.records import KnownEntries, write_record
 from app_framework.cluster.store import VALUE_BYTES_MAX, ConsensusStore
 from app_framework.cluster.store import Entry as StoreEntry
 from app_framework.json_text import write
@@ -31,7 +31,6 @@ from app_framework.tables.requests import TableRequest
 
 PREFIX = "documents.table-entries"
 WAIT_S = 0.005
-Known = Callable[[str], Awaitable[Sequence[StoreEntry]]]
 TIMEOUT_S = 20.0
 """Longer than the consensus store waits while its voters choose a leader. So its refusal arrives, which knows whether
 anything was written."""
@@ -89,7 +88,7 @@ class ConsensusTables(TableEngine):
     """
 
     def __init__(
-        self, nodes: TableNodes, folder: Path, store: Callable[[], ConsensusStore], known: Known | None
+        self, nodes: TableNodes, folder: Path, store: Callable[[], ConsensusStore], known: KnownEntries | None
     ) -> None:
         super().__init__(nodes)
         self._folder = folder

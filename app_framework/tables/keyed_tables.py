@@ -22,7 +22,8 @@ from typing_extensions import override
 
 from app_framework.background import BackgroundTasks
 from app_framework.clock import Clock, SystemClock
-from app_framework.cluster.store import ConsensusStore
+from app_framework.cluster.records import KnownEntries, wait_for_records
+from app_framework.cluster.store import ConsensusStore, Entry
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import DatabaseChangeError, DatabaseExistsError, explain_name
 from app_framework.documents.record import NAME
@@ -36,7 +37,7 @@ from app_framework.tables.available_table import AvailableTables
 from app_framework.tables.changes import Changes
 from app_framework.tables.clock import TableClock
 from app_framework.tables.columns import TableColumns
-from app_framework.tables.consensus_table import ConsensusTables, Known
+from app_framework.tables.consensus_table import ConsensusTables
 from app_framework.tables.engine import Keys, TableEngine
 from app_framework.tables.errors import (
     DeclaredTableError,
@@ -44,12 +45,13 @@ from app_framework.tables.errors import (
     EntryValueError,
     PurgeNotAllowedError,
     SeveralPartitionsError,
+    UnknownTableError,
 )
 from app_framework.tables.nodes import BEACON_S, BEACONS, Sizes, TableNodes
 from app_framework.tables.operations import OPERATIONS, PURGE, REQUEST_MARK, EntryRow, prepared, shown
 from app_framework.tables.owned_tables import OwnedTables
 from app_framework.tables.partition import SILENCE_S, FeedPosition, PartitionChanges
-from app_framework.tables.record import TableRecord, TableSettings
+from app_framework.tables.record import PREFIX, TableRecord, TableSettings
 from app_framework.tables.registry import DEFAULT as DEFAULT
 from app_framework.tables.registry import FAILED_S, TableRegistry
 from app_framework.tables.replicas import Outcome
@@ -107,7 +109,7 @@ class KeyedTables(WaitingStorage):
         purgeable: Collection[str] = (),
         declared: Mapping[str, str] | None = None,
         cluster: Callable[[], str] = lambda: "",
-        known: Known | None = None,
+        known: KnownEntries | None = None,
     ) -> None:
         self.node = node
         self._folder = folder
@@ -115,6 +117,7 @@ class KeyedTables(WaitingStorage):
         self._default = default or TableSettings()
         self._purgeable = frozenset(purgeable)
         self._declared = declared or {}
+        self._known = known
         self._clock = TableClock(clock or SystemClock(), folder / CLOCK_FILE)
         self._nodes = TableNodes(node, self._clock, messenger, nodes, lacking, leads, is_starting)
         self._registry = TableRegistry(self._nodes, folder, store, cluster, lambda each: self._engines[each.engine])
@@ -251,6 +254,31 @@ class KeyedTables(WaitingStorage):
         """
         return self._registry.record(name)
 
+    async def find(self, name: str) -> TableRecord:
+        """Return the record of a table. Unlike `record`, ask the cluster about a table that this node does not know.
+
+        Raises:
+            UnknownTableError: there is no such table.
+            NoQuorumError: the cluster cannot decide now, so there may be such a table.
+        """
+        if name not in self.records and NAME.match(name) and self._is_open:
+            await self._registry.fetch(name)
+        return self.record(name)
+
+    async def list_records(self) -> list[TableRecord]:
+        """Return the records of all tables of the cluster by name.
+
+        Raises:
+            ServiceUnavailableError: this node does not know its cluster yet.
+        """
+        if self._known is not None:
+            await wait_for_records(self._known, PREFIX, self._is_received)
+        return [record for _, record in sorted(self.records.items())]
+
+    def _is_received(self, entry: Entry) -> bool:
+        is_open = entry.key.removeprefix(f"{PREFIX}.") in self.records
+        return is_open or TableRecord.from_bytes(entry.value, entry.revision).is_deleted
+
     async def create(self, name: str, settings: TableSettings | None = None) -> TableRecord:
         """Create a table, and return its record.
 
@@ -290,13 +318,10 @@ class KeyedTables(WaitingStorage):
 
         The table that exists without being created is created.
         """
-        if table not in self.records:
-            if table == DEFAULT:
-                with suppress(DatabaseExistsError):
-                    await self.create(DEFAULT)
-            if table not in self.records and NAME.match(table) and self._is_open:
-                await self._registry.fetch(table)
-        return self.record(table)
+        if table == DEFAULT and table not in self.records:
+            with suppress(DatabaseExistsError):
+                await self.create(DEFAULT)
+        return await self.find(table)
 
     # -- operations ----------------------------------------------------------------------------------------------------
 
@@ -416,9 +441,12 @@ class KeyedTables(WaitingStorage):
             limit: the largest number of keys.
             everywhere: whether to ask every node, and not only this one.
         """
-        if table == DEFAULT and DEFAULT not in self.records:
-            return [], []
-        record = self.record(table)
+        try:
+            record = await self.find(table)
+        except UnknownTableError:
+            if table == DEFAULT:
+                return [], []
+            raise
         await self._clock.settled()
         wanted = {"prefix": prefix, "tag": tag, "limit": limit}
         return await self._engine_of(record).keys(record, wanted, everywhere=everywhere)
@@ -454,7 +482,7 @@ class KeyedTables(WaitingStorage):
         Raises:
             NoConflictsError: the table was not created with ``on-split: available``.
         """
-        record = self.record(table)
+        record = await self.find(table)
         return await self._engine_of(record).conflicts(record)
 
     async def restore(self, table: str, *, node: str = "", strategy: object = None) -> dict[str, Any]:
@@ -468,7 +496,7 @@ class KeyedTables(WaitingStorage):
         Raises:
             NoConflictsError: the table was not created with ``on-split: available``.
         """
-        record = self.record(table)
+        record = await self.find(table)
         return await self._engine_of(record).restore(record, node, strategy)
 
     async def send(self, table: str, stream: str, given: Mapping[str, Any], *, request_id: str = "") -> dict[str, Any]:

@@ -10,7 +10,7 @@ from app_framework.tables.keyed_tables import KeyedTables
 
 async def summary_of(tables: KeyedTables, name: str) -> dict[str, Any]:
     """Return the owner and the copies of each partition, how much each node has, and how many partitions still move."""
-    record = tables.record(name)
+    record = await tables.find(name)
     if not record.settings.is_owned:
         return await _summary_of_copies(tables, name)
     owners = Counter(each.owner[0] for each in record.partitions)

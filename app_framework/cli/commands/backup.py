@@ -43,7 +43,9 @@ def _create(
     done: list[Backup] = []
     failed: list[str] = []
     with cluster_call(), connection.client() as client:
-        contents = [(each["kind"], each["name"]) for each in client.get_json("/backups")["contents"]]
+        # Only a majority knows what everything is. Single things can still be rescued without it.
+        listed = client.get_json("/backups?consistency=stale" if names else "/backups")
+        contents = [(each["kind"], each["name"]) for each in listed["contents"]]
         wanted = [] if names else contents
         for name in names:
             wanted += (found := of_name(contents, name))
@@ -187,7 +189,7 @@ def open_repository(address: str | None, option: str, connection: Connection | N
         address = environment.bind(BackupProperties).address if environment.contains("backup.to") else None
     if not address and connection is not None:
         with suppress(ServiceUnavailableError), connection.client() as client:
-            address = client.get_json("/backups").get("to")
+            address = client.get_json("/backups?consistency=stale").get("to")
     if not address:
         raise CommandError(
             "There is no address for the backups.", f"Name a folder or a bucket: {option}. Or set backup.to"

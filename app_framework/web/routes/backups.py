@@ -11,9 +11,9 @@ import hashlib
 from collections.abc import AsyncIterator, Coroutine
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 
-from fastapi import APIRouter
+from fastapi import APIRouter, Query
 from pydantic import ConfigDict, Field
 from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
@@ -81,12 +81,20 @@ def backups_router() -> APIRouter:
 
 
 @router.get("/backups", operation_id="listBackupContents")
-@answers({"contents": [{"kind": str, "name": str}], "to": str})
-async def list_contents(request: Request, backups: Backups) -> Response:
+@answers({"contents": [{"kind": str, "name": str}], "to": str}, "NO_QUORUM")
+async def list_contents(
+    request: Request,
+    backups: Backups,
+    consistency: Annotated[
+        Literal["stale"] | None, Query(description="`stale` permits an outdated list while there is no majority.")
+    ] = None,
+) -> Response:
     """List what can be backed up: the kind and the name of everything in the cluster that has backups.
 
     A node in the list may have no analytic database. `to` is the address of the scheduled backups, or empty.
     """
+    if consistency is None:
+        await backups.check_majority()
     forwarder: DatabaseForwarder = await find_forwarder(request)
     nodes = [name for name, node in forwarder.nodes().items() if node.type != "witness"]
     contents = [*await backups.contents(), *(("nodes", name) for name in nodes or [backups.node])]
@@ -112,6 +120,7 @@ async def back_up_node(node: str, request: Request, backups: Backups) -> Respons
     forwarder: DatabaseForwarder = await find_forwarder(request)
     found = forwarder.nodes().get(node)
     if found is None or found.url is None:
+        await backups.check_joined()
         raise NothingToBackUpError(f"there is no node {node!r}")
     if forwarder.lacks_documents(node):
         raise NodeWithoutBackupsError(node)
@@ -134,6 +143,7 @@ async def back_up(
 
     The answer is a file; see `backUpDatabase`.
     """
+    await backups.check_joined()
     return await _back_up(backups, kind, name, body)
 
 

@@ -202,21 +202,29 @@ def _scheme(service: ClusterService) -> str:
 
 def _add_collection(router: APIRouter, find: Find) -> None:
     @router.get(_ENTRIES, operation_id="listClusterNodes")
-    @answers([ENTRY])
+    @answers([ENTRY], "UNAVAILABLE")
     async def list_documents() -> Response:
         """List the membership documents as entries of a keyed table."""
-        view = find().view()
+        view = _view_of_members(find)
         return _json([_entry(node, view) for node in view.nodes], view)
 
     @router.get(f"{_ENTRIES}/{{id}}", operation_id="readClusterNode")
-    @answers(ENTRY)
+    @answers(ENTRY, "UNAVAILABLE")
     async def read_document(id: Annotated[str, Path(description="The id of a member.")]) -> Response:  # noqa: A002
         """Read one membership document as an entry of a keyed table."""
-        view = find().view()
+        view = _view_of_members(find)
         for node in view.nodes:
             if node.id == id:
                 return _json(_entry(node, view), view)
         raise UnknownNodeError(id, tuple(node.id for node in view.nodes))
+
+
+def _view_of_members(find: Find) -> ClusterView:
+    """Return the view of a node that knows the members. Otherwise, an empty list would look like an empty cluster."""
+    view = find().view()
+    if view.enabled and not view.nodes:
+        raise ServiceUnavailableError(f"node {view.node_id!r} does not know the members of its cluster yet")
+    return view
 
 
 def _add_node_routes(router: APIRouter, find: Find) -> None:

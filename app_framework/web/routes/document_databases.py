@@ -134,14 +134,13 @@ def databases_router() -> APIRouter:
 
 
 @router.get("/databases")
-@answers(list[Database])
+@answers(list[Database], "NO_QUORUM")
 async def list_databases(request: Request, databases: Databases) -> Response:
     """List the document databases of the cluster, and whether this node has them."""
     access = access_of(request)
-    known = [record for record in databases.records.values() if not record.is_deleted]
     return json_response([
         describe_database(record, databases)
-        for record in sorted(known, key=lambda record: record.name)
+        for record in await databases.registry.list_records()
         if access.allows("GET", f"/databases/{record.name}")
     ])  # fmt: skip
 

@@ -277,10 +277,10 @@ _CODES = ("UNKNOWN_TABLE", "UNAVAILABLE", "CONFLICT")
 
 
 @router.get("/tables")
-@answers(list[Table])
+@answers(list[Table], "NO_QUORUM")
 async def list_tables(request: Request, tables: Tables) -> Response:
     """List the keyed tables of the cluster with their settings."""
-    access, records = access_of(request), sorted(tables.records.values(), key=lambda record: record.name)
+    access, records = access_of(request), await tables.list_records()
     return json_response([_described(each) for each in records if access.allows("GET", f"/tables/{each.name}")])
 
 
@@ -297,10 +297,10 @@ async def create_table(table: JsonBody[Table], tables: Tables) -> Response:
 
 
 @router.get("/tables/{table}")
-@answers(Table, "UNKNOWN_TABLE")
+@answers(Table, "UNKNOWN_TABLE", "NO_QUORUM")
 async def read_table(table: Name, tables: Tables) -> Response:
     """Show the settings of a keyed table."""
-    return json_response(_described(tables.record(table)))
+    return json_response(_described(await tables.find(table)))
 
 
 @router.delete("/tables/{table}")
@@ -312,7 +312,7 @@ async def delete_table(
 ) -> Response:
     """Delete a keyed table with all its entries on every node. This cannot be undone, so the name is needed twice."""
     if confirm != table:
-        tables.record(table)
+        await tables.find(table)
         raise InvalidBodyError(
             f"this deletes all entries of {table!r} on every node; add ?confirm={table} if you want that",
             field="confirm",
@@ -322,14 +322,14 @@ async def delete_table(
 
 
 @router.get("/tables/{table}/partitions")
-@answers(PARTITIONS, "UNKNOWN_TABLE")
+@answers(PARTITIONS, "UNKNOWN_TABLE", "NO_QUORUM")
 async def list_partitions(table: Name, tables: Tables) -> Response:
     """Show which node owns and has which partition."""
     return json_response(await summary_of(tables, table))
 
 
 @router.get("/tables/{table}/entries")
-@answers(KEYS, "UNKNOWN_TABLE")
+@answers(KEYS, "UNKNOWN_TABLE", "NO_QUORUM")
 async def list_entries(
     table: Name,
     tables: Tables,

@@ -86,7 +86,7 @@ def tables_page_router(context: ApplicationContext) -> APIRouter:
     async def show_tables(request: Request, tables: Autowired[KeyedTables], form: Format = "html") -> Response:
         """Return the page, or its content as JSON."""
         access = access_of(request)
-        shown = [name for name in sorted(tables.records) if access.allows("GET", f"/tables/{name}")]
+        shown = [each.name for each in await tables.list_records() if access.allows("GET", f"/tables/{each.name}")]
         listed = [await summary_of(tables, name) for name in shown]
         if form == "json":
             return json_page({**describe_node(context), "tables": listed})

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from difflib import SequenceMatcher
 from typing import Annotated, Any
 
@@ -120,7 +120,7 @@ def _add_lists(router: APIRouter, context: ApplicationContext, find: Callable[[]
         view, access = find().view(), access_of(request)
         nodes = {node.id: node for node in view.nodes}
         listed = []
-        for record in visible(databases, access):
+        for record in await visible(databases, access):
             topology = record.as_topology({}, {name: node.tag for name, node in nodes.items()})
             members = [{**each, "active": _is_active(nodes, str(each["node"]))} for each in _nodes_of(topology)]
             others = [name for name, node in nodes.items() if record.member(name) is None and node.type != "witness"]
@@ -141,7 +141,7 @@ def _add_lists(router: APIRouter, context: ApplicationContext, find: Callable[[]
     async def show_all_conflicts(request: Request, databases: Databases, form: Format = "html") -> Response:
         """Return the number of open conflicts of each database."""
         listed = []
-        for record in visible(databases, access_of(request)):
+        for record in await visible(databases, access_of(request)):
             count = None
             if record.name in databases:
                 count = len(databases[record.name].file.conflicted(limit=PAGE_CONFLICTS + 1, is_open=True))
@@ -163,7 +163,7 @@ def _add_lists(router: APIRouter, context: ApplicationContext, find: Callable[[]
                 "members": [{"node": each.node, "state": each.state, "reason": each.reason} for each in record.members],
                 "links": _links(databases, record.name, nodes),
             }
-            for record in visible(databases, access_of(request))
+            for record in await visible(databases, access_of(request))
             if record.name in databases
         ]
         if form == "json":
@@ -428,11 +428,10 @@ def _is_active(nodes: dict[str, Any], name: str) -> bool:
     return name not in nodes or nodes[name].status == "ACTIVE"
 
 
-def visible(databases: DocumentDatabases, access: AccessCheck) -> Iterator[DatabaseRecord]:
-    """Yield the databases that the reader may see, by name."""
-    for record in sorted(databases.records.values(), key=lambda record: record.name):
-        if not record.is_deleted and access.allows("GET", f"/databases/{record.name}"):
-            yield record
+async def visible(databases: DocumentDatabases, access: AccessCheck) -> list[DatabaseRecord]:
+    """Return the databases that the reader may see, by name."""
+    records = await databases.registry.list_records()
+    return [record for record in records if access.allows("GET", f"/databases/{record.name}")]
 
 
 LINES_COMPARED_MAX = 2_000
