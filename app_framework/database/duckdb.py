@@ -12,12 +12,14 @@ import time
 import uuid
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from itertools import pairwise
 from pathlib import Path
 from typing import cast
 from weakref import WeakSet
 
 import duckdb
 
+from app_framework.database.bounds.tokens import EXPRESSION_PARTS, BoundExceededError, check_tokens
 from app_framework.database.datatype import DataType
 from app_framework.database.errors import (
     DatabaseError,
@@ -43,6 +45,8 @@ PARSED_MAX = 200
 PARSED_CHARS_MAX = 20_000
 """The largest number of statements that are kept parsed, and the longest text of one."""
 CONVERTED_MAX = 1_000
+_HARMLESS_CHARS = 100
+"""The length up to which a text cannot exceed the bounds of the parser."""
 ROLLBACKS_MAX = 5
 REOPEN_S = 10.0
 """The time to wait until the last results of a lost database are released, so that its file can be opened again."""
@@ -375,6 +379,11 @@ class Cursor:
 
     def parse(self, sql: str) -> SyntaxTree:
         """Return the syntax tree of a SELECT. If the text is invalid, its `error` is true."""
+        if len(sql) > _HARMLESS_CHARS:
+            try:
+                check_tokens(_words(sql), EXPRESSION_PARTS)
+            except BoundExceededError as error:
+                return {"error": True, "error_message": str(error)}
         return cast("SyntaxTree", json.loads(self._converted("json_serialize_sql", sql)))
 
     def render(self, tree: SyntaxTree) -> str:
@@ -554,3 +563,10 @@ def _lock_owner(text: str) -> str | None:
 def _spill_directory() -> str:
     """Return a new folder for temporary data. DuckDB creates it when needed, and removes it when it closes."""
     return str(Path(tempfile.gettempdir()) / f"app-framework-{uuid.uuid4().hex}.duckdb.tmp")
+
+
+def _words(sql: str) -> list[str]:
+    """Return the tokens of a text in capitals, without comments."""
+    text = sql.encode("ascii", "replace").decode().replace("?", "x")  # DuckDB counts bytes
+    tokens = pairwise([*duckdb.tokenize(text), (len(text), None)])
+    return [text[begin:end].rstrip().upper() for (begin, kind), (end, _) in tokens if kind != duckdb.token_type.comment]

@@ -13,6 +13,8 @@ from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import cast
 
+from app_framework.database.bounds.tokens import BoundExceededError
+from app_framework.database.bounds.values import check_values
 from app_framework.database.choices import choices
 from app_framework.database.datatype import DataType, UnknownTypeError, exact_types
 from app_framework.database.errors import ExpressionError
@@ -116,6 +118,23 @@ class ExpressionParser:
             raise ExpressionError(text, "the expression is nested too deeply") from None
         except ExpressionError as error:
             raise self._keyword_error(text, resolve) or error from None
+
+    def read_bounded(self, text: str, resolve: Resolve) -> Expression:
+        """Return an expression that a client wrote. Unlike `read`, refuse it if it can take too much time or memory.
+
+        Raises:
+            ExpressionError: the text is not a scalar expression over known names, or exceeds a bound.
+        """
+        try:
+            with suppress(ExpressionError):  # `read` explains it better
+                check_values(self._node(text))  # before our own functions are written out
+            expression = self.read(text, resolve)
+            check_values(expression.tree)
+        except RecursionError:
+            raise ExpressionError(text, "the expression is nested too deeply") from None
+        except BoundExceededError as error:
+            raise ExpressionError(text, str(error)) from None
+        return expression
 
     def _keyword_error(self, text: str, resolve: Resolve) -> ExpressionError | None:
         """Return the error that names columns with the names of keywords, such as `at`, if they are the mistake."""

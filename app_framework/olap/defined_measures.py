@@ -33,7 +33,7 @@ ONLY_IN_MODELS = {PYTHON: "runs Python code", LOOKUP: "reads a table beside the 
 
 GROWING = frozenset({
     "lpad", "rpad", "format", "printf", "concat", "concat_ws", "||", "replace", "regexp_replace", "overlay",
-    "list_value", "to_base", "url_encode", "bin", "hex", "regexp_escape",
+    "list_value", "to_base", "url_encode", "bin", "hex", "regexp_escape", "split", "str_split", "string_split",
 })  # fmt: skip
 """Functions whose results can be much larger than their arguments, at least when they are nested.
 
@@ -41,8 +41,8 @@ A short text could fill the memory with them.
 """
 
 
-JOINING = frozenset({"||", "concat", "concat_ws"})
-"""Functions that only join texts. An expression over levels cannot use its own result, so the length is bounded."""
+JOINING = frozenset({"||", "concat", "concat_ws", "split", "str_split", "string_split"})
+"""Functions that join or split texts. A defined level cannot use another one, so its own expression bounds its size."""
 
 
 @dataclass(eq=False, repr=False)

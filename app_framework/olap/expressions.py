@@ -33,7 +33,8 @@ class ExpressionReader:
     def read(self, text: str, resolve: Resolve, path: ConfigurationPath) -> Expression | None:
         """Return the parsed expression, None if the text is not an expression."""
         try:
-            read = self._expressions.read(text, resolve)
+            # Only the expressions of queries go without some functions.
+            read = (self._expressions.read_bounded if self.without else self._expressions.read)(text, resolve)
             if refused := self.without and sorted(self.without & self._expressions.functions(text)):
                 self.add(path, "INVALID_EXPRESSION", f"only the model of a cube may use {refused[0]}. In: {text}")
                 return None

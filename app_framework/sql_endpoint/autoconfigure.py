@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator
-from functools import cached_property, partial
+from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework.boot import (
@@ -45,6 +45,8 @@ __getattr__, __dir__ = lazy_exports(__name__, {".health": "SqlEndpointHealth", "
 _logger = logging.getLogger(__name__)
 
 STARTER = "app-framework-starter-sql-endpoint"
+CATALOG_BYTES = 128_000_000
+"""The least memory for statements, whatever `database.memory-limit` is: the catalogue itself needs some."""
 
 
 def is_wanted(context: ConditionContext) -> Outcome:
@@ -73,25 +75,38 @@ _is_wanted = on_condition(is_wanted, late=False)
 class SqlEndpointAutoConfiguration:
     """Lets tools that speak SQL read cubes as tables, over the protocol of PostgreSQL."""
 
-    @cached_property
-    def _catalog(self) -> SqlCatalog:
-        """The catalogue, which answers what tools ask beside cubes. Nodes that get no statement do not load it."""
-        from app_framework.sql_endpoint.catalog import SqlCatalog
+    _opened: SqlCatalog | None = None
 
-        return SqlCatalog()
+    def _catalog(self, environment: Environment) -> SqlCatalog:
+        """Return the catalogue, which answers what tools ask beside cubes. Only nodes that need it load it."""
+        from app_framework.database.properties import DatabaseProperties
+        from app_framework.sql_endpoint.catalog import MEMORY_BYTES, SqlCatalog
+        from app_framework.sql_endpoint.limits.statements import StatementLimits
+
+        if self._opened is None:
+            properties = environment.bind(SqlEndpointProperties)
+            limits = StatementLimits(
+                properties.max_statement_size,
+                properties.max_statement_tokens,
+                properties.max_result_size,
+                properties.statement_timeout.total_seconds(),
+            )
+            memory = environment.bind(DatabaseProperties).memory_limit or MEMORY_BYTES
+            self._opened = SqlCatalog(f"{min(max(memory, CATALOG_BYTES), MEMORY_BYTES)}B", limits)
+        return self._opened
 
     @bean
-    def sql_routes(self) -> Iterator[Routes]:
+    def sql_routes(self, environment: Environment) -> Iterator[Routes]:
         """The route `/sql`, for statements over HTTP."""
 
         def make() -> APIRouter:
             from app_framework.sql_endpoint.routes import sql_router
 
-            return sql_router(lambda: self._catalog)
+            return sql_router(lambda: self._catalog(environment))
 
         yield Routes(Later(make, ("/sql",)))
-        if "_catalog" in vars(self):
-            self._catalog.close()
+        if self._opened is not None:
+            self._opened.close()
 
     @bean(_is_wanted)
     def sql_server(
@@ -114,14 +129,15 @@ class SqlEndpointAutoConfiguration:
         from app_framework.sql_endpoint.server import SqlServer
         from app_framework.sql_endpoint.session import SessionLimits
 
-        self._catalog.prepare()
+        catalog = self._catalog(environment)
+        catalog.prepare()
         memory = AnswerMemory(properties.max_buffered_size)
         phase_s = environment.bind(AppProperties).lifecycle.timeout_per_phase.total_seconds()
-        login = CubeLogin(Lazy(lambda: context[Manager]), self._catalog, authenticator, app.settings)
+        login = CubeLogin(Lazy(lambda: context[Manager]), catalog, authenticator, app.settings)
         setup = ConnectionSetup(
             login,
             memory,
-            SessionLimits(properties.max_statements, properties.max_cursors),
+            SessionLimits(properties.max_statements, properties.max_cursors, catalog.limits),
             StreamLimits(properties.max_message_size, properties.patience.total_seconds()),
             properties.login_timeout.total_seconds(),
             _statement_timer(metrics) if metrics else lambda _seconds, _outcome: None,

@@ -14,6 +14,8 @@ from app_framework.daemon_threads import DaemonThread
 from app_framework.sql_endpoint import catalog_tables
 from app_framework.sql_endpoint.binding import NameBinding
 from app_framework.sql_endpoint.errors import INVALID_VALUE, SqlError
+from app_framework.sql_endpoint.limits.statements import StatementLimits
+from app_framework.sql_endpoint.limits.threads import StatementThreads
 from app_framework.sql_endpoint.parameter_types import parameter_types
 from app_framework.sql_endpoint.result_types import ColumnOids, result_types
 from app_framework.sql_endpoint.syntax_tree import Node, limited_nesting
@@ -21,6 +23,8 @@ from app_framework.sql_endpoint.tables import CubeTable
 
 _MAX_UNUSED_SETS = 100
 _MAX_TYPES = 100
+MEMORY_BYTES = 512_000_000
+"""The memory for joining and sorting in all statements together, unless `database.memory-limit` is lower."""
 
 _CONFIGURATION = {
     "threads": "1",  # statements are small, and each connection has its own thread
@@ -49,9 +53,15 @@ class SqlCatalog:
 
     Args:
         memory_limit: the memory for all statements together, `512MB` for example.
+        limits: the limits of each statement.
+
+    Attributes:
+        threads: read and run the statements.
     """
 
-    def __init__(self, memory_limit: str = "512MB") -> None:
+    def __init__(self, memory_limit: str = f"{MEMORY_BYTES}B", limits: StatementLimits | None = None) -> None:
+        self.limits = limits or StatementLimits()
+        self.threads = StatementThreads()
         self._memory_limit = memory_limit
         self._lock = threading.Lock()
         self._sets: dict[tuple[CubeTable, ...], _TableSet] = {}
@@ -95,12 +105,14 @@ class SqlCatalog:
             known.connections += 1
             connection = self._opened[0].cursor()
         catalog_tables.set_variables(connection, known.number, user, database)
-        return CatalogCursor(connection, self._opened[1], [cube.name for cube in cubes], lambda: self._release(known))
+        names = [cube.name for cube in cubes]
+        return CatalogCursor(connection, self._opened[1], names, lambda: self._release(known), self)
 
     def close(self) -> None:
         """Free the memory."""
         if self._preparing is not None:
             self._preparing.join()
+        self.threads.close()
         if "_opened" in vars(self):
             self._opened[0].close()
 
@@ -123,6 +135,8 @@ class CatalogCursor:
 
     Attributes:
         connection: runs statements after `bind`. Results of cubes are registered on it, and only it sees them.
+        limits: the limits of each statement.
+        threads: read and run the statements.
     """
 
     def __init__(
@@ -131,7 +145,10 @@ class CatalogCursor:
         names: catalog_tables.Names,
         cubes: Collection[str],
         on_close: Callable[[], None],
+        catalog: SqlCatalog,
     ) -> None:
+        self.limits = catalog.limits
+        self.threads = catalog.threads
         self.connection = connection
         self._names = names
         self._cubes = cubes

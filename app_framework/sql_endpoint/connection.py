@@ -8,10 +8,12 @@ import secrets
 import ssl
 import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from types import MappingProxyType
 from typing import Protocol, runtime_checkable
+
+import pyarrow as pa
 
 from app_framework.sql_endpoint import messages
 from app_framework.sql_endpoint.client_stream import ClientStream, StreamLimits
@@ -26,17 +28,20 @@ from app_framework.sql_endpoint.errors import (
     SqlError,
 )
 from app_framework.sql_endpoint.failures import error_fields, sql_error_of
+from app_framework.sql_endpoint.limits.statements import SHORT_CHARS, TOKEN_BYTES, check_command, memory_of
 from app_framework.sql_endpoint.messages import MessageReader
 from app_framework.sql_endpoint.parameters import parameter_value
 from app_framework.sql_endpoint.rows import TEXT_FORMAT, row_messages
-from app_framework.sql_endpoint.script import statements
+from app_framework.sql_endpoint.script import SqlText
 from app_framework.sql_endpoint.session import CommandAnswer, ParsedCommand, Portal, SessionLimits, SqlSession
+from app_framework.sql_endpoint.session_commands import SESSION_COMMANDS
 from app_framework.sql_endpoint.settings import REPORTED, ConnectionSettings
 from app_framework.sql_endpoint.startup import CancelRequest, Startup, read_startup
 from app_framework.sql_endpoint.statement import StatementReader
 
 SHORT_ROWS = 1000
 """The most rows that are converted on the event loop, because a thread would take longer."""
+SHORT_BYTES = 1_000_000
 
 PASSWORD_BYTES_MAX = 65_535
 """The longest password, as in PostgreSQL. A token with 200 groups has more than 10 kB."""
@@ -244,6 +249,7 @@ class SqlConnection:
                 await self._get_ready()
             elif not self._waits_for_sync and kind not in _COPY_FROM_CLIENT:
                 await self._answer(kind, MessageReader(body))
+                await self._stream.send_much(b"")  # a client may ask for descriptions without ever reading them
 
     async def _receive(self) -> tuple[bytes, bytes]:
         if self._end is not None and (self.is_idle or self._has_login_ended):
@@ -306,15 +312,30 @@ class SqlConnection:
 
     async def _query(self, message: MessageReader) -> None:
         """Run the statements of a text one after the other, until one fails."""
-        texts = statements(message.text())
+        texts = await self._statements(message.text())
         if not texts:
             self._stream.send(messages.EMPTY_QUERY)
-        for text in texts:
+        for number, text in enumerate(texts):
+            if number:
+                await asyncio.sleep(0)  # commands such as SET never wait, so other clients would not get their turn
             command = await read_command(self._session, text)
             if command.parameters:
                 raise SqlError("A simple query has no parameters.", "42P02", "Prepare the statement.")
             portal = Portal(command, (), [TEXT_FORMAT] * len(command.columns or ()))
             await self._run(portal, describes=True)
+
+    async def _statements(self, sql: str, types: int = 0) -> list[SqlText]:
+        """Return the statements of a text, whose memory is counted as long as the connection keeps any of them."""
+        split = self._setup.limits.statement.split
+        texts = split(sql) if len(sql) <= SHORT_CHARS else await asyncio.to_thread(split, sql)
+        for text in texts if len(sql) > SHORT_CHARS else ():
+            if text.first_word in SESSION_COMMANDS:
+                check_command(text)
+        size = len(sql) + TOKEN_BYTES * (types + sum(len(text.marks) for text in texts))
+        if size <= SHORT_CHARS:  # ROLLBACK and DEALLOCATE have to work when the memory is used up
+            return texts
+        reservation = self._setup.memory.reserve(size)
+        return [replace(text, reservation=reservation) for text in texts]
 
     # Extended queries
 
@@ -323,7 +344,7 @@ class SqlConnection:
         types = [message.int32() for _ in range(message.int16())]
         if not name:
             self._session.statements.pop(name, None)
-        texts = statements(sql)
+        texts = await self._statements(sql, len(types))
         if len(texts) > 1:
             raise SqlError("A prepared statement is a single one.", SYNTAX_ERROR, position=texts[1].begins + 1)
         command = await read_command(self._session, texts[0], types) if texts else EMPTY
@@ -337,12 +358,20 @@ class SqlConnection:
         if len(values) != len(command.parameters):
             wanted = f"{len(command.parameters)} parameters, and not {len(values)}"
             raise SqlError(f"The prepared statement has {wanted}.", PROTOCOL_VIOLATION)
-        arguments = [
-            None if value is None else parameter_value(value, oid, is_binary=bool(form))
-            for value, oid, form in zip(values, command.parameters, _formats(value_formats, len(values)), strict=True)
-        ]
+        size = sum(len(value) for value in values if value is not None)
+        self._setup.limits.statement.check_size(size, "The parameters have")
+
+        def read() -> tuple[list[object], int]:
+            typed = zip(values, command.parameters, _formats(value_formats, len(values)), strict=True)
+            found = [
+                None if raw is None else parameter_value(raw, oid, is_binary=bool(form)) for raw, oid, form in typed
+            ]
+            return found, memory_of(found)
+
+        arguments, needed = read() if size <= SHORT_CHARS else await asyncio.to_thread(read)
+        reservation = self._setup.memory.reserve(needed) if needed > SHORT_CHARS else None
         formats = _formats(message.int16s(), len(command.columns or ()))
-        self._session.add_portal(name, Portal(command, arguments, formats))
+        self._session.add_portal(name, Portal(command, arguments, formats, reservation=reservation))
         self._stream.send(messages.BIND_COMPLETE)
 
     async def _describe(self, message: MessageReader) -> None:
@@ -410,17 +439,17 @@ class SqlConnection:
         rows = portal.cursor.next(rows_max if rows_max > 0 else None)
         if portal.command.copy is not None:
             self._stream.send(messages.copy_response(rows.num_columns, portal.command.copy.code))
-            await self._send_rows(portal.command.copy.messages(rows, zone), rows.num_rows)
+            await self._send_rows(portal.command.copy.messages(rows, zone), rows)
             self._stream.send(messages.COPY_DONE)
         else:
-            await self._send_rows(row_messages(rows, portal.formats, zone), rows.num_rows)
+            await self._send_rows(row_messages(rows, portal.formats, zone), rows)
         if rows_max > 0 and not portal.cursor.is_at_end:
             return messages.PORTAL_SUSPENDED
         return messages.command_complete(f"{portal.tag} {rows.num_rows}" if portal.tag in _COUNTED else portal.tag)
 
-    async def _send_rows(self, parts: Iterator[bytes | memoryview], count: int) -> None:
+    async def _send_rows(self, parts: Iterator[bytes | memoryview], rows: pa.Table) -> None:
         """Send rows. Threads convert many of them, so that the event loop can serve others."""
-        if count <= SHORT_ROWS:
+        if rows.num_rows <= SHORT_ROWS and rows.nbytes <= SHORT_BYTES:
             for part in parts:
                 await self._stream.send_much(part)
             return

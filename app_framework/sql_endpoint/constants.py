@@ -11,7 +11,7 @@ from uuid import UUID
 import pyarrow as pa
 
 from app_framework.sql_endpoint.catalog import CatalogCursor
-from app_framework.sql_endpoint.dialect import sql_of
+from app_framework.sql_endpoint.limits.values import bounded_sql, read_rows
 from app_framework.sql_endpoint.result_types import ColumnOids
 from app_framework.sql_endpoint.syntax_tree import Node, number, select, text
 from app_framework.sql_endpoint.syntax_tree import cast as cast_to
@@ -67,14 +67,14 @@ class Constants:
         self._cursor = cursor
         self._tables = tables
 
-    def table(self, tree: Node) -> pa.Table:
+    def table(self, tree: Node, rows_max: int | None = None) -> pa.Table:
         """Return the rows of a statement."""
-        return self._cursor.connection.sql(self.bound(tree)[0]).to_arrow_table()
+        return read_rows(self._cursor.connection, self.bound(tree)[0], self._cursor.limits.result_bytes_max, rows_max)
 
     def bound(self, tree: Node) -> tuple[str, ColumnOids]:
         """Return the SQL of a statement, and the types of its columns for clients."""
         oids = self._cursor.bind(tree, self._tables)
-        return sql_of(self._cursor.connection, tree), oids
+        return bounded_sql(self._cursor.connection, tree), oids
 
     def value(self, node: Node) -> object:
         """Return the value of an expression."""
@@ -86,7 +86,8 @@ class Constants:
 
     def listed(self, subquery: Node) -> list[object]:
         """Return the values of the first column of a subquery."""
-        return cast("list[object]", self.table(statement_of(subquery)).column(0).to_pylist())
+        rows = self.table(statement_of(subquery), self._cursor.limits.tokens_max)
+        return cast("list[object]", rows.column(0).to_pylist())
 
     def folded(self, node: Any, name: Callable[[str], str]) -> Any:
         """Return an expression with values instead of the parts that read no column.

@@ -27,8 +27,9 @@ from app_framework.sql_endpoint.cube_reads import CubeRead, FirstRows, LevelRead
 from app_framework.sql_endpoint.errors import INTERRUPTED, INVALID_VALUE, SYNTAX_ERROR, TOO_LARGE, SqlError
 from app_framework.sql_endpoint.filters import parts_of
 from app_framework.sql_endpoint.level_aggregates import ARGUMENT, ROWS, write_aggregates
+from app_framework.sql_endpoint.limits.values import REFUSAL, read_rows
 from app_framework.sql_endpoint.parameter_types import parameter_types
-from app_framework.sql_endpoint.syntax_tree import Node, column, name_of, nodes
+from app_framework.sql_endpoint.syntax_tree import Node, column, limited_nesting, name_of, nodes
 from app_framework.web.access import AccessCheck
 
 T = TypeVar("T")
@@ -46,6 +47,8 @@ def sql_errors() -> Iterator[None]:
         text = str(error).partition("\n")[0].partition("Error: ")[2]
         if text.startswith("Division by zero"):
             raise SqlError("Division by zero.", DIVISION_BY_ZERO) from error
+        if text.startswith(REFUSAL):
+            raise SqlError(text, TOO_LARGE) from error
         state = next((state for kind, state in _STATES if isinstance(error, kind)), SYNTAX_ERROR)
         raise SqlError(text, state) from error
 
@@ -106,25 +109,10 @@ class CubeResults:
         while self._known:
             self._cursor.connection.unregister(self._known.pop())
 
-    async def written(self, read: CubeRead, work: Callable[[], T]) -> T:
-        """Return the result of writing a question, in a thread only if its conditions have subqueries to run."""
-        if any(each.get("class") == "SUBQUERY" for each in nodes(read.conditions)):
-            return await self.in_thread(work)
-        with sql_errors():
-            return work()
-
     async def in_thread(self, work: Callable[[], T]) -> T:
         """Return the result of work with the connection, which runs in a thread. Cancelling the task interrupts it."""
-        running = asyncio.ensure_future(asyncio.to_thread(work))
-        try:
-            with sql_errors():
-                return await asyncio.shield(running)
-        except asyncio.CancelledError:
-            while not running.done():  # the work may have several statements
-                self._cursor.connection.interrupt()
-                await asyncio.wait([running], timeout=0.05)
-            running.exception()
-            raise
+        with sql_errors(), limited_nesting():
+            return await self._cursor.threads.run(work, self._cursor.connection.interrupt)
 
     def columns(self, sql: str) -> pa.Schema:
         """Return the columns of a statement over the results, without running it."""
@@ -132,7 +120,7 @@ class CubeResults:
 
     def rows(self, sql: str) -> pa.Table:
         """Return the rows of a statement over the results."""
-        return self._cursor.connection.sql(sql).to_arrow_table()
+        return read_rows(self._cursor.connection, sql, self._cursor.limits.result_bytes_max)
 
     def parameter_types(
         self, tree: Node, given: Sequence[pa.DataType | None], cubes: Mapping[str, CubeNames]
@@ -224,7 +212,7 @@ class CubeResults:
             question = self._question(read, read.conditions)
             return question, question.measures_of(read) or [question.defined(ROW_COUNT)]
 
-        question, measures = await self.written(read, write)
+        question, measures = await self.in_thread(write)
         columns = [*read.groups, *(each.column for each in read.measures)] or [ROWS]
         return await self._answer(question, measures, columns, read.first)
 
@@ -235,7 +223,7 @@ class CubeResults:
             question = self._question(read, (*read.conditions, *parts_of(level.where)))
             return question, question.level(level.argument)
 
-        (question, own), columns = await self.written(read, write), [*read.groups]
+        (question, own), columns = await self.in_thread(write), [*read.groups]
         same = columns[question.levels.index(own)] if own in question.levels else ""
         if not same:
             question.levels.append(own)
@@ -265,7 +253,7 @@ class CubeResults:
     async def _rows(self, read: CubeRead) -> pa.Table:
         """Return rows of the cube. They have no measures."""
         cube = read.cube
-        question = await self.written(read, lambda: self._question(read, read.conditions, defines=False))
+        question = await self.in_thread(lambda: self._question(read, read.conditions, defines=False))
         needed = {name for each in question.left for name in _columns_of(each)}
         levels = [name for name in dict.fromkeys([*read.columns, *sorted(needed)]) if name in cube.levels]
         levels = levels or [next(iter(cube.levels))]

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import threading
+import weakref
 from dataclasses import dataclass
-from weakref import WeakSet
 
 import pyarrow as pa
 
@@ -100,34 +101,55 @@ class CursorStep:
         return cursor.next(self.count)
 
 
+class Reservation:
+    """Memory that counts as used for as long as this object exists."""
+
+
 class AnswerMemory:
-    """The memory of all answers that clients have not read completely.
+    """The memory of all answers that clients have not read completely, and of the statements that they keep.
 
     Args:
-        bytes_max: the most bytes of all answers together.
+        bytes_max: the most bytes of all of them together.
+
+    Attributes:
+        used_bytes: their size.
     """
 
     def __init__(self, bytes_max: int) -> None:
+        self.used_bytes = 0
         self._bytes_max = bytes_max
-        self._cursors: WeakSet[AnswerCursor] = WeakSet()  # a cursor leaves it when nobody can read it any more
+        self._lock = threading.RLock()  # the garbage collector releases memory in any thread, at any time
 
     def keep(self, cursor: AnswerCursor) -> AnswerCursor:
-        """Count an answer, and return it.
+        """Count an answer until nobody can read it any more, and return it.
 
         Raises:
             SqlError: the answers need too much memory.
         """
-        if self.used_bytes + cursor.bytes > self._bytes_max:
-            raise SqlError(
-                f"The rows need {cursor.bytes} bytes. All answers that clients are reading may need {self._bytes_max} "
-                "bytes together (sql-endpoint.max-buffered-size).",
-                NO_MEMORY,
-                "Read fewer rows, or try again.",
-            )
-        self._cursors.add(cursor)
+        self._count(cursor, cursor.bytes, "The rows need", "Read fewer rows, or try again.")
         return cursor
 
-    @property
-    def used_bytes(self) -> int:
-        """The size of the answers."""
-        return sum(cursor.bytes for cursor in self._cursors)
+    def reserve(self, size: int) -> Reservation:
+        """Count the text or the parameters of a statement.
+
+        Raises:
+            SqlError: there is too little memory left.
+        """
+        reservation = Reservation()
+        self._count(reservation, size, "The statement needs", "Close prepared statements and cursors, or try again.")
+        return reservation
+
+    def _count(self, owner: object, size: int, subject: str, hint: str) -> None:
+        if self.used_bytes + size > self._bytes_max:
+            raise SqlError(
+                f"{subject} {size} bytes. All statements and unread answers of clients may need {self._bytes_max} "
+                "bytes together (sql-endpoint.max-buffered-size).",
+                NO_MEMORY,
+                hint,
+            )
+        self._add(size)
+        weakref.finalize(owner, self._add, -size).atexit = False
+
+    def _add(self, size: int) -> None:
+        with self._lock:
+            self.used_bytes += size

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+from array import array
 from collections.abc import Callable
+from itertools import accumulate
 from typing import TYPE_CHECKING, cast
 
 from app_framework.sql_endpoint import syntax_tree as tree
@@ -76,6 +78,9 @@ class _StatementTranslation:
     def __init__(self, sql: str) -> None:
         self._statement = sql.encode()
         self._is_ascii = sql.isascii()
+        # The number of characters before each byte. Counting them for each node would take quadratic time.
+        begins = () if self._is_ascii else (byte & 0xC0 != 0x80 for byte in self._statement)
+        self._characters = array("I", accumulate(begins, initial=0))
         self._quoted_names = quoted_names(sql)
 
     def of(self, node: Node) -> Node:
@@ -90,7 +95,7 @@ class _StatementTranslation:
                 item["alias"] = name or self._folded(item["alias"])
             found = self._by_rule(node)
         if not self._is_ascii and (place := place_of(node)) is not None:
-            found["query_location"] = _position(self._statement, place) - 1
+            found["query_location"] = self._characters[min(place, len(self._statement))]
         return found
 
     def _replace_below(self, node: Node) -> None:
@@ -117,7 +122,7 @@ class _StatementTranslation:
     def _column(self, node: Node) -> Node:
         """Return a column, or the call of a function that PostgreSQL writes without brackets."""
         name = node["column_names"][-1].lower()
-        is_quoted = self._statement[place_of(node) or 0 :].startswith(b'"')
+        is_quoted = self._statement.startswith(b'"', place_of(node) or 0)
         is_call = len(node["column_names"]) == 1 and name in _CALLS_WITHOUT_BRACKETS and not is_quoted
         return tree.replaced(node, tree.call(name)) if is_call else node
 

@@ -9,7 +9,7 @@ import duckdb
 import pyarrow as pa
 
 from app_framework.sql_endpoint import syntax_tree as tree
-from app_framework.sql_endpoint.dialect import sql_of
+from app_framework.sql_endpoint.limits.values import bounded_sql
 from app_framework.sql_endpoint.syntax_tree import Node, arguments_of, children, name_of
 
 
@@ -24,9 +24,12 @@ def parameter_types(
         given: the types that the client names, None for those that it leaves open.
     """
     known = dict(enumerate(given, 1))
+    types: dict[int, tuple[Node, pa.DataType | None]] = {}  # the parameters of a long IN list share one value
     for number, query, value in _uses(statement["statements"][0]["node"], None):
-        if known.get(number) is None:
-            known[number] = _type_of(connection, query, value) if query and value else None
+        if known.setdefault(number, None) is None and query and value:
+            if id(value) not in types:
+                types[id(value)] = value, _type_of(connection, query, value)
+            known[number] = types[id(value)][1]
     return [known.get(number) or pa.string() for number in range(1, max(known, default=0) + 1)]
 
 
@@ -80,7 +83,7 @@ def _type_of(connection: duckdb.DuckDBPyConnection, query: Node, value: Node) ->
     alone.update(_without_parameters({key: query[key] for key in ("cte_map", "from_table")}))
     statement = {"error": False, "statements": [{"node": alone, "named_param_map": []}]}
     try:
-        return connection.sql(f"{sql_of(connection, statement)} LIMIT 0").to_arrow_table().schema.types[0]
+        return connection.sql(f"{bounded_sql(connection, statement)} LIMIT 0").to_arrow_table().schema.types[0]
     except duckdb.Error:
         return None
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 from app_framework.boot import ConfigProperties, DataSize, Duration, Field
 from app_framework.boot.config.properties import HostAddress
 from app_framework.security.properties import SslProperties
@@ -42,8 +44,28 @@ class SqlEndpointProperties(ConfigProperties, prefix=SECTION):
     )
     max_buffered_size: DataSize = Field(
         default="1GB",
-        description="Most memory of all answers that clients have not read completely, cursors included; a further "
-        "answer is refused with SQLSTATE 53200.",
+        description="Most memory of all prepared statements, and of all answers that clients have not read "
+        "completely, cursors included; a further one is refused with SQLSTATE 53200.",
+    )
+    max_statement_size: DataSize = Field(
+        default="1MB",
+        gt=0,
+        description="Largest text of a statement, and largest size of its parameters. Also for `/sql`.",
+    )
+    max_statement_tokens: int = Field(
+        default=100_000,
+        ge=1,
+        description="Most words, values and signs of a statement. A value in a list counts twice, with its comma, "
+        "and so does a value of a parameter. Also for `/sql`.",
+    )
+    max_result_size: DataSize = Field(
+        default="256MB", gt=0, description="Largest result of a statement. Also for `/sql`."
+    )
+    statement_timeout: Duration = Field(
+        default="5m",
+        gt=timedelta(0),
+        description="Time after which a statement is cancelled. A client can set a shorter `statement_timeout`. Also "
+        "for `/sql`.",
     )
     max_statements: int = Field(default=1000, ge=1, description="Most prepared statements of a connection.")
     max_cursors: int = Field(default=100, ge=1, description="Most open cursors of a connection.")

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import pairwise
 
@@ -56,6 +56,7 @@ class SqlText:
 
     text: str  # the whole text of the client, so that places in it can be named
     marks: Sequence[tuple[int, int, bool]]  # begin and end of each token, and whether it is a string; at least one
+    reservation: object = field(default=None, compare=False)  # counts its memory as long as any part of it is kept
 
     @property
     def begins(self) -> int:
@@ -85,7 +86,7 @@ class SqlText:
     def part(self, first: int, last: int | None = None) -> SqlText | None:
         """Return the tokens from one to before another one as a statement, None if there are none."""
         marks = self.marks[first:last]
-        return SqlText(self.text, marks) if marks else None
+        return replace(self, marks=marks) if marks else None
 
     def _token(self, mark: tuple[int, int, bool]) -> SqlToken:
         begin, end, is_string = mark
@@ -93,6 +94,11 @@ class SqlText:
 
 
 _WIDE = re.compile(r"[^\x00-\x7f]")
+
+
+def count_tokens(text: str) -> int:
+    """Return the number of tokens of a text, with comments and semicolons."""
+    return len(duckdb.tokenize(_WIDE.sub("x", text)))
 
 
 def statements(text: str) -> list[SqlText]:

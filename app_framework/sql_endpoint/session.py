@@ -19,6 +19,7 @@ from app_framework.sql_endpoint.errors import (
     UNKNOWN_STATEMENT,
     SqlError,
 )
+from app_framework.sql_endpoint.limits.statements import SHORT_CHARS, StatementLimits
 from app_framework.sql_endpoint.settings import ConnectionSettings
 from app_framework.sql_endpoint.statement import StatementReader
 from app_framework.sql_endpoint.types import oid_of
@@ -58,6 +59,7 @@ class Portal:
     tag: str = ""  # that of its answer, once it has run
     cursor: AnswerCursor | None = None  # its rows, once it has run
     is_held: bool = False  # whether it outlives the transaction
+    reservation: object = None  # counts the memory of its arguments
 
 
 @dataclass(slots=True)
@@ -74,6 +76,7 @@ class SessionLimits:
 
     statements_max: int = 1000  # the most prepared statements
     cursors_max: int = 100  # the most cursors and portals
+    statement: StatementLimits = field(default_factory=StatementLimits)
 
 
 class SqlSession:
@@ -268,5 +271,7 @@ def _is_number(kind: pa.DataType) -> bool:
 
 
 def _check_limit(kept: Collection[str], name: str, limit: int, what: str, key: str) -> None:
+    if len(name) > SHORT_CHARS:
+        raise SqlError(f"The names of {what} have at most {SHORT_CHARS:,} characters.", TOO_LARGE)
     if name not in kept and len(kept) >= limit:
         raise SqlError(f"A connection has at most {limit} {what} (sql-endpoint.{key}).", TOO_LARGE, "Close some.")

@@ -159,3 +159,14 @@ CREATE MACRO postgres.pg_get_keywords() AS TABLE
         WHEN 'type_function' THEN 'T' ELSE 'U' END AS catcode, true AS barelabel, keyword_category AS catdesc,
         'can be bare label' AS baredesc
     FROM duckdb_keywords();
+
+-- Checks of sizes that are known only when a statement runs. A list passes the value on, so it is computed once.
+CREATE MACRO postgres.limited_count(value, most, reason) AS list_transform([value],
+    lambda "#count": CASE WHEN "#count"::DOUBLE > most THEN error(reason) ELSE "#count" END)[1];
+CREATE MACRO postgres.limited_bytes(value, most, reason) AS list_transform([value],
+    lambda "#value": CASE WHEN strlen("#value"::VARCHAR) > most THEN error(reason) ELSE "#value" END)[1];
+CREATE MACRO postgres.series_places(texts) AS list_transform(texts, lambda "#text": coalesce(
+    try_cast("#text" AS DOUBLE), epoch(try_cast("#text" AS TIMESTAMPTZ)), epoch(try_cast("#text" AS INTERVAL))));
+CREATE MACRO postgres.limited_series(value, most, reason, low, high, step) AS CASE WHEN list_transform(
+    [postgres.series_places([low::VARCHAR, high::VARCHAR, step::VARCHAR])],
+    lambda "#p": ("#p"[2] - "#p"[1]) / nullif("#p"[3], 0) >= most)[1] THEN error(reason) ELSE value END;

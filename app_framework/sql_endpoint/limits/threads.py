@@ -1,0 +1,48 @@
+"""The threads in which statements are read and run, so that neither the event loop nor its own pool waits for them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+from contextvars import copy_context
+from typing import TypeVar
+
+T = TypeVar("T")
+
+THREADS_MAX = 32
+LONG_CHARS = 20_000
+"""The length from which statements are read one after the other. The syntax tree is 200 times as large as the text."""
+
+_INTERRUPT_AGAIN_S = 0.05
+
+
+class StatementThreads:
+    """Runs the blocking parts of the statements of all clients. Threads are started when they are needed."""
+
+    def __init__(self) -> None:
+        self._pool = ThreadPoolExecutor(THREADS_MAX, thread_name_prefix="sql-statement")
+        self._long = asyncio.Lock()
+
+    def turn(self, chars: int) -> asyncio.Lock | nullcontext[None]:
+        """Return the context in which a statement of this length has its syntax tree. Long ones take turns."""
+        return self._long if chars > LONG_CHARS else nullcontext()
+
+    async def run(self, work: Callable[[], T], interrupt: Callable[[], None] = lambda: None) -> T:
+        """Return the result of blocking work. Cancelling the task interrupts the work and waits for its end."""
+        submitted = self._pool.submit(copy_context().run, work)
+        running = asyncio.wrap_future(submitted)
+        try:
+            return await asyncio.shield(running)
+        except asyncio.CancelledError:
+            if not submitted.cancel():
+                while not running.done():  # the work may have several statements
+                    interrupt()
+                    await asyncio.wait([running], timeout=_INTERRUPT_AGAIN_S)
+                running.exception()
+            raise
+
+    def close(self) -> None:
+        """Let the threads end."""
+        self._pool.shutdown(wait=False, cancel_futures=True)
