@@ -156,6 +156,8 @@ def refusal(url: str, status: int, problem: Body) -> Exception:
     if code == "NOT_LEADER":
         leader = problem.get("leader")
         return NotLeaderError(str(leader) if leader else None)
+    if status == 404 and "management.server.port" in detail:
+        return UnreachableNodeError(url, "the node there uses a management port", "Use its management.server.port")
     if status == 404 and code == "NOT_FOUND":
         return UnreachableNodeError(url, "the node that answers there has no cluster section")
     if status >= 500 or status == 429:

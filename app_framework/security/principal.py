@@ -58,7 +58,10 @@ class Principal:
         Raises:
             ValueError: when a role does not exist.
         """
-        included = frozenset(each.value for role in roles for each in Role(role).included)
+        try:
+            included = frozenset(each.value for role in roles for each in Role(role).included)
+        except ValueError as error:
+            raise ValueError(f"{error}: the roles are {', '.join(Role)}. Give your own roles as `groups`") from None
         values = {attribute: tuple(each) for attribute, each in (attributes or {}).items()}
         return cls(name, included, frozenset(groups), values)
 

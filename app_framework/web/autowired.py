@@ -12,6 +12,7 @@ can serve several applications of one process.
 from __future__ import annotations
 
 import inspect
+import sys
 from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
@@ -184,7 +185,7 @@ def requirements_of(sources: Iterable[BaseRoute | Router | Starlette]) -> list[R
             parameter.default is not parameter.empty,
         )
         for source in sources
-        for handler, dependant in _handlers([source])
+        for handler, dependant in _handlers(source)
         for resolver, parameter in _resolvers(dependant)
     ]
 
@@ -194,14 +195,22 @@ def autowired_types(routers: Iterable[APIRouter]) -> list[tuple[type, str, str]]
     return [(each.parameter.type, each.asker, each.place) for each in requirements_of(routers)]
 
 
-def _handlers(sources: Iterable[object]) -> Iterator[tuple[Any, Dependant]]:
-    """Yield the handlers of routes, also of included routers and mounted applications."""
-    for source in sources:
-        dependant = getattr(source, "dependant", None)
-        if dependant is not None:
-            yield getattr(source, "endpoint", None), dependant
-        else:
-            yield from _handlers(getattr(getattr(source, "original_router", source), "routes", None) or ())
+def _handlers(source: Any, around: tuple[int, ...] = ()) -> Iterator[tuple[Any, Dependant]]:
+    """Yield the handlers of a route, router or application, also those of included routers and of mounts."""
+    if "fastapi" not in sys.modules or id(source) in around:  # without it there is no `Autowired`
+        return
+    from fastapi.routing import iter_route_contexts
+    from starlette.routing import BaseRoute, Host, Mount, Router
+
+    from app_framework.web.application.sources import layers_of
+
+    for route in iter_route_contexts([source] if isinstance(source, BaseRoute) else source.routes):
+        if isinstance(route.original_route, Mount | Host):
+            *_, app = layers_of(route.app)
+            if isinstance(getattr(app, "router", app), Router):
+                yield from _handlers(app, (*around, id(source)))
+        elif hasattr(route, "dependant"):
+            yield route.endpoint, route.dependant
 
 
 def _resolvers(dependant: Dependant) -> Iterator[tuple[Resolver, inspect.Parameter]]:

@@ -555,8 +555,7 @@ class RequestMiddleware:
     async def _authorize(self, scope: Scope, path: str, headers: dict[bytes, bytes], context: RequestContext) -> None:
         """Refuse requests of foreign pages, and those without the role that the path needs."""
         self._decide(scope, path, headers, context)
-        if context.destination.is_elsewhere:
-            raise HTTPException(404, f"{path} is served on the management port (management.server.port).")
+        _check_port(path, context)
         if scope["method"] not in SAFE_METHODS:
             self._check(scope, headers)
         elif self._settings.readable is not None:
@@ -593,12 +592,13 @@ class RequestMiddleware:
         """Return whether a WebSocket may be opened. If not, the reason is in the context of the request."""
         try:
             self._decide(scope, routed_path(scope), headers, context)
+            _check_port(routed_path(scope), context)
             self._check(scope, headers)
             if self._settings.authorization is not None:
                 context.principal = await self._admit(
                     self._settings.authorization, WEBSOCKET, routed_path(scope), headers, context
                 )
-        except (UserError, FrameworkError) as error:
+        except (UserError, FrameworkError, HTTPException) as error:
             context.error = error
             return False
         self._audit_password(scope, WEBSOCKET, context, HTTPStatus.SWITCHING_PROTOCOLS)
@@ -787,6 +787,12 @@ def route_template(scope: Scope) -> str:
         return str(getattr(route, "path", "UNKNOWN"))
     mounted = scope.get("root_path", "") if "endpoint" in scope else ""
     return f"{mounted}/**" if mounted else "UNKNOWN"
+
+
+def _check_port(path: str, context: RequestContext) -> None:
+    """Refuse a request to the main port for a path that the node reserves."""
+    if context.destination.is_elsewhere:
+        raise HTTPException(404, f"{path} is served on the management port (management.server.port).")
 
 
 def _user_name(context: RequestContext) -> str:

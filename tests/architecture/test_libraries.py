@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 
 import pytest
+from fastapi import APIRouter
 from fastapi.dependencies.models import Dependant
 from nats.aio.client import Client
 from nats.aio.subscription import Subscription
@@ -24,6 +25,8 @@ USED = [
     ),
     (RequestResponseCycle, "web/request_middleware.py", "response_complete send transport"),
     (Dependant, "web/autowired.py", "call"),
+    (APIRouter, "web/application/route_tree.py", "_match_low_priority"),
+    (APIRouter, "web/application/sources.py", "original_router"),
 ]
 """The class of the library, the module below `app_framework` that relies on it, and the names that it uses."""
 

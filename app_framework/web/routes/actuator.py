@@ -140,7 +140,7 @@ def _query(request: Request) -> Mapping[str, Sequence[str]]:
 
 def _roles(request: Request) -> frozenset[str] | None:
     principal = principal_of(request)
-    return principal.roles if principal else None
+    return principal.roles if principal and principal.roles else None  # a user of the application is a stranger here
 
 
 def _allowed(answer: EndpointResponse, access: AccessCheck) -> EndpointResponse:

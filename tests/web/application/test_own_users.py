@@ -221,6 +221,18 @@ def test_requires_without_a_login_admits_nobody_and_says_why(caplog: pytest.LogC
     assert "/v1/articles has requires('editor', 'owner'), but nobody can log in" in caplog.text
 
 
+def test_a_user_without_a_role_sees_no_details_of_health() -> None:
+    runner = runner_of([blog()]).properties({"management.endpoint.health.show-details": "when-authorized"})
+    with runner.run() as context, Client(context) as client:
+        seen = [client.get("/actuator/health", headers=of(name)).json() for name in ("customer", "root")]
+    assert ["components" in each for each in seen] == [False, True]
+
+
+def test_an_own_role_is_refused_with_the_cure() -> None:
+    with pytest.raises(ValueError, match=r"'editor' .* Give your own roles as `groups`"):
+        Principal.of("ana", ["editor"])
+
+
 def test_requires_refuses_a_list() -> None:
     with pytest.raises(TypeError, match="names of groups"):
         requires(["editor"])  # type: ignore[arg-type]

@@ -127,6 +127,18 @@ def test_handlers_in_mounts_receive_components() -> None:
         assert client.get("/v1/inner/greeting").json() == "hello"
 
 
+@pytest.mark.parametrize("place", ["mount", "include"])
+def test_a_missing_component_is_reported_at_the_start(place: str) -> None:
+    outer, inner, router = FastAPI(), FastAPI(), APIRouter()
+    inner.get("/greeting")(greet)
+    router.get("/mine")(mine)
+    if place == "mount":
+        outer.mount("/inner", GZipMiddleware(inner))
+    else:
+        outer.include_router(router, dependencies=[Depends(greet)])
+    assert "Greeter" in RUNNER.sources(outer).fails().description
+
+
 @EITHER
 def test_what_another_source_includes_is_served_only_there(kind: Any) -> None:
     started: list[str] = []
