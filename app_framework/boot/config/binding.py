@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+import contextlib
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, fields, is_dataclass
@@ -12,7 +14,7 @@ from pathlib import Path, PurePath
 from typing import Annotated, Any, Literal, get_args, get_origin, get_type_hints
 
 from pydantic import BaseModel, SecretStr, TypeAdapter, ValidationError
-from pydantic.errors import PydanticSchemaGenerationError
+from pydantic.errors import PydanticSchemaGenerationError, PydanticUserError
 from pydantic_core import ErrorDetails, InitErrorDetails, to_jsonable_python
 
 from app_framework.boot.config.errors import MASK, ConfigProblem, scrub
@@ -24,8 +26,9 @@ from app_framework.boot.config.properties import (
     kebab,
     prefix_of,
 )
-from app_framework.boot.config.property_source import ConfigValue, KeyPath, dotted
+from app_framework.boot.config.property_source import Binary, ConfigValue, KeyPath, dotted, text_of_bytes
 from app_framework.boot.config.shape import Shape, key_of, shape_of_models, unknown_key, written_key
+from app_framework.boot.definition import describe, locate
 from app_framework.boot.origin import Origin
 from app_framework.errors import near_matches
 
@@ -72,7 +75,19 @@ def bind(model: type[ConfigProperties], context: BindingContext) -> Bound:
         missing = tuple(problem for problem in problems if problem.code == "missing-value")
         is_set = bool(data) or (bool(prefix) and section is not None)
         return Bound(None, tuple(p for p in problems if p not in missing), missing, is_set)
+    except PydanticUserError:
+        try:
+            model.model_rebuild(_parent_namespace_depth=0)
+        except NameError as error:
+            return Bound(None, (_undefined_name(model, error),))
+        raise
     return Bound(instance)
+
+
+def _undefined_name(model: type, error: NameError) -> ConfigProblem:
+    message = f"{describe(model)} has a type hint that cannot be resolved at run time: {error.name!r} is not defined"
+    action = f"Import {error.name!r} outside of `if TYPE_CHECKING:`."
+    return ConfigProblem("bad-value", message, locate(model), action=action)
 
 
 def plain_input(value: ConfigValue, shape: Shape | None, directory: Path) -> object:
@@ -93,6 +108,11 @@ def plain_input(value: ConfigValue, shape: Shape | None, directory: Path) -> obj
         return value.text or str(inner).lower()
     if isinstance(inner, (int, float)) and shape.wants_text:
         return value.text if value.text is not None else str(inner)
+    if isinstance(inner, float) and shape.wants_decimal and value.text is not None:
+        with contextlib.suppress(ArithmeticError):  # `.inf` of YAML
+            return Decimal(value.text)
+    if isinstance(inner, Binary) and shape.wants_bytes:
+        return base64.b64decode(inner)
     if isinstance(inner, str) and shape.located:
         return Located.at(inner, value.origin.directory or directory)
     return inner
@@ -145,7 +165,14 @@ def plain_output(value: object) -> object:
         return [plain_output(inner) for inner in value]
     if isinstance(value, timedelta):
         return format_duration(value)
-    return to_jsonable_python(value, fallback=lambda other: f"<{type(other).__name__}>")
+    if isinstance(value, bytes | bytearray):
+        return str(text_of_bytes(bytes(value)))
+    if is_dataclass(value) and not isinstance(value, type):
+        return {each.name: plain_output(getattr(value, each.name)) for each in fields(value)}
+    try:
+        return to_jsonable_python(value, fallback=lambda other: f"<{type(other).__name__}>")
+    except ValueError:  # such as an enum of bytes
+        return f"<{type(value).__name__}>"
 
 
 class _Translation:

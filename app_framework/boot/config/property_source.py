@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import base64
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
+from decimal import Decimal
 from enum import Enum
 from pathlib import PurePath
 
@@ -16,6 +18,20 @@ from app_framework.boot.origin import Origin
 
 KeyPath = tuple[str | int, ...]
 """The exact path of a value: keys and list positions, outermost first."""
+
+
+class Binary(str):
+    """Bytes that are not text. As a string, they are written in Base64."""
+
+    __slots__ = ()
+
+
+def text_of_bytes(data: bytes) -> str:
+    """Return bytes as a value of the configuration: their text, or `Binary` if they are not UTF-8."""
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        return Binary(base64.b64encode(data).decode())
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -122,6 +138,9 @@ def from_python(value: object, origin: Origin) -> ConfigValue:
         return ConfigValue(children, origin, origin)
     if isinstance(value, (list, tuple, set, frozenset)):
         return ConfigValue([from_python(child, origin) for child in value], origin, origin)
+    if isinstance(value, Decimal):
+        number = int(value) if value.as_tuple().exponent == 0 else float(value)
+        return ConfigValue(number, origin, origin, str(value))
     return ConfigValue(_scalar(value), origin, origin)
 
 
@@ -133,7 +152,9 @@ def _scalar(value: object) -> str | int | float | bool | None:
     if isinstance(value, SecretStr):
         return value.get_secret_value()
     if isinstance(value, SecretBytes):
-        return value.get_secret_value().decode()
+        return text_of_bytes(value.get_secret_value())
+    if isinstance(value, bytes):
+        return text_of_bytes(value)
     if isinstance(value, timedelta):
         return format_duration(value)
     if isinstance(value, PurePath):

@@ -9,6 +9,7 @@ import types
 from collections.abc import Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field, fields, is_dataclass, replace
+from decimal import Decimal
 from enum import Enum
 from functools import cache, cached_property
 from pathlib import PurePath
@@ -18,6 +19,7 @@ from typing import Annotated, Any, Literal, TypeVar, Union, get_args, get_origin
 from pydantic import BaseModel, SecretBytes, SecretStr, create_model
 from pydantic.fields import FieldInfo
 
+from app_framework.boot.autowiring.forms import is_alias, unwrap
 from app_framework.boot.config.errors import ConfigProblem
 from app_framework.boot.config.properties import ConfigProperties, Deprecated, RelativeToOrigin, kebab, prefix_of
 from app_framework.boot.config.property_source import ConfigValue, KeyPath, by_variable, dotted, edit_distance, segments
@@ -50,7 +52,7 @@ class Shape:
         """The known keys by their canonical name."""
         found: dict[str, Shape] = {}
         for model in self.models:
-            for name, info in model.model_fields.items():
+            for name, info in fields_of(model).items():
                 key = key_of(name, info)
                 shape = replace(shape_of(info.annotation, *info.metadata), description=info.description or "")
                 found[key] = joined(found[key], shape) if key in found else shape
@@ -92,6 +94,16 @@ class Shape:
     def wants_text(self) -> bool:
         """True if text is accepted, but neither numbers nor booleans."""
         return not self.anything and bool(self.scalars) and all(map(_is_text, self.scalars))
+
+    @cached_property
+    def wants_decimal(self) -> bool:
+        """True if a number with a fraction becomes a `Decimal`, and not a float."""
+        return Decimal in self.scalars and float not in self.scalars and not self.anything
+
+    @cached_property
+    def wants_bytes(self) -> bool:
+        """True if bytes are accepted."""
+        return bytes in self.scalars or SecretBytes in self.scalars
 
     @cached_property
     def takes_boolean(self) -> bool:
@@ -198,8 +210,9 @@ def _shape(annotation: object) -> Shape:
         return Shape(optional=True)
     if annotation is Any or annotation is object or isinstance(annotation, TypeVar):
         return Shape(anything=True, optional=True)
-    if hasattr(annotation, "__value__"):
-        return _shape(annotation.__value__)
+    if is_alias(annotation):
+        core, labels = unwrap(annotation)
+        return shape_of(core, *labels)
     if hasattr(annotation, "__supertype__"):
         return _shape(annotation.__supertype__)
     return _class_shape(annotation, origin or annotation, arguments)
@@ -222,7 +235,10 @@ def _class_shape(annotation: object, kind: object, arguments: tuple[object, ...]
 @cache
 def _as_model(annotation: type) -> type[BaseModel]:
     """Return a model with the fields of a dataclass or a `TypedDict`."""
-    hints = get_type_hints(annotation, include_extras=True)
+    try:
+        hints = get_type_hints(annotation, include_extras=True)
+    except NameError:  # `bind` reports it
+        return create_model(annotation.__name__, __config__={"extra": "allow"})
     if is_dataclass(annotation):
         hints = {each.name: hints[each.name] for each in fields(annotation) if each.init}
     optional: dict[str, Any] = {name: (hint, None) for name, hint in hints.items()}
@@ -237,6 +253,13 @@ def _union(annotations: Iterable[object]) -> Shape | None:
     for shape in shapes[1:]:
         union = joined(union, shape)
     return union
+
+
+def fields_of(model: type[BaseModel]) -> dict[str, FieldInfo]:
+    """Return the fields of a model, also with types that were defined after it. `bind` reports undefined names."""
+    if not getattr(model, "__pydantic_fields_complete__", True):
+        model.model_rebuild(raise_errors=False, _parent_namespace_depth=0)
+    return model.model_fields
 
 
 def key_of(name: str, info: FieldInfo) -> str:
@@ -267,7 +290,7 @@ def _is_text(scalar: object) -> bool:
         return all(isinstance(choice, str) for choice in get_args(scalar))
     if isinstance(scalar, type) and issubclass(scalar, Enum):
         return all(isinstance(member.value, str) for member in scalar)
-    return isinstance(scalar, type) and issubclass(scalar, (str, PurePath, SecretStr))
+    return isinstance(scalar, type) and issubclass(scalar, (str, bytes, PurePath, SecretStr, SecretBytes))
 
 
 _KEYS_LISTED_MAX = 12
