@@ -8,13 +8,20 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
-from itertools import chain, count
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, TypeGuard, get_args, get_origin
 
+from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_annotations, read_hints
+from app_framework.boot.autowiring.forms import alternatives, unwrap
+from app_framework.boot.autowiring.idle_marks import idle_marks_of_component
+from app_framework.boot.autowiring.matching import Fit
+from app_framework.boot.autowiring.methods import InvalidListenerError, method_parameters, read_event_type
+from app_framework.boot.autowiring.names import DuplicateName, add_namesake, add_under_free_name
+from app_framework.boot.autowiring.parameters import Parameter, read_parameter
+from app_framework.boot.autowiring.selection import best_fitting
 from app_framework.boot.conditions import Condition, ConditionContext, Outcome, in_order
 from app_framework.boot.config.properties import ConfigProperties
 from app_framework.boot.config.property_source import segments
@@ -23,6 +30,7 @@ from app_framework.boot.decorators import (
     BackgroundTaskMark,
     ConfigurationCheckMark,
     FailureAnalyzerMark,
+    ListenerMark,
     MethodMark,
     RequirementReaderMark,
     RunnerMark,
@@ -31,19 +39,7 @@ from app_framework.boot.decorators import (
     marked_attributes,
     snake_case,
 )
-from app_framework.boot.definition import (
-    Definition,
-    Definitions,
-    FactoryKind,
-    Parameter,
-    UnresolvableHintError,
-    locate,
-    read_annotations,
-    read_hints,
-    read_parameter,
-    read_signature,
-    type_name,
-)
+from app_framework.boot.definition import Definition, Definitions, FactoryKind, is_ours, locate, type_name
 from app_framework.boot.ordering import order_auto_configurations
 from app_framework.boot.report import ConditionReport, ReportEntry
 from app_framework.boot.sources import (
@@ -62,11 +58,11 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True)
-class DuplicateName:
-    """A name that two components have."""
+class InvalidMethod:
+    """A marked method whose type hints cannot be used."""
 
-    first: Definition
-    second: Definition
+    place: str
+    error: UnresolvableHintError | InvalidListenerError
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,7 +125,11 @@ class Assembly:
     definitions: Definitions = field(default_factory=Definitions)
     report: ConditionReport = field(default_factory=ConditionReport)  # every decision
     # Errors that are reported together with those of the component graph.
-    problems: list[UnresolvableHintError | InvalidSourceError | DuplicateName] = field(default_factory=list)
+    problems: list[UnresolvableHintError | InvalidSourceError | DuplicateName | InvalidMethod] = field(
+        default_factory=list
+    )
+    warnings: list[str] = field(default_factory=list)  # marks and beans that have no effect
+    dispensable: list[object] = field(default_factory=list)  # the functions of beans that `Candidate.is_dispensable`
     analyzers: list[Callable[..., Any]] = field(default_factory=list)  # the failure analyzers of starters
     # Functions of starters that read which components a ready-made source requires, and what they have read.
     requirement_readers: list[Callable[..., Any]] = field(default_factory=list)
@@ -141,23 +141,30 @@ class Assembly:
     def late_ones(self, wanted: Any) -> list[Definition]:
         """Return the late components of a type, or of a class that is named as ``module:Class``.
 
-        Their types are compared by name, because their modules are not loaded. A base class in the package of a late
-        component counts as its type, too.
+        Those whose modules are not loaded are compared by the name of their type. A base class in the package of such
+        a component counts as its type, too.
         """
         if not self.late or _is_model(wanted):
             return []
-        late = [each.definition for each in self.late]
+        found = [each.definition for each in self.late if not each.problem and each.definition.satisfies(wanted)]
         if isinstance(wanted, str):
-            return [each for each in late if wanted == each.name or wanted.partition(":")[2] in _returned(each.target)]
-        cls = get_origin(wanted) or wanted
-        found = [each for each in late if getattr(cls, "__qualname__", "") in _returned(each.target)]
-        if not found and not self.definitions.providing(wanted):
-            found = [each for each in late if _package_of(each.target) == _package_of(cls)]
+            late = [each.definition for each in self.late if each.definition not in found]
+            name = wanted.partition(":")[2]
+            return found + [each for each in late if wanted == each.name or name in _returned(each.target)]
+        unloaded = [each.definition for each in self.late if each.problem]
+        for member in [wanted] if isinstance(wanted, type) else [unwrap(each)[0] for each in alternatives(wanted)]:
+            cls = get_origin(member) or member
+            name = getattr(cls, "__qualname__", "")
+            named = [each for each in unloaded if name in _returned(each.target)]
+            if not named and not found and not self.definitions.providing(member):
+                package = _package_of(cls)
+                named = [each for each in unloaded if _package_of(each.target) == package]
+            found += [each for each in named if each not in found]
         return found
 
     def with_late(self, environment: Environment) -> Assembly:
         """Return the assembly in which the late components are defined like all others."""
-        complete = replace(self, definitions=self.definitions.copy(), problems=[], late=[])
+        complete = replace(self, definitions=self.definitions.copy(), problems=[], warnings=[], late=[])
         for each in self.late:
             candidate = each.completed()
             _define(candidate, complete)
@@ -184,7 +191,7 @@ def property_models(
     for source in _readable(sources, auto_configurations):
         candidates = source.candidates if isinstance(source, ConfigurationSource) else (source,)
         definitions = [candidate.definition for candidate in candidates]
-        found.update(_models_of(definitions, _requirements(definitions, readers)))
+        found.update(_models_of(definitions, _requirements(definitions, readers, Assembly())))
         marks = [mark for each in definitions for _, mark in marked_attributes(each.provided_class, ScheduledMark)]
         keys.update(dict.fromkeys(key for mark in marks for key in mark.keys))
     found.update(dict.fromkeys(source for source in sources if _is_model(source)))
@@ -226,34 +233,56 @@ def assemble(
     kept = _without_excluded(auto_configurations, tuple(excluded), assembly.report)
     for auto in order_auto_configurations(kept):
         _decide_auto_configuration(auto, assembly, context)
-    assembly.requirements = _requirements(assembly.definitions.values(), assembly.requirement_readers)
+    assembly.requirements = _requirements(assembly.definitions.values(), assembly.requirement_readers, assembly)
+    for definition in assembly.definitions.values():
+        if not is_ours(definition):
+            assembly.warnings += idle_marks_of_component(definition)
     _bind_properties(assembly, environment)
     if assembly.late and any(map(assembly.late_ones, (*_required_types(assembly), *(overrides or ())))):
-        assembly = assembly.with_late(environment)
+        complete = assembly.with_late(environment)
+        assembly = replace(complete, problems=assembly.problems + complete.problems, warnings=assembly.warnings)
     if overrides:
         _override(assembly, overrides)
-        assembly.requirements = _requirements(assembly.definitions.values(), assembly.requirement_readers)
+        assembly.requirements = _requirements(assembly.definitions.values(), assembly.requirement_readers, Assembly())
     return assembly
 
 
-def _requirements(definitions: Iterable[Definition], readers: Iterable[Callable[..., Any]]) -> list[Requirement]:
-    """Return the components that ready-made sources, such as routers, and marked methods require when they are used."""
+def _requirements(
+    definitions: Iterable[Definition], readers: Iterable[Callable[..., Any]], assembly: Assembly
+) -> list[Requirement]:
+    """Return the components that ready-made sources, such as routers, and marked methods require when they are used.
+
+    The assembly receives the mistakes in the methods.
+    """
     values = [each.factory() for each in definitions if each.kind is FactoryKind.VALUE]
     found = [requirement for read in readers for value in values for requirement in read(value)]
     for each in definitions:
-        for name, mark in marked_attributes(each.provided_class, MethodMark):
-            found += method_requirements(each, each.provided_class, name, mark)
+        cls, seen = each.provided_class, set()
+        for name, mark in marked_attributes(cls, MethodMark):
+            if (name, mark.given) in seen:  # it has several schedules
+                continue
+            seen.add((name, mark.given))
+            try:
+                if isinstance(mark, ListenerMark):
+                    read_event_type(cls, name)
+                found += method_requirements(each, cls, name, mark)
+            except (UnresolvableHintError, InvalidListenerError) as error:
+                place = str(locate(getattr(cls, name)))
+                if each.scope == "application":
+                    assembly.problems.append(InvalidMethod(place, error))
+                else:
+                    assembly.warnings.append(f"the mark at {place} has no effect: {error}")
     return found
 
 
 def method_requirements(component: Definition, cls: type, name: str, mark: MethodMark) -> list[Requirement]:
     """Return what the parameters of a marked method require, without those that it is given when it is called."""
-    method = getattr(cls, name)
-    code = getattr(inspect.unwrap(method), "__code__", None)
-    if code is None or code.co_argcount + code.co_kwonlyargcount <= 1 + mark.given:
+    parameters = method_parameters(cls, name, mark.given)
+    if not parameters:
         return []
-    hints, asker, place = read_hints(method), f"method {component.name}.{name}", str(locate(method))
-    parameters = list(read_signature(method).parameters.values())[1 + mark.given :]
+    method = getattr(cls, name)
+    hints = read_hints(method, [each.name for each in parameters], cls)
+    asker, place = f"method {component.name}.{name}", str(locate(method))
     return [
         Requirement(hints.get(each.name), asker, place, each.name, each.default is not each.empty, component)
         for each in parameters
@@ -269,7 +298,7 @@ def _read(
         if _is_model(source):
             continue
         try:
-            found += read_sources([source], instance_types)
+            found += read_sources([source], instance_types, assembly.warnings)
         except InvalidSourceError as error:
             assembly.problems.append(error)
     return found
@@ -369,24 +398,39 @@ def _entry(
 
 def _define(candidate: Candidate, assembly: Assembly) -> None:
     definition = candidate.definition
+    definitions = assembly.definitions
     if candidate.problem is not None:
-        assembly.problems.append(candidate.problem)
-        return
-    if definition.kind is FactoryKind.VALUE and _has_instance(definition, assembly.definitions.values()):
-        return  # it was given twice, for example because one source module imports it from another
-    taken = assembly.definitions.get(definition.name)
-    if taken is not None:
-        if taken.target is definition.target and definition.kind is not FactoryKind.VALUE:
-            return  # it was given twice
-        if candidate.is_named and not _is_ours(definition):
-            if not _is_ours(taken):
-                assembly.problems.append(DuplicateName(taken, definition))
-                return
-            _add(taken, assembly.definitions)
+        if candidate.is_dispensable:
+            assembly.warnings.append(f"the @bean at {definition.origin} is left out: {candidate.problem}")
         else:
-            _add(definition, assembly.definitions)
-            return
-    assembly.definitions.add(definition)
+            assembly.problems.append(candidate.problem)
+        return
+    if definition.kind is FactoryKind.VALUE and _has_instance(definition, definitions.values()):
+        return  # it was given twice, for example because one source module imports it from another
+    taken = definitions.get(definition.name)
+    is_users = not is_ours(definition)
+    namesakes = [each for each in definitions.values() if each.alias == definition.name] if is_users else []
+    if any(_is_same(each, definition) for each in (taken, *namesakes) if each is not None):
+        return  # it was given twice
+    if candidate.is_dispensable:
+        assembly.dispensable.append(definition.target)
+        add_under_free_name(replace(definition, alias=definition.name), definitions)
+    elif taken is not None and taken.target in assembly.dispensable:
+        add_under_free_name(taken, definitions)
+        definitions.add(definition)
+    elif not (candidate.is_named and is_users):
+        add_under_free_name(definition, definitions)
+    elif taken is not None and is_ours(taken):  # it gives up its name
+        add_under_free_name(taken, definitions)
+        definitions.add(definition)
+    elif (other := taken or next(iter(namesakes), None)) is None:
+        definitions.add(definition)
+    elif (problem := add_namesake(definition, other, definitions)) is not None:
+        assembly.problems.append(problem)
+
+
+def _is_same(one: Definition, other: Definition) -> bool:
+    return one.target is other.target and other.kind is not FactoryKind.VALUE and one.provides == other.provides
 
 
 def _has_instance(definition: Definition, others: Iterable[Definition]) -> bool:
@@ -396,27 +440,6 @@ def _has_instance(definition: Definition, others: Iterable[Definition]) -> bool:
         each.kind is FactoryKind.VALUE and each.target is definition.target and each.factory() is instance
         for each in others
     )
-
-
-def _is_ours(definition: Definition) -> bool:
-    """Return whether the framework or a starter defines a component. Such a component gives up its name to a user's."""
-    module = getattr(definition.target, "__module__", "")
-    return definition.owner is not None or module.partition(".")[0] == __name__.partition(".")[0]
-
-
-def _add(definition: Definition, definitions: Definitions) -> None:
-    """Add a definition, under a free name if another one has its name."""
-    is_free = definition.name not in definitions
-    definitions.add(definition if is_free else replace(definition, name=_free_name(definition, definitions)))
-
-
-def _free_name(definition: Definition, taken: Container[str]) -> str:
-    """Return an unused name for a component whose class or instance has the same short name as another one."""
-    module = getattr(definition.target, "__module__", "").rpartition(".")[2]
-    qualified = f"{snake_case(module)}_{definition.name}".lstrip("_")
-    numbered = (f"{definition.name}_{number}" for number in count(2))
-    names = numbered if definition.kind is FactoryKind.VALUE else chain([qualified], numbered)
-    return next(name for name in names if name not in taken)
 
 
 def _without_excluded(
@@ -441,21 +464,28 @@ def _bind_properties(assembly: Assembly, environment: Environment) -> None:
                 kind=FactoryKind.PROPERTIES,
                 target=model,
             )
-            _add(properties, definitions)
+            add_under_free_name(properties, definitions)
 
 
 def _override(assembly: Assembly, overrides: Mapping[Any, object]) -> None:
     """Replace the components of a type by an instance, so that the originals are never created."""
     for wanted, value in overrides.items():
-        replaced = [
-            definition
-            for definition in assembly.definitions.values()
-            if definition.name == wanted or (not isinstance(wanted, str) and definition.satisfies(wanted))
-        ]
+        if isinstance(wanted, str):
+            replaced = [each for each in assembly.definitions.values() if wanted in (each.name, each.alias)]
+        else:
+            replaced = assembly.definitions.providing(wanted)
+            if not isinstance(unwrap(wanted)[0], type):  # `Repository[User]` leaves other repositories as they are
+                replaced = best_fitting(replaced, wanted)
+                replaced = [each for each in replaced if each._fit(wanted) is not Fit.OPEN]
         if not replaced and isinstance(wanted, str):
             raise UnknownOverrideError(wanted, assembly.definitions)
         if not replaced:
-            _add(value_definition(snake_case(type_name(wanted)), value, wanted), assembly.definitions)
+            name = snake_case(
+                "".join(map(str.title, re.findall(r"\w+", type_name(wanted))))
+                if get_origin(wanted)
+                else type_name(wanted)
+            )
+            add_under_free_name(value_definition(name, value, wanted), assembly.definitions)
         for definition in replaced:
             assembly.overridden.add(definition.name)
             assembly.definitions[definition.name] = replace(
@@ -479,14 +509,16 @@ def _marked(target: type, kind: type[Any]) -> list[Callable[..., Any]]:
     methods = [
         attribute for base in reversed(target.__mro__) for attribute in vars(base).values() if mark_of(attribute, kind)
     ]
+    if not methods:
+        return []
     instance: object = object.__new__(target)
     return [method.__get__(instance) for method in methods]
 
 
 def _required_types(assembly: Assembly) -> Iterator[Any]:
-    """Yield the types of the components that other components and handlers require."""
-    yield from (parameter.type for each in assembly.definitions.values() for parameter in each.parameters)
-    yield from (each.parameter.type for each in assembly.requirements)
+    """Return the types of the components that other components and handlers require."""
+    parameters = _parameters_of(assembly.definitions.values(), assembly.requirements)
+    return iter({id(wanted): wanted for each in parameters for wanted in each.types}.values())
 
 
 def _package_of(target: object) -> str:
@@ -505,15 +537,22 @@ def _models_of(
     definitions: Iterable[Definition], requirements: Iterable[Requirement]
 ) -> dict[type[ConfigProperties], None]:
     """Return the property models that components and handlers require."""
-    parameters: list[Parameter] = [parameter for each in definitions for parameter in each.parameters]
-    parameters += [each.parameter for each in requirements]
-    return {parameter.type: None for parameter in parameters if _is_model(parameter.type)}
+    return {
+        wanted: None for each in _parameters_of(definitions, requirements) for wanted in each.types if _is_model(wanted)
+    }
+
+
+def _parameters_of(definitions: Iterable[Definition], requirements: Iterable[Requirement]) -> list[Parameter]:
+    return [
+        *(parameter for each in definitions for parameter in each.parameters),
+        *(each.parameter for each in requirements),
+    ]
 
 
 def _models_in_hints(target: type) -> Iterator[type[ConfigProperties]]:
     """Yield the property models in the type hints of a class, without loading the other types."""
-    functions = (each for base in target.__mro__ for each in vars(base).values() if isinstance(each, FunctionType))
-    for function in functions:
+    members = (getattr(each, "__func__", each) for base in target.__mro__[:-1] for each in vars(base).values())
+    for function in (inspect.unwrap(each) for each in members if isinstance(each, FunctionType)):
         for hint in read_annotations(function).values():
             words = re.findall(r"\w+", hint) if isinstance(hint, str) else ()
             for found in (hint, *get_args(hint), *(function.__globals__.get(word) for word in words)):

@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from app_framework.boot.autowiring.selection import best_fitting
 from app_framework.boot.definition import Definition, Definitions, type_name
 from app_framework.boot.origin import Origin
 from app_framework.boot.starters import is_in_range, read_requirement
@@ -169,9 +170,11 @@ def on_single_candidate(wanted: Any) -> Condition:
 
     def evaluate(context: ConditionContext) -> Outcome:
         found = context.find(wanted)
-        primary = [definition for definition in found if definition.primary]
+        best = best_fitting(found, wanted)
+        best = [definition for definition in best if not definition.fallback or definition.primary] or best
+        primary = [definition for definition in best if definition.primary]
         outcome = _found(found, matched_when_found=True)
-        return replace(outcome, matched=len(found) == 1 or len(primary) == 1)
+        return replace(outcome, matched=len(best) == 1 or len(primary) == 1)
 
     return Condition(f"on_single_candidate({_written(wanted)})", evaluate, late=True)
 

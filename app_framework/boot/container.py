@@ -9,16 +9,20 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
+from logging import getLogger
 from typing import TYPE_CHECKING, Any
 
-from app_framework.boot.definition import Multiplicity
+from app_framework.boot.autowiring.parameters import Multiplicity, Parameter
+from app_framework.boot.definition import Definition, FactoryKind, type_name
 from app_framework.boot.injection import Lazy
 from app_framework.boot.wiring import Binding, Wiring
 from app_framework.errors import FrameworkError
 
 if TYPE_CHECKING:
     from dependency_injector import containers
+
+_logger = getLogger(__name__)
 
 
 @dataclass(eq=False)
@@ -38,6 +42,18 @@ class NoRequestError(NotCreatedError):
         return f"component {self.name!r} lives as long as a request, and is looked up where none is answered"
 
 
+@dataclass(eq=False)
+class AbsentComponentError(FrameworkError):
+    """Raised when a component is required whose bean has returned None."""
+
+    definition: Definition
+
+    def __str__(self) -> str:
+        bean, wanted = self.definition, type_name(self.definition.provides)
+        cure = f"Receive it as {wanted} | None" if bean.is_optional else f"Let it return a {wanted}"
+        return f"the bean {bean.name!r} ({bean.origin}) is required, but has returned None. {cure}"
+
+
 CURRENT_REQUEST: ContextVar[Mapping[str, object]] = ContextVar("components of the request")
 """The components of the current request, by name."""
 
@@ -47,11 +63,14 @@ class ComponentStore:
 
     Attributes:
         wiring: the component graph. One with further components may replace it.
+        absent: the names of the application's beans that have returned None.
     """
 
     def __init__(self, wiring: Wiring) -> None:
         self.wiring = wiring
+        self.absent: set[str] = set()
         self._components: dict[str, Any] = {}
+        self._reported: set[str] = set()
 
     @cached_property
     def container(self) -> containers.DynamicContainer:
@@ -70,10 +89,22 @@ class ComponentStore:
     def keep(self, name: str, value: object) -> None:
         """Store a component."""
         self._components[name] = value
+        if value is None and self.wiring.definitions[name].kind is not FactoryKind.VALUE:
+            self.absent.add(name)
+            self.report_none(self.wiring.definitions[name])
         if "container" in vars(self):
             from dependency_injector import providers
 
             self.container.set_provider(self._key(name), providers.Object(value))
+
+    def report_none(self, bean: Definition) -> None:
+        """Warn once about a bean that has returned None although its annotation does not allow it."""
+        if not bean.is_optional and bean.name not in self._reported:
+            self._reported.add(bean.name)
+            _logger.warning(
+                "the bean %r (%s) has returned None instead of a %s. Add the missing `return`, or `| None` to its type",
+                *(bean.name, bean.origin, type_name(bean.provides)),
+            )
 
     def get(self, name: str) -> Any:
         """Return a component that was created.
@@ -108,26 +139,59 @@ class ComponentStore:
         """Remove some components, or all, so that further look-ups are refused."""
         for name in list(self._components if names is None else names):
             self._components.pop(name, None)
+            self.absent.discard(name)
             if "container" in vars(self):
                 self.container.providers.pop(self._key(name), None)
 
     def arguments(self, name: str, resolve: Callable[[str], Any]) -> dict[str, Any]:
         """Return the arguments for a factory, with each component supplied by `resolve`."""
-        bindings = self.wiring.bindings[name]
-        return {each.parameter.name: self.argument(each, resolve) for each in bindings if each.is_given}
+        return self.arguments_of(self.wiring.bindings[name], resolve)
+
+    def arguments_of(self, bindings: Iterable[Binding], resolve: Callable[[str], Any]) -> dict[str, Any]:
+        """Return the arguments for some parameters, without those that keep their defaults."""
+        return {
+            each.parameter.name: self.argument(each, resolve)
+            for each in bindings
+            if each.is_given and not self._keeps_default(each, resolve)
+        }
 
     def argument(self, binding: Binding, resolve: Callable[[str], Any]) -> Any:
-        """Return what a parameter receives, with each component supplied by `resolve`."""
-        names = binding.names
-        match binding.parameter.want:
-            case Multiplicity.LIST:
-                return [resolve(name) for name in names]
-            case Multiplicity.DICT:
-                return {self.wiring.definitions[name].selector: resolve(name) for name in names}
-            case Multiplicity.LAZY:
-                return Lazy(lambda: self.look_up(names[0]))
-            case _:
-                return resolve(names[0]) if names else None
+        """Return what a parameter receives, with each component supplied by `resolve`.
+
+        Raises:
+            AbsentComponentError: when it requires a bean that has returned None.
+        """
+        parameter = binding.parameter
+        if parameter.is_lazy and (binding.names or parameter.is_many or parameter.has_lazy_value):
+            return Lazy(partial(self._value, binding, self.look_up))
+        return self._value(binding, resolve)
+
+    def _value(self, binding: Binding, resolve: Callable[[str], Any]) -> Any:
+        parameter, definitions = binding.parameter, self.wiring.definitions
+        if parameter.want is Multiplicity.ONE:
+            value = resolve(binding.names[0]) if binding.names else None
+            if value is None and parameter.is_required and binding.names and self._is_absent(binding.names[0], value):
+                raise AbsentComponentError(definitions[binding.names[0]])
+            return value
+        if parameter.has_lazy_items:
+            item = Parameter(parameter.name, parameter.type)
+            found: dict[str, Any] = {
+                name: Lazy(partial(self._value, Binding(item, (name,)), self.look_up)) for name in binding.names
+            }
+        else:
+            found = {name: resolve(name) for name in binding.names}
+        present = {name: value for name, value in found.items() if not self._is_absent(name, value)}
+        if parameter.want is Multiplicity.DICT:
+            return parameter.collection({definitions[name].selector: value for name, value in present.items()})
+        return parameter.collection(present.values())
+
+    def _is_absent(self, name: str, value: object) -> bool:
+        return value is None and (name in self.absent or self.wiring.definitions[name].is_optional)
+
+    def _keeps_default(self, binding: Binding, resolve: Callable[[str], Any]) -> bool:
+        parameter = binding.parameter
+        is_eager = parameter.has_default and not parameter.is_deferred
+        return is_eager and all(self._is_absent(name, resolve(name)) for name in binding.names)
 
     def _key(self, name: str) -> str:
         """Return the name in the container, whose attributes, such as `providers`, must not be replaced."""

@@ -18,19 +18,26 @@ import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
+from itertools import groupby
 from logging import getLogger
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from app_framework.background import BackgroundTasks
-from app_framework.boot.assembly import Assembly, assemble, method_requirements, property_models
+from app_framework.boot.assembly import Assembly, Requirement, assemble, method_requirements, property_models
+from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_signature
+from app_framework.boot.autowiring.diagnosis import find_flaw, near_misses
+from app_framework.boot.autowiring.factories import by_keywords
+from app_framework.boot.autowiring.methods import InvalidListenerError, method_parameters, read_event_type
+from app_framework.boot.autowiring.parameters import Parameter, read_parameter
+from app_framework.boot.autowiring.selection import select
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.environment import Environment
 from app_framework.boot.config.properties import ConfigProperties
-from app_framework.boot.container import ComponentStore
+from app_framework.boot.container import AbsentComponentError, ComponentStore
 from app_framework.boot.decorators import ListenerMark, MethodMark, RunnerMark, ScheduledMark, marked_attributes
 from app_framework.boot.deferred_calls import CURRENT_WORK
-from app_framework.boot.definition import Definition, FactoryKind, Parameter, read_parameter, type_name
+from app_framework.boot.definition import Definition, FactoryKind, type_name
 from app_framework.boot.events import AddressBound, Events, Ready, Started, Stopping
 from app_framework.boot.failure import FailureReport, analyze_failure
 from app_framework.boot.lifecycle import LateStartError, LifecycleRunner, StopFailure
@@ -40,12 +47,12 @@ from app_framework.boot.management.properties import LoggingProperties
 from app_framework.boot.management.redaction import Redactor, known_secrets, redacted_failure
 from app_framework.boot.management.startup import StarterLine, StartupSteps
 from app_framework.boot.report import ConditionReport
-from app_framework.boot.request_scope import RequestScope
+from app_framework.boot.request_scope import RequestScope, listening_scope
 from app_framework.boot.run_options import RunOptions
 from app_framework.boot.schedule import configured
 from app_framework.boot.scheduler import ScheduledTask
 from app_framework.boot.starters import Installed, auto_configuration_of, discover_starters, with_included
-from app_framework.boot.wiring import Binding, NoSuchComponentError, Wiring, wire
+from app_framework.boot.wiring import Binding, NoSuchComponentError, Wiring, binding_of, wire
 from app_framework.clock import Clock, SystemClock
 from app_framework.disk import DiskReserve
 from app_framework.errors import FrameworkError, near_matches
@@ -162,7 +169,7 @@ class ApplicationContext:
         mistakes: list[Exception] = []
         for check in self._assembly.checks:
             try:
-                check(*(self.environment, self._assembly.definitions)[: len(inspect.signature(check).parameters)])
+                check(*(self.environment, self._assembly.definitions)[: len(read_signature(check).parameters)])
             except Exception as error:  # the next check may find more
                 mistakes.append(error)
         if len(mistakes) > 1:
@@ -188,6 +195,8 @@ class ApplicationContext:
             self._logging.start()
         for warning in self.environment.warnings:
             _logger.warning("%s. %s", warning, warning.action)
+        for sentence in self.wiring.warnings:
+            _logger.warning("%s", sentence)
         if trouble:
             _logger.error("%s. Make room there. Until then, the node answers reads and may refuse writes", trouble)
         self.events.listen(AddressBound, self._remember_address)
@@ -224,7 +233,10 @@ class ApplicationContext:
 
     async def _start(self, runner: LifecycleRunner) -> None:
         with self.startup.step("create"):
+            for name in self.wiring.request_listeners:
+                self._add_request_listeners(self.definitions[name])
             await runner.create(self._add_listeners)
+            self._check_absent()
         with self.startup.step("start"):
             await runner.start()
         await self.events.publish(Started(self.application_name))
@@ -232,6 +244,15 @@ class ApplicationContext:
             await self._run_runners()
         self.availability.readiness.accept(owner=APPLICATION)
         await self.events.publish(Ready(self.application_name))
+
+    def _check_absent(self) -> None:
+        """Refuse the start if a handler, a method or a `Lazy` requires a bean that has returned None."""
+        if self.store.absent:
+            bindings = [binding for each in self.wiring.bindings.values() for binding in each]
+            bindings += [self.bind(each.parameter) for each in self._assembly.requirements]
+            required = (name for each in bindings if each.parameter.is_required for name in each.names)
+            for name in self.store.absent.intersection(required):
+                raise AbsentComponentError(self.definitions[name])
 
     def _new_runner(self, wiring: Wiring, store: ComponentStore) -> LifecycleRunner:
         settings = self.environment.bind(AppProperties).lifecycle
@@ -316,11 +337,17 @@ class ApplicationContext:
             self._add_listeners(name, self.store.get(name))
 
     def scheduled_tasks(self) -> list[ScheduledTask]:
-        """Return the `@scheduled` methods of all components."""
-        return [
-            ScheduledTask(name, configured(mark, name, run, self.environment), run)
-            for name, mark, run in self.marked_methods(ScheduledMark)
-        ]
+        """Return a task for each schedule of the `@scheduled` methods. The second one of a method is ``name-2``."""
+        tasks: list[ScheduledTask] = []
+        for name, found in groupby(self.marked_methods(ScheduledMark), key=lambda each: each[0]):
+            turn = asyncio.Lock()
+            tasks += [
+                ScheduledTask(
+                    f"{name}-{at}" if at > 1 else name, configured(mark, name, run, self.environment), run, turn=turn
+                )
+                for at, (_, mark, run) in enumerate(found, 1)
+            ]
+        return tasks
 
     def marked_methods(self, kind: type[T]) -> list[tuple[str, T, Callable[[], Any]]]:
         """Return the methods of all components that have a mark of this kind: ``component.method``, mark and method.
@@ -340,9 +367,31 @@ class ApplicationContext:
         if not isinstance(mark, MethodMark):
             return method
         required = method_requirements(self.definitions[name], type(component), attribute, mark)
-        bindings = [binding for each in required if (binding := self.bind(each.parameter)).is_given]
-        arguments = {each.parameter.name: self.store.argument(each, self.store.get) for each in bindings}
-        return partial(method, **arguments) if arguments else method
+        if not required:
+            return method
+        bindings = [self._bind(each.parameter, in_request=False) for each in required]
+        method = by_keywords(method, method_parameters(type(component), attribute, mark.given))
+        return partial(method, **self.store.arguments_of(bindings, self.store.get))
+
+    def _add_request_listeners(self, definition: Definition) -> None:
+        """Add the listeners of a request-scoped component. It is created when its request publishes an event for it."""
+        cls = definition.provided_class
+        own = Binding(Parameter("self", cls, is_optional=True), (definition.name,))
+
+        async def deliver(attribute: str, required: list[Requirement], event: object) -> None:
+            scope = listening_scope(definition.name)
+            if scope is None or (component := await scope.value_of(own)) is None:
+                return
+            bindings = (self.bind(each.parameter) for each in required)
+            arguments = {each.parameter.name: await scope.value_of(each) for each in bindings if each.is_given}
+            method = by_keywords(getattr(component, attribute), method_parameters(cls, attribute, 1))
+            if inspect.isawaitable(answer := method(event, **arguments)):
+                await answer
+
+        for attribute, mark in marked_attributes(cls, ListenerMark):
+            with contextlib.suppress(UnresolvableHintError, InvalidListenerError):  # the wiring has the warning
+                required = method_requirements(definition, cls, attribute, mark)
+                self.events.listen(read_event_type(cls, attribute), partial(deliver, attribute, required))
 
     def _add_listeners(self, name: str, component: object) -> None:
         """Add the listeners of a new component. What they require may be created later."""
@@ -410,13 +459,14 @@ class ApplicationContext:
         Raises:
             NoSuchComponentError: when no component, or more than one, matches.
         """
-        value: T = self.store.argument(self.binding_of(wanted, name), self.store.get)
+        value: T = self.store.argument(self._bind(_parameter_of(wanted, name), in_request=False), self.store.get)
         return value
 
     def all(self, wanted: type[T]) -> list[T]:
         """Return every component of a type, in order."""
         self._begin_now(wanted)
         found = [each for each in self._assembly.definitions.providing(wanted) if each.scope == "application"]
+        found = [each for each in found if each.name not in self.store.absent] if found else []
         return [self.store.get(each.name) for each in sorted(found, key=lambda each: each.order)]
 
     def definition_of(self, wanted: Any, name: str | None = None) -> Definition:
@@ -425,7 +475,8 @@ class ApplicationContext:
         Raises:
             NoSuchComponentError: when no component, or more than one, matches.
         """
-        return self.definitions[self.bind(Parameter("", wanted, qualifier=name)).names[0]]
+        parameter = _parameter_of(wanted, name)
+        return self.definitions[self.bind(replace(parameter.whole or parameter, is_optional=False)).names[0]]
 
     def binding_of(self, wanted: Any, name: str | None = None) -> Binding:
         """Return the components that a type hint stands for.
@@ -433,8 +484,7 @@ class ApplicationContext:
         Raises:
             NoSuchComponentError: when a constructor with this hint would be refused.
         """
-        parameter = read_parameter("", wanted)
-        return self.bind(replace(parameter, qualifier=name) if name else parameter)
+        return self.bind(_parameter_of(wanted, name))
 
     def bind(self, parameter: Parameter) -> Binding:
         """Return the components for the parameter of a function, as if it were one of a constructor.
@@ -442,15 +492,25 @@ class ApplicationContext:
         Raises:
             NoSuchComponentError: when such a constructor would be refused.
         """
+        return self._bind(parameter, in_request=True)
+
+    def _bind(self, parameter: Parameter, *, in_request: bool) -> Binding:
+        for each in parameter.types:
+            self._begin_now(each)
+        definitions = self._assembly.definitions
+        selection = select(definitions, parameter, in_request=in_request)
+        parameter, flaw = selection.parameter, find_flaw(selection, definitions)
+        if parameter.has_default and self._store is not None:
+            selection.found = [each for each in selection.found if not flaw and each.name not in self._store.absent]
+        is_missing = parameter.is_required and not selection.found
+        if not (selection.is_ambiguous or is_missing or (flaw and not parameter.has_default)):
+            return binding_of(selection)
         wanted, name = parameter.type, parameter.qualifier
-        self._begin_now(wanted)
-        found = self._assembly.definitions.matching(parameter)
-        if parameter.is_many or len(found) == 1 or not (found or parameter.is_required):
-            return Binding(parameter, tuple(each.name for each in found))
-        candidates = [each.selector for each in self._assembly.definitions.providing(wanted)]
-        known = [type_name(each.provides) for each in self.definitions.values()]
+        candidates = [] if flaw else [each.selector for each in definitions.providing(wanted)]
+        known = [type_name(each.provides) for each in definitions.values()]
         near = near_matches(name, candidates) if name else near_matches(type_name(wanted), known)
-        raise NoSuchComponentError(wanted, name, candidates, near)
+        notes = [flaw] if flaw else list(near_misses(parameter, definitions))
+        raise NoSuchComponentError(wanted, name, candidates, near, notes)
 
     @contextlib.asynccontextmanager
     async def request_scope(self) -> AsyncIterator[RequestScope]:
@@ -621,3 +681,11 @@ class ApplicationContext:
 
     def _remember_address(self, bound: AddressBound) -> None:
         self.addresses[bound.protocol] = bound.url
+
+
+def _parameter_of(wanted: Any, name: str | None) -> Parameter:
+    """Return the parameter that a look-up stands for."""
+    parameter = read_parameter("", wanted)
+    if not name:
+        return parameter
+    return replace(parameter, qualifier=name, whole=parameter.whole and replace(parameter.whole, qualifier=name))

@@ -1,6 +1,6 @@
 """Decorators for the classes and functions of users and starters. They do not change how the class or function behaves.
 
-Each decorator stores a frozen record on its target, in a single attribute that `sources` and `assembly` read.
+Each decorator adds a frozen record to those of its target, in a single attribute that `sources` and `assembly` read.
 """
 
 from __future__ import annotations
@@ -106,6 +106,8 @@ class ListenerMark(MethodMark):
     """Mark of a component's method that receives the events of its first parameter's type."""
 
     given = 1
+
+    is_implied: bool = False  # whether `@after_commit` has set it. Any other mark then replaces it.
 
 
 @dataclass(frozen=True, slots=True)
@@ -310,8 +312,7 @@ def auto_configuration(
             instances=tuple(instances),
             includes=tuple(includes),
         )
-        setattr(cls, _MARK, record)
-        return cls
+        return mark(cls, record)
 
     return decorate
 
@@ -324,8 +325,7 @@ def failure_analyzer(method: F) -> F:
     The type of its first parameter is the error that it explains. It may also take the `Environment`.
     It returns a `FailureAnalysis`, or None to leave the error to the next analyzer.
     """
-    setattr(method, _MARK, FailureAnalyzerMark())
-    return method
+    return mark(method, FailureAnalyzerMark())
 
 
 def requirement_reader(method: F) -> F:
@@ -334,8 +334,7 @@ def requirement_reader(method: F) -> F:
     It is called with each instance among the sources and returns `Requirement` values. Missing components are then
     reported with all other mistakes in the component graph, before any component is created.
     """
-    setattr(method, _MARK, RequirementReaderMark())
-    return method
+    return mark(method, RequirementReaderMark())
 
 
 def configuration_check(method: F) -> F:
@@ -345,14 +344,12 @@ def configuration_check(method: F) -> F:
     error. ``af config check`` runs it. A start does not need it, because creating the components finds the same
     mistakes and more.
     """
-    setattr(method, _MARK, ConfigurationCheckMark())
-    return method
+    return mark(method, ConfigurationCheckMark())
 
 
 def on_event(method: F) -> F:
-    """Mark a method of a component that receives every event of its first parameter's type."""
-    setattr(method, _MARK, ListenerMark())
-    return method
+    """Mark a method of a component that receives every event of its first parameter's type, which may be a union."""
+    return mark(method, ListenerMark())
 
 
 @overload
@@ -363,8 +360,7 @@ def runner(target: Any = None, /, *, order: int = 0) -> Any:
     """Mark a method of a component that runs once, after all components have started and before traffic is accepted."""
 
     def decorate(method: F) -> F:
-        setattr(method, _MARK, RunnerMark(order))
-        return method
+        return mark(method, RunnerMark(order))
 
     return decorate(target) if target is not None else decorate
 
@@ -379,6 +375,8 @@ def scheduled(
     retry: bool = False,
 ) -> Callable[[F], F]:
     """Mark a method of a component that runs repeatedly while the application is ready.
+
+    A method can have several schedules. It never runs twice at the same time on one node.
 
     The first four arguments can contain placeholders for settings: ``every="${sync.interval:10s}"``.
 
@@ -395,11 +393,10 @@ def scheduled(
         ValueError: when the schedule cannot be read.
     """
     written = {"every": every, "cron": cron, "zone": zone, "initial_delay": initial_delay}
-    mark = ScheduledMark.of(written, once_per_cluster=once_per_cluster, retry=retry)
+    record = ScheduledMark.of(written, once_per_cluster=once_per_cluster, retry=retry)
 
     def decorate(method: F) -> F:
-        setattr(method, _MARK, mark)
-        return method
+        return mark(method, record)
 
     return decorate
 
@@ -432,30 +429,52 @@ def background_task(
         TypeError: when the method is not an ``async def``.
         ValueError: when the policy is not valid.
     """
-    mark = BackgroundTaskMark.of(max_restarts, delay, stop_node)
+    record = BackgroundTaskMark.of(max_restarts, delay, stop_node)
 
     def decorate(method: F) -> F:
-        if not inspect.iscoroutinefunction(method):
+        if not inspect.iscoroutinefunction(getattr(method, "__func__", method)):
             raise TypeError(
                 f"the background task {method.__qualname__} must be an `async def`, because only that can be cancelled "
                 "at the stop. It can call blocking code with `await asyncio.to_thread(...)`."
             )
-        setattr(method, _MARK, mark)
-        return method
+        return mark(method, record)
 
     return decorate(target) if target is not None else decorate
 
 
 def mark(function: F, record: object) -> F:
-    """Store a record on a function, so that `mark_of` and `marked_attributes` find it, and return the function."""
-    setattr(function, _MARK, record)
+    """Add a record to a function, so that `mark_of` and `marked_attributes` find it, and return the function."""
+    target = function.__func__ if isinstance(function, staticmethod | classmethod) else function
+    others = (each for each in marks_of(target) if each != record and not getattr(each, "is_implied", False))
+    setattr(target, _MARK, (record, *others))
     return function
 
 
+def marks_of(target: object) -> tuple[object, ...]:
+    """Return the records that decorators stored on this target itself, the outermost first."""
+    if isinstance(target, staticmethod | classmethod):
+        target = target.__func__
+    records = vars(target).get(_MARK) if isinstance(target, type) else getattr(target, _MARK, None)
+    return records if isinstance(records, tuple) else ()
+
+
+def effective_marks(target: object) -> list[object]:
+    """Return the records of a target that count: all schedules and function marks, and the outermost of other kinds."""
+    records = marks_of(target)
+    kinds = [type(each) for each in records]
+    return [
+        each
+        for at, each in enumerate(records)
+        if isinstance(each, ScheduledMark | FunctionMark) or type(each) not in kinds[:at]
+    ]
+
+
 def mark_of(target: object, kind: type[T]) -> T | None:
-    """Return the record that a decorator stored on this target itself, or None if there is none of that kind."""
-    record = vars(target).get(_MARK) if isinstance(target, type) else getattr(target, _MARK, None)
-    return record if isinstance(record, kind) else None
+    """Return the outermost record of a kind on this target itself, or None if there is none."""
+    for each in marks_of(target):
+        if isinstance(each, kind):
+            return each
+    return None
 
 
 def marked_attributes(cls: type, kind: type[T]) -> list[tuple[str, T]]:
@@ -470,8 +489,8 @@ def _marks(cls: type) -> tuple[tuple[str, object], ...]:
     Only class dictionaries are read, because reading the attributes of an instance would call its properties.
     """
     members = {name: value for base in reversed(cls.__mro__) for name, value in vars(base).items()}
-    found = ((name, mark_of(value, object)) for name, value in members.items())
-    return tuple(sorted((name, mark) for name, mark in found if mark is not None))
+    marked = sorted(name for name, value in members.items() if marks_of(value))
+    return tuple((name, each) for name in marked for each in effective_marks(members[name]))
 
 
 def snake_case(name: str) -> str:
@@ -485,13 +504,16 @@ def snake_case(name: str) -> str:
 
 def _decorate(kind: type[Any], arguments: tuple[Any, ...], **fields: Any) -> Any:
     """Support both forms: ``@component`` and ``@component(condition, …)``."""
-    bare = len(arguments) == 1 and (isinstance(arguments[0], type) or hasattr(arguments[0], "__code__"))
+    if any(isinstance(each, str) for each in arguments):
+        raise TypeError(f"the arguments without a keyword are conditions. Write name={arguments[0]!r} for a name")
+    bare = len(arguments) == 1 and (
+        isinstance(arguments[0], type) or hasattr(arguments[0], "__code__") or hasattr(arguments[0], "__wrapped__")
+    )
     conditions = () if bare else arguments
 
     def decorate(target: Any) -> Any:
         makes = BeanMark if kind is ComponentMark and not isinstance(target, type) else kind
-        setattr(target, _MARK, makes(conditions=conditions, **fields))
-        return target
+        return mark(target, makes(conditions=conditions, **fields))
 
     return decorate(arguments[0]) if bare else decorate
 

@@ -13,6 +13,7 @@ from contextvars import ContextVar
 from logging import getLogger
 from typing import Any, Protocol, TypeVar, cast
 
+from app_framework.boot.autowiring.annotations import read_signature
 from app_framework.boot.decorators import ListenerMark, mark, mark_of
 from app_framework.boot.definition import describe
 
@@ -56,8 +57,8 @@ def after_commit(method: F) -> F:
         return None if is_deferred(functools.partial(asyncio.to_thread, call) if in_thread else call) else call()
 
     delayed = call_later if inspect.iscoroutinefunction(method) else call_blocking_later
-    if mark_of(method, object) is None and len(inspect.signature(method).parameters) == 2:
-        mark(delayed, ListenerMark())
+    if mark_of(method, object) is None and len(read_signature(method).parameters) == 2:
+        mark(delayed, ListenerMark(is_implied=True))
     return cast(F, delayed)
 
 

@@ -3,34 +3,36 @@
 from __future__ import annotations
 
 import inspect
+import re
 import sys
 import types
 import typing
-from collections.abc import (
-    AsyncGenerator,
-    AsyncIterator,
-    Callable,
-    Collection,
-    Generator,
-    Iterable,
-    Iterator,
-    Mapping,
-    Sequence,
-)
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from enum import Enum
 from functools import cached_property
 from pathlib import Path
 from typing import Any, TypeVar
 
+from app_framework.boot.autowiring.forms import (
+    STANDARD_MODULES,
+    alternatives,
+    class_of,
+    is_alias,
+    is_collection,
+    is_union,
+    unwrap,
+)
+from app_framework.boot.autowiring.matching import Fit, compare, is_named, loaded_class
+from app_framework.boot.autowiring.parameters import Parameter
+from app_framework.boot.autowiring.parameters import read_parameter as read_parameter
 from app_framework.boot.decorators import BeanMark, mark_of
-from app_framework.boot.injection import Lazy, Named, Scope
+from app_framework.boot.injection import Named, Scope
 from app_framework.boot.origin import Origin
 
 T = TypeVar("T")
-_GENERATORS = (Iterator, Generator, AsyncIterator, AsyncGenerator)
-
-
+_COLLECTION = "<collection>"
+"""The key of the index for all components that may be a collection of the standard library."""
 _BY_METHODS: dict[type, tuple[str, ...]] = {}
 
 
@@ -53,37 +55,6 @@ class FactoryKind(Enum):
     PROPERTIES = "properties"
 
 
-class Multiplicity(Enum):
-    """The number of components that a parameter accepts."""
-
-    ONE = "one"
-    OPTIONAL = "optional"
-    LIST = "list"
-    DICT = "dict"
-    LAZY = "lazy"
-
-
-@dataclass(frozen=True, slots=True)
-class Parameter:
-    """One parameter of a factory."""
-
-    name: str  # the parameter's name, which also decides between several candidates
-    type: Any  # the type of the component, without the ``list[…]`` or ``| None`` around it
-    want: Multiplicity = Multiplicity.ONE  # the number of components
-    qualifier: str | None = None  # the component's name, if the hint requires one with `Named`
-    has_default: bool = False  # whether the parameter has a default value
-
-    @property
-    def is_many(self) -> bool:
-        """Whether it receives all components of its type."""
-        return self.want in (Multiplicity.LIST, Multiplicity.DICT)
-
-    @property
-    def is_required(self) -> bool:
-        """Whether there must be a component for it."""
-        return not self.has_default and self.want in (Multiplicity.ONE, Multiplicity.LAZY)
-
-
 @dataclass(frozen=True, eq=False)
 class Definition:
     """The description of a component that the container has before it creates the component.
@@ -103,6 +74,10 @@ class Definition:
         dependencies: has no effect. Earlier versions had it.
         qualifier: the name by which parameters select it, if that is not its own. Components of different types can
             have the same one.
+        alias: the name of its function, if it has another name because several beans have that one.
+        labels: the aliases and the metadata of `Annotated` around the type in its return annotation.
+        is_optional: whether its factory may return None, so that there is no component.
+        fallback: whether it gives way to another component that fits a parameter equally well.
     """
 
     name: str
@@ -118,6 +93,10 @@ class Definition:
     background: bool = False
     dependencies: tuple[str, ...] = ()
     qualifier: str = ""
+    alias: str = ""
+    labels: tuple[object, ...] = ()
+    is_optional: bool = False
+    fallback: bool = False
 
     @property
     def selector(self) -> str:
@@ -126,38 +105,74 @@ class Definition:
 
     def is_called(self, name: str) -> bool:
         """Return whether a name selects this component. The parameter ``crm_eu`` selects ``crm-eu``."""
-        return name in (self.name, self.qualifier) or name == self.qualifier.replace("-", "_") != ""
+        return bool(name) and name in (self.name, self.alias, self.qualifier, self.qualifier.replace("-", "_"))
 
     @property
     def origin(self) -> Origin:
         """The file and line of the class or function."""
         return locate(self.target if self.target is not None else self.factory)
 
-    @property
+    @cached_property
     def provided_class(self) -> type:
         """The class behind `provides`, without type arguments."""
-        origin = typing.get_origin(self.provides) or self.provides
-        return origin if isinstance(origin, type) else object
+        return class_of(self.provides)
 
     def satisfies(self, wanted: Any) -> bool:
         """Return whether this component can be injected where `wanted` is required.
 
-        A class is satisfied by itself and its nominal subclasses, ``Repository[User]`` only by exactly that type. A
-        class can also be named, as ``module:Class``, so that it need not be imported.
+        A class can also be named, as ``module:Class``, so that it need not be imported.
         """
+        return self._fit(wanted) is not Fit.NONE
+
+    def _fit(self, wanted: Any) -> Fit:
+        """Return how closely this component satisfies a type."""
         if isinstance(wanted, str):
-            return any(_is_named(base, wanted) for base in self._ancestors)
-        if not isinstance(wanted, type):
-            return typing.get_origin(wanted) is not None and bool(self.provides == wanted)
-        if wanted in self._ancestors or wanted not in _BY_METHODS:
-            return wanted in self._ancestors
-        methods = [getattr(self.provided_class, method, None) for method in _BY_METHODS[wanted]]
-        return all(callable(each) and mark_of(each, BeanMark) is None for each in methods)
+            is_class = not isinstance(self.provides, typing.NewType)
+            fit = Fit.EXACT if is_class and any(is_named(each, wanted) for each in self._ancestors) else Fit.NONE
+        elif isinstance(wanted, type):
+            is_subclass = wanted in self._ancestors and (
+                isinstance(self.provides, type) or compare(self.provides, wanted)
+            )
+            fit = Fit.EXACT if is_subclass or self._has_methods_of(wanted) else Fit.NONE
+        else:
+            core, labels = unwrap(wanted)
+            if not self._has_labels(labels):
+                return Fit.NONE
+            if isinstance(core, type):
+                fit = self._fit(core)
+            elif is_union(core) and not self._is_union:  # each member may have its own `Named`
+                fit = min(Fit.DERIVED, max(map(self._fit, alternatives(core))))
+            else:
+                fit = compare(self.provides, core)
+        is_wrapped = self.labels or self.is_optional or (self._is_union and self.provides != wanted)
+        return min(fit, Fit.DERIVED) if is_wrapped else fit
+
+    def _has_labels(self, labels: tuple[object, ...]) -> bool:
+        """Return whether it has the name that `Named` requires, and no metadata that contradicts that of a hint."""
+        for label in labels:
+            if isinstance(label, Named):
+                if not self.is_called(label.name):
+                    return False
+            elif not is_alias(label):
+                own = [each for each in self.labels if type(each) is type(label)]
+                if own and not any(each in labels for each in own):
+                    return False
+        return True
+
+    def _has_methods_of(self, protocol: type) -> bool:
+        """Return whether it fulfils a protocol that needs no declaration. Its methods take no arguments."""
+        if protocol not in _BY_METHODS or self.scope != "application":
+            return False
+        return all(_takes_no_arguments(self.provided_class, method) for method in _BY_METHODS[protocol])
 
     @cached_property
-    def _ancestors(self) -> frozenset[type]:
+    def _is_union(self) -> bool:
+        return not isinstance(self.provides, type) and is_union(self.provides)
+
+    @cached_property
+    def _ancestors(self) -> tuple[type, ...]:
         """The provided class and its bases."""
-        return frozenset(self.provided_class.__mro__)
+        return self.provided_class.__mro__
 
     def __repr__(self) -> str:
         return f"<Definition {self.name!r} provides {type_name(self.provides)} at {self.origin}>"
@@ -174,174 +189,57 @@ class Definitions(dict[str, Definition]):
         super().__setitem__(name, definition)
         for base in definition.provided_class.__mro__:
             self._by_class.setdefault(base.__qualname__, {})[name] = None
+            if base is not object and base.__module__ in STANDARD_MODULES:
+                self._by_class.setdefault(_COLLECTION, {})[name] = None
 
     def add(self, definition: Definition) -> None:
         """Add a definition under its name."""
         self[definition.name] = definition
 
+    def reset(self, definitions: Iterable[Definition]) -> None:
+        """Replace all definitions."""
+        kept = list(definitions)
+        self.clear()
+        self._by_class.clear()
+        for each in kept:
+            self.add(each)
+
     def copy(self) -> Definitions:
         """Return the same definitions, to which others can be added."""
         copied = Definitions()
-        for each in self.values():
-            copied.add(each)
+        copied.reset(self.values())
         return copied
 
     def providing(self, wanted: Any) -> list[Definition]:
         """Return the definitions that satisfy a type, or a class that is named as ``module:Class``."""
-        if wanted in _BY_METHODS:
-            return [each for each in self.values() if each.satisfies(wanted)]
         if isinstance(wanted, str):
-            name = getattr(_loaded_class(wanted), "__qualname__", wanted.partition(":")[2])
+            key = getattr(loaded_class(wanted), "__qualname__", wanted.partition(":")[2])
+        elif isinstance(wanted, type):
+            key = "object" if wanted in _BY_METHODS else wanted.__qualname__
         else:
-            name = getattr(typing.get_origin(wanted) or wanted, "__qualname__", "")
-        return [self[found] for found in self._by_class.get(name, ()) if self[found].satisfies(wanted)]
-
-    def matching(self, parameter: Parameter, besides: Definition | None = None) -> tuple[Definition, ...]:
-        """Return the definitions for a parameter: exactly one if the choice is clear, or all for a list or a dict.
-
-        This is the only place that decides what is injected, looked up or required by a handler. Among several
-        candidates, ``primary`` decides, then the parameter's name.
-
-        Args:
-            parameter: the parameter.
-            besides: the component that has the parameter. It never receives itself.
-        """
-        found = [each for each in self.providing(parameter.type) if each is not besides]
-        if parameter.is_many:
-            return tuple(sorted(found, key=lambda each: each.order))
-        found = [each for each in found if parameter.qualifier is None or each.is_called(parameter.qualifier)]
-        if len(found) > 1:
-            primary = [each for each in found if each.primary]
-            named = [each for each in found if each.is_called(parameter.name)]
-            found = primary if len(primary) == 1 else named or found
-        return tuple(found)
+            core, _ = unwrap(wanted)
+            cls = object if is_union(core) else class_of(core)
+            key = _COLLECTION if is_collection(core) else "object" if cls in _BY_METHODS else cls.__qualname__
+        return [self[found] for found in self._by_class.get(key, ()) if self[found].satisfies(wanted)]
 
 
-def _is_named(cls: type, wanted: str) -> bool:
-    """Return whether a class has this name. The module is its own, a package above it, or one that exports it."""
-    module, _, name = wanted.partition(":")
-    if cls.__qualname__ != name:
-        return _loaded_class(wanted) is cls
-    return f"{cls.__module__}.".startswith(f"{module}.") or getattr(sys.modules.get(module), name, None) is cls
+def is_ours(definition: Definition) -> bool:
+    """Return whether the framework or a starter defines a component."""
+    module = getattr(definition.target, "__module__", None) or ""
+    return definition.owner is not None or module.partition(".")[0] == __name__.partition(".")[0]
 
 
-def _loaded_class(wanted: str) -> object:
-    """Return the class that ``module:Class`` names, if it is loaded. It may have another name where it is defined."""
-    module, _, name = wanted.partition(":")
-    return getattr(sys.modules.get(module), "__dict__", {}).get(name)
-
-
-@dataclass(eq=False)
-class UnresolvableHintError(Exception):
-    """Raised when a type hint contains a name that its module does not define at run time."""
-
-    target: object  # the class or function with the hint
-    name: str  # the undefined name
-    module: str  # the module of the hint, which may be that of a base class
-
-    def __str__(self) -> str:
-        return f"{describe(self.target)} has a type hint that cannot be resolved: {self.name!r} is not defined"
-
-
-def read_hints(target: Callable[..., Any], *, bring: bool = True) -> dict[str, Any]:
-    """Return the type hints of a function, or of a class's constructor.
-
-    A name that is only imported for type checkers is requested from the module's ``__getattr__``, if it has one. This
-    way an auto-configuration that is off loads none of the classes that it would provide.
-
-    Args:
-        target: the function or class.
-        bring: whether names are requested from the module's ``__getattr__``.
-
-    Raises:
-        UnresolvableHintError: when a hint contains a name that is only imported for type checkers.
-    """
-    function = inspect.getattr_static(target, "__init__") if isinstance(target, type) else target
-    if function is object.__init__:
-        return {}
-    module: dict[str, Any] = getattr(inspect.unwrap(function), "__globals__", {})
-    written = types.SimpleNamespace(__annotations__=read_annotations(function))
-    names = {each.__name__: each for each in getattr(function, "__type_params__", ())}
-    while True:
-        try:
-            return typing.get_type_hints(written, module, names, include_extras=True)
-        except NameError as error:
-            name = error.name or str(error)
-            try:
-                if not bring or name in names or "__getattr__" not in module:
-                    raise AttributeError(name)
-                names[name] = module["__getattr__"](name)
-            except AttributeError:
-                raise UnresolvableHintError(target, name, function.__module__) from error
-
-
-def read_annotations(function: Callable[..., Any]) -> dict[str, Any]:
-    """Return the annotations of a function as they are written. Undefined names stay forward references."""
-    if sys.version_info >= (3, 14):
-        import annotationlib
-
-        return annotationlib.get_annotations(function, format=annotationlib.Format.FORWARDREF)
-    return dict(getattr(function, "__annotations__", {}))
-
-
-def read_signature(function: Callable[..., Any]) -> inspect.Signature:
-    """Return the signature of a function, also if its annotations contain undefined names."""
-    if sys.version_info >= (3, 14):
-        import annotationlib
-
-        return inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
-    return inspect.signature(function)
-
-
-def read_parameters(target: Callable[..., Any], hints: Mapping[str, Any]) -> tuple[Parameter, ...]:
-    """Return the parameters of a function, or of a class's constructor, from its type hints."""
-    if isinstance(target, type) and inspect.getattr_static(target, "__init__") is object.__init__:
-        return ()
-    found = []
-    for parameter in read_signature(target).parameters.values():
-        if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
-            continue
-        has_default = parameter.default is not parameter.empty
-        found.append(read_parameter(parameter.name, hints.get(parameter.name), has_default))
-    return tuple(found)
-
-
-def read_parameter(name: str, hint: Any, has_default: bool = False) -> Parameter:
-    """Read a parameter from its hint, without the `Annotated`, `| None`, `list`, `dict` and `Lazy` around the type."""
-    qualifier = None
-    if typing.get_origin(hint) is typing.Annotated:
-        hint, *extras = typing.get_args(hint)
-        qualifier = next((extra.name for extra in extras if isinstance(extra, Named)), None)
-    origin, arguments = typing.get_origin(hint), typing.get_args(hint)
-    if origin in (typing.Union, types.UnionType) and type(None) in arguments and len(arguments) == 2:
-        inner = next(argument for argument in arguments if argument is not type(None))
-        found = read_parameter(name, inner, has_default)
-        want = Multiplicity.OPTIONAL if found.want is Multiplicity.ONE else found.want  # lists may be empty already
-        return replace(found, want=want, qualifier=qualifier or found.qualifier)
-    if not arguments:  # `typing.List` has an origin, too
-        return Parameter(name, hint, Multiplicity.ONE, qualifier, has_default)
-    if origin in (list, Sequence, Iterable, Collection):
-        return Parameter(name, arguments[0], Multiplicity.LIST, qualifier, has_default)
-    if origin in (dict, Mapping) and arguments[0] is str:
-        return Parameter(name, arguments[1], Multiplicity.DICT, qualifier, has_default)
-    if origin is Lazy:
-        return Parameter(name, arguments[0], Multiplicity.LAZY, qualifier, has_default)
-    return Parameter(name, hint, Multiplicity.ONE, qualifier, has_default)
-
-
-def read_provided(target: Callable[..., Any], hints: Mapping[str, Any]) -> tuple[Any, FactoryKind]:
-    """Return the type that a factory function provides, and the kind of factory, from its type hints."""
-    provided = hints.get("return")
-    kind = FactoryKind.PLAIN
-    if inspect.isasyncgenfunction(target):
-        kind = FactoryKind.ASYNC_GENERATOR
-    elif inspect.isgeneratorfunction(target):
-        kind = FactoryKind.GENERATOR
-    elif inspect.iscoroutinefunction(target):
-        kind = FactoryKind.COROUTINE
-    if kind in (FactoryKind.GENERATOR, FactoryKind.ASYNC_GENERATOR) and typing.get_origin(provided) in _GENERATORS:
-        provided = typing.get_args(provided)[0]
-    return provided, kind
+def _takes_no_arguments(cls: type, name: str) -> bool:
+    """Return whether a class has a method that can be called without arguments, and is not a bean."""
+    method = getattr(cls, name, None)
+    if not callable(method) or isinstance(method, type) or mark_of(method, BeanMark) is not None:
+        return False
+    code = getattr(method, "__code__", None)
+    if code is None:
+        return True
+    required = code.co_argcount - len(method.__defaults__ or ()) + code.co_kwonlyargcount
+    is_static = isinstance(inspect.getattr_static(cls, name), staticmethod)
+    return bool(required - len(method.__kwdefaults__ or ()) <= (not is_static))
 
 
 def locate(target: object) -> Origin:
@@ -370,7 +268,9 @@ def type_name(provided: Any) -> str:
     """Return a type as written in code, without its module."""
     if isinstance(provided, type) and typing.get_origin(provided) is None:
         return provided.__qualname__
-    return str(provided).replace("typing.", "")
+    if isinstance(provided, typing.NewType | TypeVar):
+        return provided.__name__
+    return re.sub(r"\b(?:\w+\.|<locals>\.)+(?=\w)", "", str(provided))
 
 
 def _file_origin(filename: str, line: int) -> Origin:

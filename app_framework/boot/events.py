@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
+from app_framework.boot.autowiring.methods import read_event_type
 from app_framework.boot.decorators import ListenerMark, marked_attributes
-from app_framework.boot.definition import read_hints
 
 E = TypeVar("E")
 
@@ -71,7 +71,7 @@ class Events:
         """
         for name, mark in marked_attributes(type(component), ListenerMark):
             listener = find(name, mark) if find is not None else getattr(component, name)
-            self.listen(_event_type(getattr(type(component), name)), listener)
+            self.listen(read_event_type(type(component), name), listener)
 
     async def publish(self, event: object) -> None:
         """Call the listeners of an event and wait for each. An exception of a listener is raised to the publisher."""
@@ -83,13 +83,3 @@ class Events:
 
     def __repr__(self) -> str:
         return f"<Events {len(self._listeners)} listeners>"
-
-
-def _event_type(function: Callable[..., Any]) -> type:
-    """Return the event type of a listener: the type of its first parameter after ``self``."""
-    hints = read_hints(function)
-    parameters = [name for name in inspect.signature(function).parameters if name != "self"]
-    hint = hints.get(parameters[0]) if parameters else None
-    if not isinstance(hint, type):
-        raise TypeError(f"{function.__qualname__} must have a first parameter whose type is the event that it receives")
-    return hint

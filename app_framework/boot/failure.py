@@ -5,7 +5,6 @@ Analyzers are tried from the deepest cause outwards, those of starters before th
 
 from __future__ import annotations
 
-import inspect
 import sysconfig
 import traceback
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -15,7 +14,8 @@ from pathlib import Path
 from textwrap import indent
 from typing import TYPE_CHECKING, Any
 
-from app_framework.boot.definition import read_hints
+from app_framework.boot.autowiring.annotations import read_hints, read_signature
+from app_framework.boot.autowiring.forms import alternatives, class_of
 
 if TYPE_CHECKING:
     from app_framework.boot.config.environment import Environment
@@ -117,12 +117,10 @@ def raised_at(error: BaseException) -> str:
     return f"{Path(own[-1].filename).name}:{own[-1].lineno} ({own[-1].name})" if own else ""
 
 
-def error_type(analyzer: Analyzer) -> type[BaseException]:
-    """Return the type of error that an analyzer explains: that of its first parameter."""
-    parameters = list(inspect.signature(analyzer).parameters)
-    hints = read_hints(analyzer)
-    hint = hints.get(parameters[0], BaseException) if parameters else BaseException
-    return hint if isinstance(hint, type) else BaseException
+def error_types(analyzer: Analyzer) -> tuple[type, ...]:
+    """Return the types of error that an analyzer explains: those of its first parameter."""
+    hints = read_hints(analyzer, list(read_signature(analyzer).parameters)[:1])
+    return tuple(map(class_of, alternatives(next(iter(hints.values()), BaseException))))
 
 
 def _chain(error: BaseException) -> Iterator[BaseException]:
@@ -145,7 +143,7 @@ def _chain(error: BaseException) -> Iterator[BaseException]:
 def _analyze(analyzer: Analyzer, error: BaseException, environment: Environment | None) -> FailureAnalysis | None:
     """Return what an analyzer makes of an error. One that fails itself must not hide the error."""
     try:
-        if not isinstance(error, error_type(analyzer)):
+        if not isinstance(error, error_types(analyzer)):
             return None
         return analyzer(error, *_extras(analyzer, environment))
     except Exception:
@@ -155,7 +153,7 @@ def _analyze(analyzer: Analyzer, error: BaseException, environment: Environment 
 
 def _extras(analyzer: Analyzer, environment: Environment | None) -> Iterable[Any]:
     """Return the environment if the analyzer has a second parameter for it."""
-    return (environment,) if len(inspect.signature(analyzer).parameters) > 1 else ()
+    return (environment,) if len(read_signature(analyzer).parameters) > 1 else ()
 
 
 def _is_ours(filename: str) -> bool:

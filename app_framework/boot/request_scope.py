@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import weakref
 from collections.abc import Awaitable, Callable
 from functools import partial
 from types import TracebackType
@@ -16,12 +17,24 @@ from typing import Any, TypeVar
 
 from app_framework.boot.container import CURRENT_REQUEST, ComponentStore
 from app_framework.boot.deferred_calls import make_deferred
-from app_framework.boot.definition import Definition, FactoryKind, Multiplicity
+from app_framework.boot.definition import Definition, FactoryKind
 from app_framework.boot.wiring import Binding, Wiring
 from app_framework.uninterrupted import CancelledAfterSuccessError, in_thread
 
 T = TypeVar("T")
 Exit = Callable[[type[BaseException] | None, BaseException | None, TracebackType | None], Awaitable[object]]
+
+_LISTENING: contextvars.ContextVar[Callable[[], RequestScope | None]] = contextvars.ContextVar(
+    "scope whose components receive events", default=lambda: None
+)
+_CREATING = contextvars.ContextVar("inside the factory of a request's component", default=False)
+
+
+def listening_scope(name: str) -> RequestScope | None:
+    """Return the scope of the current request, if its component of this name can receive an event now."""
+    scope = _LISTENING.get()()
+    is_cyclic = scope is not None and name not in scope._made and _CREATING.get()  # it may need the publisher
+    return None if scope is None or scope._is_over or is_cyclic else scope
 
 
 class RequestScope:
@@ -66,9 +79,11 @@ class RequestScope:
         Components that it may look up with `Lazy` are created before it, because a look-up cannot wait.
         """
         found = {}
+        if self._store.wiring.request_listeners:
+            _LISTENING.set(weakref.ref(self))
         for name in binding.names:
             looked_up = self._store.wiring.looked_up.get(name, ())
-            if looked_up or binding.parameter.want is Multiplicity.LAZY:
+            if looked_up or binding.parameter.is_deferred:
                 CURRENT_REQUEST.set(self._made)
             for each in (*looked_up, name):
                 found[each] = await self._resolve(self._store.wiring.definitions[each])
@@ -135,7 +150,15 @@ class RequestScope:
             each: await self._resolve(self._store.wiring.definitions[each])
             for each in self._store.wiring.dependencies(definition.name)
         }
-        return await self._enter(definition, self._store.arguments(definition.name, needed.__getitem__))
+        before = _CREATING.get()
+        _CREATING.set(True)
+        try:
+            value = await self._enter(definition, self._store.arguments(definition.name, needed.__getitem__))
+        finally:
+            _CREATING.set(before)
+        if value is None:
+            self._store.report_none(definition)
+        return value
 
     async def _enter(self, definition: Definition, arguments: dict[str, Any]) -> Any:
         match definition.kind:

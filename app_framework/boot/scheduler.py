@@ -68,6 +68,7 @@ class ScheduledTask:
     runs: int = 0  # the number of runs on this node
     failures: int = 0  # the number of runs that failed or were found interrupted
     running: asyncio.Lock = field(default_factory=asyncio.Lock, repr=False)  # held by a run of a cluster's task
+    turn: asyncio.Lock = field(default_factory=asyncio.Lock, repr=False)  # shared by the schedules of one method
 
 
 class Scheduler(Lifecycle):
@@ -194,10 +195,10 @@ class Scheduler(Lifecycle):
         task.last_run, task.last_error = self._clock.now(), ""
         task.runs += 1
         try:
-            if inspect.iscoroutinefunction(task.run):
-                await task.run()
-            else:
-                await asyncio.to_thread(task.run)
+            async with task.turn:
+                answer = task.run() if inspect.iscoroutinefunction(task.run) else await asyncio.to_thread(task.run)
+                if inspect.isawaitable(answer):  # also that of an `async def` behind an ordinary decorator
+                    await answer
         except Exception as error:
             task.failures += 1
             task.last_error = error_text(error)

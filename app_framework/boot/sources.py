@@ -12,8 +12,18 @@ import types
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, get_origin
 
+from app_framework.boot.autowiring.annotations import (
+    UnresolvableHintError,
+    named_parameters,
+    read_constructor,
+    read_hints,
+)
+from app_framework.boot.autowiring.factories import adapt, by_keywords, is_disguised, kind_of, provided_type
+from app_framework.boot.autowiring.forms import NONE, unwrap_optional
+from app_framework.boot.autowiring.idle_marks import idle_marks_of_module
+from app_framework.boot.autowiring.parameters import Parameter, read_parameter
 from app_framework.boot.conditions import Condition
 from app_framework.boot.decorators import (
     BeanMark,
@@ -21,19 +31,11 @@ from app_framework.boot.decorators import (
     ConfigurationMark,
     FunctionMark,
     mark_of,
+    marked_attributes,
     snake_case,
 )
-from app_framework.boot.definition import (
-    Definition,
-    FactoryKind,
-    Parameter,
-    UnresolvableHintError,
-    describe,
-    locate,
-    read_hints,
-    read_parameters,
-    read_provided,
-)
+from app_framework.boot.definition import Definition, FactoryKind, describe, locate
+from app_framework.boot.injection import Named
 from app_framework.errors import UserError
 
 if TYPE_CHECKING:
@@ -57,13 +59,16 @@ class Candidate:
 
     definition: Definition
     conditions: tuple[Condition, ...] = ()  # its own conditions, without those of its configuration class
-    # A type hint that cannot be resolved, reported with all other mistakes.
-    problem: UnresolvableHintError | None = None
+    # A mistake in its declaration, reported with all others.
+    problem: UnresolvableHintError | InvalidSourceError | None = None
     # Whether the user chose the name, directly or as a function's name. Such a name must be unique.
     is_named: bool = False
     late: Condition | None = None  # while it matches, the component is created when it is first looked up
     complete: Callable[[], Candidate] | None = None  # reads the candidate again, and loads what its type hints name
     each: str | Callable[[Environment], Iterable[str]] = ""  # the section with one component for each entry
+    # Whether it is a bean in an unusual place, such as a static method. If it cannot be created and no other component
+    # requires it, the application starts without it, with a warning.
+    is_dispensable: bool = False
 
     def completed(self) -> Candidate:
         """Return the candidate with its type hints. What they name is loaded only now, because it is used."""
@@ -83,7 +88,7 @@ class Candidate:
 
 @dataclass(frozen=True, slots=True)
 class ConfigurationSource:
-    """A user's `@configuration` class: several beans with common conditions."""
+    """A user's class with `@bean` methods: several components with common conditions."""
 
     name: str
     target: type
@@ -92,13 +97,14 @@ class ConfigurationSource:
 
 
 def read_sources(
-    sources: Iterable[object], instance_types: Iterable[str] = ()
+    sources: Iterable[object], instance_types: Iterable[str], warnings: list[str]
 ) -> Iterator[Candidate | ConfigurationSource]:
     """Yield the candidates of the user's sources, in the given order.
 
     Args:
         sources: classes, `@bean` functions, modules, or ready-made instances.
         instance_types: types (``module:Class``) whose instances are used if a source module defines them.
+        warnings: receives a sentence for each mark in a module that has no effect.
 
     Raises:
         InvalidSourceError: when a source is none of these.
@@ -106,7 +112,7 @@ def read_sources(
     wanted = frozenset(instance_types)
     for source in sources:
         if isinstance(source, types.ModuleType):
-            yield from _read_module(source, wanted)
+            yield from _read_module(source, wanted, warnings)
         else:
             yield _read_source(source)
 
@@ -119,41 +125,35 @@ def read_beans(owner: type, owner_id: str | None = None) -> tuple[Candidate, ...
         owner_id: the id, if it is an auto-configuration. What its type hints name is loaded when a bean is used.
     """
     owner_name = f"{owner_id or snake_case(owner.__name__)}_configuration".replace("-", "_")
-    found = [_class_candidate(owner, ComponentMark(name=owner_name), owner_id)]
-    # A method of a subclass replaces the one that it overrides.
-    methods = {name: attribute for base in reversed(owner.__mro__) for name, attribute in vars(base).items()}
-    for attribute in methods.values():
-        mark = mark_of(attribute, BeanMark) if isinstance(attribute, types.FunctionType) else None
-        if mark is not None:
-            read = partial(_bean_candidate, attribute, mark, owner_id, configuration=owner)
-            found.append(read(bring=False, complete=read) if owner_id else read())
-    return tuple(found)
+    own = replace(mark_of(owner, ComponentMark) or ComponentMark(name=owner_name), conditions=())
+    return (_class_candidate(owner, own, owner_id), *_bean_methods(owner, owner, owner_id))
 
 
 def value_definition(name: str, value: object, provides: Any = None) -> Definition:
     """Return the definition of an existing instance."""
-    return Definition(
-        name=name,
-        provides=provides or type(value),
-        factory=lambda: value,
-        kind=FactoryKind.VALUE,
-        target=type(value),
-    )
+    definition = Definition(name, type(value), lambda: value, FactoryKind.VALUE, target=type(value))
+    provides = provides or getattr(value, "__dict__", {}).get("__orig_class__")
+    return _providing(definition, provides) if provides else definition
 
 
-def _read_module(module: types.ModuleType, instance_types: frozenset[str]) -> list[Candidate | ConfigurationSource]:
+def _read_module(
+    module: types.ModuleType, instance_types: frozenset[str], warnings: list[str]
+) -> list[Candidate | ConfigurationSource]:
     """Return the marked classes and functions of a module. For a package without any, search its submodules."""
-    found = list(_read_names(module, instance_types))
+    found = list(_read_names(module, instance_types, warnings))
     if not found and hasattr(module, "__path__"):
         for each in pkgutil.walk_packages(module.__path__, f"{module.__name__}."):
             if not each.name.endswith(".__main__"):  # importing it would run the program
-                found += _read_names(importlib.import_module(each.name), instance_types)
+                found += _read_names(importlib.import_module(each.name), instance_types, warnings)
         if not found:
             raise InvalidSourceError(module, "neither it nor a module below it has a component")
     return found
 
 
-def _read_names(module: types.ModuleType, instance_types: frozenset[str]) -> Iterator[Candidate | ConfigurationSource]:
+def _read_names(
+    module: types.ModuleType, instance_types: frozenset[str], warnings: list[str]
+) -> Iterator[Candidate | ConfigurationSource]:
+    warnings += idle_marks_of_module(module)
     for name, attribute in list(vars(module).items()):
         marked = any(mark_of(attribute, kind) for kind in (ComponentMark, ConfigurationMark, FunctionMark))
         if marked and getattr(attribute, "__module__", None) == module.__name__:
@@ -163,61 +163,122 @@ def _read_names(module: types.ModuleType, instance_types: frozenset[str]) -> Ite
 
 
 def _read_source(source: object) -> Candidate | ConfigurationSource:
-    if isinstance(source, type):
-        configuration = mark_of(source, ConfigurationMark)
-        if configuration is not None:
-            return ConfigurationSource(
-                snake_case(source.__name__), source, configuration.conditions, read_beans(source)
-            )
-        mark = mark_of(source, ComponentMark) or ComponentMark()
-        return _class_candidate(source, mark, None)
-    if isinstance(source, types.FunctionType):
-        if mark_of(source, FunctionMark) is not None:
+    cls = get_origin(source) or source
+    if isinstance(cls, type):
+        return _read_class(source, cls)
+    if isinstance(source, types.FunctionType) or (callable(source) and mark_of(source, BeanMark) is not None):
+        if isinstance(source, types.FunctionType) and mark_of(source, FunctionMark) is not None:
             return Candidate(value_definition(source.__name__, source))
         bean = mark_of(source, BeanMark)
         if bean is None:
             raise InvalidSourceError(source, "a function must be marked with @bean")
-        return _bean_candidate(source, bean, None, configuration=None)
+        return _bean_candidate(source, bean, None)
     if source is None or isinstance(source, str | int | float | dict | list | tuple):
         raise InvalidSourceError(source, "give classes, @bean functions, modules, or instances of your own classes")
     return Candidate(value_definition(snake_case(type(source).__name__), source))
 
 
-def _class_candidate(target: type, mark: ComponentMark, owner: str | None) -> Candidate:
-    hints, problem = _hints(target)
+def _read_class(source: Any, cls: type) -> Candidate | ConfigurationSource:
+    """Read a class, which may be given with type arguments: ``Repository[User]``."""
+    configuration = mark_of(cls, ConfigurationMark)
+    mark = mark_of(cls, ComponentMark) or ComponentMark()
+    if configuration is not None:
+        conditions = (*configuration.conditions, *mark.conditions)
+        return ConfigurationSource(snake_case(cls.__name__), cls, conditions, read_beans(cls))
+    candidate = _class_candidate(source, mark, None)
+    if not marked_attributes(cls, BeanMark):
+        return candidate
+    candidates = (replace(candidate, conditions=()), *_bean_methods(cls, candidate.definition.provides, None))
+    return ConfigurationSource(candidate.definition.name, cls, mark.conditions, candidates)
+
+
+def _class_candidate(source: Any, mark: ComponentMark, owner: str | None) -> Candidate:
+    cls, problem = get_origin(source) or source, None
+    try:
+        parameters, hints = read_constructor(source)
+    except UnresolvableHintError as error:
+        parameters, hints, problem = [], {}, error
     definition = Definition(
-        name=mark.name or snake_case(target.__name__),
-        provides=mark.provides or target,
-        factory=target,
+        name=mark.name or snake_case(cls.__name__),
+        provides=source,
+        factory=by_keywords(cls, parameters),
         kind=FactoryKind.PLAIN,
-        parameters=() if problem else read_parameters(target, hints),
-        target=target,
+        parameters=_parameters(parameters, hints),
+        target=cls,
         owner=owner,
         primary=mark.primary,
         order=mark.order,
         scope=mark.scope,
     )
+    definition = _providing(definition, mark.provides) if mark.provides else definition
     return Candidate(definition, mark.conditions, problem, is_named=mark.name is not None)
+
+
+def _bean_methods(cls: type, provided: Any, owner_id: str | None) -> Iterator[Candidate]:
+    """Yield the beans of a class. A method of a subclass replaces the one that it overrides."""
+    is_configuration = owner_id is not None or mark_of(cls, ConfigurationMark) is not None
+    methods = {name: attribute for base in reversed(cls.__mro__[:-1]) for name, attribute in vars(base).items()}
+    for name, attribute in methods.items():
+        mark = mark_of(attribute, BeanMark)
+        if mark is None:
+            continue
+        is_bound = isinstance(attribute, staticmethod | classmethod)
+        function = getattr(cls, name) if is_bound else attribute
+        read = partial(_bean_candidate, function, mark, owner_id, cls, None if is_bound else provided)
+        if owner_id is not None:
+            yield read(bring=False, complete=read)
+        elif is_configuration and isinstance(attribute, types.FunctionType):
+            yield read()
+        else:
+            yield _dispensable(read, function)
+
+
+def _dispensable(read: Callable[[], Candidate], function: Callable[..., Any]) -> Candidate:
+    try:
+        candidate = read()
+    except InvalidSourceError as error:
+        invalid = Definition(function.__name__, object, function, FactoryKind.PLAIN, target=function)
+        candidate = Candidate(invalid, problem=error)
+    return replace(candidate, definition=replace(candidate.definition, fallback=True), is_dispensable=True)
 
 
 def _bean_candidate(
     function: Callable[..., Any],
     mark: BeanMark,
     owner: str | None,
-    configuration: type | None,
+    cls: type | None = None,
+    receiver: Any = None,
     *,
     bring: bool = True,
     complete: Callable[[], Candidate] | None = None,
 ) -> Candidate:
-    """Return the candidate for a bean function. A method's ``self`` is its configuration class, which is injected."""
-    hints, problem = _hints(function, bring=bring)
-    parameters = () if problem else read_parameters(function, hints)
-    if configuration is not None and parameters:
-        parameters = (Parameter(parameters[0].name, configuration), *parameters[1:])
-    provided, kind = (None, FactoryKind.PLAIN) if problem else read_provided(function, hints)
-    if mark.provides is None and not problem and (provided is None or provided is type(None)):
+    """Return the candidate for a bean function.
+
+    Args:
+        function: the function or method.
+        mark: its mark.
+        owner: the id of its auto-configuration.
+        cls: the class of which it is a method.
+        receiver: the type of the component that is injected for ``self``; None if it has no such parameter.
+        bring: whether to load the classes that its hints name.
+        complete: reads the candidate again, with those classes.
+    """
+    kind, problem = kind_of(function), None
+    signature: list[inspect.Parameter] = []
+    try:
+        hints = read_hints(function, ["return"], cls, bring=bring)  # it is the first to fail if a starter is off
+        signature = named_parameters(function)
+        injected = signature[1:] if receiver is not None else signature
+        hints |= read_hints(function, (each.name for each in injected), cls, bring=bring)
+    except UnresolvableHintError as error:
+        hints, problem = {}, error
+    parameters = () if problem else _parameters(injected, hints)
+    if receiver is not None and signature and not problem:
+        parameters = (Parameter(signature[0].name, receiver, made_by=cls), *parameters)
+    provided = provided_type(hints.get("return"), kind)
+    if mark.provides is None and not problem and (provided is None or provided is NONE):
         raise InvalidSourceError(function, "a @bean must say what it makes: give it a return annotation")
-    if mark.background and not (inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)):
+    if mark.background and kind not in (FactoryKind.COROUTINE, FactoryKind.ASYNC_GENERATOR):
         raise InvalidSourceError(function, "only an `async def` can be made in the background")
     if mark.each and not problem and "name" not in [each.name for each in parameters]:
         raise InvalidSourceError(function, "a @bean with `each` needs a parameter `name: str` for the entry's name")
@@ -226,26 +287,38 @@ def _bean_candidate(
     definition = Definition(
         name=mark.name or function.__name__,
         provides=mark.provides or provided or object,
-        factory=function,
+        factory=adapt(function, signature, kind),
         kind=kind,
         parameters=parameters,
-        target=function,
+        target=getattr(function, "__func__", function),
         owner=owner,
         primary=mark.primary,
         order=mark.order,
         scope=mark.scope,
         background=mark.background,
+        fallback=is_disguised(function) and kind is not FactoryKind.COROUTINE and mark.provides is None,
     )
+    if not isinstance(definition.provides, type):
+        definition = _providing(definition, definition.provides)
     return Candidate(
         definition, mark.conditions, problem, is_named=True, late=mark.late, complete=complete, each=mark.each
     )
 
 
-def _hints(target: Callable[..., Any], *, bring: bool = True) -> tuple[dict[str, Any], UnresolvableHintError | None]:
-    try:
-        return read_hints(target, bring=bring), None
-    except UnresolvableHintError as error:
-        return {}, error
+def _providing(definition: Definition, hint: Any) -> Definition:
+    """Return a definition that provides the type behind a hint, with the name and the labels around that type."""
+    provides, labels, is_optional = unwrap_optional(hint)
+    return replace(
+        definition,
+        provides=provides,
+        qualifier=next((each.name for each in labels if isinstance(each, Named)), ""),
+        labels=labels,
+        is_optional=is_optional,
+    )
+
+
+def _parameters(parameters: Iterable[inspect.Parameter], hints: dict[str, Any]) -> tuple[Parameter, ...]:
+    return tuple(read_parameter(each.name, hints.get(each.name), each.default is not each.empty) for each in parameters)
 
 
 def _type_names(cls: type) -> set[str]:

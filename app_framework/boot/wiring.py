@@ -8,30 +8,33 @@ from __future__ import annotations
 import contextlib
 import types
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from app_framework.boot.assembly import Assembly, Requirement
-from app_framework.boot.definition import (
-    Definition,
-    Definitions,
-    Multiplicity,
-    Parameter,
-    UnresolvableHintError,
-    read_hints,
-    read_provided,
-    type_name,
-)
+from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_hints
+from app_framework.boot.autowiring.diagnosis import find_flaw, find_gaps, near_misses
+from app_framework.boot.autowiring.factories import kind_of, provided_type
+from app_framework.boot.autowiring.matching import compare
+from app_framework.boot.autowiring.parameters import Parameter
+from app_framework.boot.autowiring.selection import Selection, select
+from app_framework.boot.decorators import ListenerMark, marked_attributes
+from app_framework.boot.definition import Definition, Definitions, type_name
+from app_framework.boot.events import Events
 from app_framework.boot.report import ConditionReport, ReportEntry
 from app_framework.boot.wiring_problems import (
     Ambiguous,
     Cycle,
     Missing,
+    UnusableHint,
     WiderScope,
     WiringError,
     WiringProblem,
+    describe_problem,
 )
 from app_framework.errors import FrameworkError, did_you_mean
+
+_CONTEXT = "app_framework.boot.context:ApplicationContext"
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,14 +62,13 @@ class Wiring:
     # By component, the request-scoped ones that it may look up with `Lazy`, directly or through others. Those that look
     # up fewer come first, so that a transaction exists before the components that use it while they are created.
     looked_up: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    request_listeners: tuple[str, ...] = ()  # the request-scoped components that have listeners
+    warnings: tuple[str, ...] = ()  # hints and marks that do not do what they seem to do
 
     def dependencies(self, name: str) -> tuple[str, ...]:
         """Return the names of the components that a component is created from, without lazy ones."""
         return tuple(
-            needed
-            for binding in self.bindings[name]
-            if binding.parameter.want is not Multiplicity.LAZY
-            for needed in binding.names
+            needed for binding in self.bindings[name] if not binding.parameter.is_deferred for needed in binding.names
         )
 
     def dependents(self, name: str) -> tuple[str, ...]:
@@ -80,20 +82,89 @@ def wire(assembly: Assembly) -> Wiring:
     Raises:
         WiringError: with every mistake in the graph.
     """
-    problems: list[WiringProblem] = list(assembly.problems)
-    matcher = _Matcher(assembly.definitions, assembly.report)
-    bindings = {name: matcher.bind(definition) for name, definition in assembly.definitions.items()}
-    for requirement in assembly.requirements:
-        matcher.require(requirement)
-    problems += matcher.problems
-    wiring = Wiring(assembly.definitions, bindings, ())
-    problems += _wider_scopes(wiring)
-    order, cycles = _creation_order(wiring)
-    order = _background_early(wiring, order)
-    problems += cycles
+    wiring, problems = _connect(assembly)
+    if problems and assembly.dispensable:
+        wiring, problems = _connect_without_broken_beans(assembly, problems) or (wiring, problems)
     if problems:
         raise WiringError(problems)
-    return Wiring(assembly.definitions, bindings, order, _looked_up(wiring))
+    return wiring
+
+
+def _connect(assembly: Assembly) -> tuple[Wiring, list[WiringProblem]]:
+    """Return the component graph with its mistakes."""
+    definitions = assembly.definitions
+    matcher = _Matcher(definitions, assembly.report)
+    selections = {name: matcher.bind(definition) for name, definition in definitions.items()}
+    for requirement in assembly.requirements:
+        matcher.require(requirement)
+    while True:
+        bindings = {name: tuple(map(binding_of, found)) for name, found in selections.items()}
+        wiring = Wiring(definitions, bindings, ())
+        order, cycles = _creation_order(wiring)
+        if not any(_open_cycle(each, selections) for each in cycles):
+            break
+    problems: list[WiringProblem] = [*assembly.problems, *matcher.problems, *_wider_scopes(wiring), *cycles]
+    short_lived = (each for each in definitions.values() if each.scope != "application")
+    listeners = tuple(each.name for each in short_lived if marked_attributes(each.provided_class, ListenerMark))
+    return Wiring(
+        definitions,
+        bindings,
+        _background_early(wiring, order),
+        _looked_up(wiring, has_request_listeners=bool(listeners)),
+        listeners,
+        tuple(dict.fromkeys((*assembly.warnings, *matcher.warnings()))),
+    ), problems
+
+
+def _connect_without_broken_beans(
+    assembly: Assembly, problems: list[WiringProblem]
+) -> tuple[Wiring, list[WiringProblem]] | None:
+    """Remove the dispensable beans that have mistakes. Return None if the rest does not work without them."""
+    rest = replace(assembly, definitions=assembly.definitions.copy(), warnings=list(assembly.warnings))
+    while problems:
+        broken = {
+            each: problem for problem in problems for each in _affected(problem) if each.target in assembly.dispensable
+        }
+        if not broken:
+            return None
+        rest.definitions.reset(each for each in rest.definitions.values() if each not in broken)
+        rest.requirements = [each for each in rest.requirements if each.component not in broken]
+        rest.warnings += [
+            f"the @bean {each.name!r} is left out: {describe_problem(why)}" for each, why in broken.items()
+        ]
+        wiring, problems = _connect(rest)
+    assembly.definitions.reset(rest.definitions.values())
+    assembly.requirements = rest.requirements
+    return wiring, problems
+
+
+def _affected(problem: WiringProblem) -> tuple[Definition, ...]:
+    """Return the components that cannot be created because of a problem."""
+    match problem:
+        case Cycle():
+            return problem.definitions
+        case WiderScope():
+            return (problem.asker,)
+        case Missing() | Ambiguous() | UnusableHint() if problem.component is not None:
+            return (problem.component,)
+    return ()
+
+
+def _open_cycle(cycle: Cycle, selections: Mapping[str, Sequence[Selection]]) -> bool:
+    """Remove one dispensable dependency from a cycle, and return whether it had one."""
+    ring = cycle.definitions
+    for asker, needed in zip(ring, (*ring[1:], ring[0]), strict=True):
+        links = [each for each in selections[asker.name] if needed in each.found and not each.parameter.is_deferred]
+        if all(each.is_dispensable(needed) for each in links):
+            for each in links:
+                each.leave_out(needed, f"because they need each other. Use Lazy[{type_name(each.parameter.type)}]")
+            return True
+    return False
+
+
+def binding_of(selection: Selection) -> Binding:
+    """Return the binding for a selection. An ambiguous one has no components."""
+    return Binding(selection.parameter, () if selection.is_ambiguous else tuple(each.name for each in selection.found))
 
 
 class NoSuchComponentError(FrameworkError):
@@ -104,13 +175,17 @@ class NoSuchComponentError(FrameworkError):
         name: the requested name; None if there was none.
         candidates: the names of components that provide the type.
         near: names that were probably meant.
+        notes: sentences about the hint, and about components that look as if they fit.
     """
 
-    def __init__(self, wanted: Any, name: str | None, candidates: Sequence[str], near: Sequence[str]) -> None:
+    def __init__(
+        self, wanted: Any, name: str | None, candidates: Sequence[str], near: Sequence[str], notes: Sequence[str] = ()
+    ) -> None:
         self.wanted = wanted
         self.name = name
         self.candidates = tuple(candidates)
         self.near = tuple(near)
+        self.notes = tuple(notes)
         super().__init__(wanted, name)
 
     def __str__(self) -> str:
@@ -118,7 +193,8 @@ class NoSuchComponentError(FrameworkError):
             names = ", ".join(self.candidates)
             return f"several components provide {type_name(self.wanted)}: {names}. Request one by its name"
         called = f" called {self.name!r}" if self.name else ""
-        return f"no component provides {type_name(self.wanted)}{called}. {did_you_mean(self.near)}".rstrip(" .")
+        advice = ". ".join(self.notes) or did_you_mean(self.near)
+        return f"no component provides {type_name(self.wanted)}{called}. {advice}".rstrip(" .")
 
 
 class _Matcher:
@@ -127,46 +203,69 @@ class _Matcher:
     def __init__(self, definitions: Definitions, report: ConditionReport) -> None:
         self._definitions = definitions
         self._report = report
+        self._selections: list[tuple[Selection, str, Callable[[], str]]] = []
         self.problems: list[WiringProblem] = []
 
-    def bind(self, definition: Definition) -> tuple[Binding, ...]:
-        """Return the bindings of a component's parameters."""
-        asker = f"component {definition.name!r}"
-        return tuple(
-            Binding(parameter, self._match(parameter, asker, lambda: str(definition.origin), definition))
+    def bind(self, definition: Definition) -> list[Selection]:
+        """Return the components for each parameter of a component."""
+        asker, in_request = f"component {definition.name!r}", definition.scope != "application"
+        return [
+            self._match(parameter, asker, lambda: str(definition.origin), definition, in_request)
             for parameter in definition.parameters
-        )
+        ]
 
     def require(self, requirement: Requirement) -> None:
         """Check that a requirement from outside of the graph is satisfied, as if it were a component's parameter."""
-        parameter, component = requirement.parameter, requirement.component
-        names = self._match(parameter, requirement.asker, lambda: requirement.place, None)
+        component = requirement.component
+        in_request = component is None or component.scope != "application"
+        found = self._match(requirement.parameter, requirement.asker, lambda: requirement.place, None, in_request)
         if component is not None:
-            self.problems += _wider(component, Binding(parameter, names), self._definitions)
+            self.problems += _wider(component, binding_of(found), self._definitions)
+
+    def warnings(self) -> list[str]:
+        """Return the warnings about all parameters."""
+        return [
+            f"parameter {selection.parameter.name!r} of {asker} ({place()}) {warning}"
+            for selection, asker, place in self._selections
+            for warning in selection.warnings
+        ]
 
     def _match(
-        self, parameter: Parameter, asker: str, place: Callable[[], str], definition: Definition | None
-    ) -> tuple[str, ...]:
-        found = self._definitions.matching(parameter, definition)
-        if len(found) > 1 and not parameter.is_many:
-            self.problems.append(Ambiguous(asker, place(), parameter.name, parameter.type, found))
-            return ()
-        if not found and parameter.is_required:
-            self.problems.append(self._missing(parameter, asker, place()))
-        return tuple(each.name for each in found)
+        self, parameter: Parameter, asker: str, place: Callable[[], str], component: Definition | None, in_request: bool
+    ) -> Selection:
+        selection = select(self._definitions, parameter, component, in_request=in_request)
+        self._selections.append((selection, asker, place))
+        chosen = selection.parameter
+        if selection.is_ambiguous:
+            candidates = tuple(selection.found)
+            self.problems.append(Ambiguous(asker, place(), chosen.name, chosen.type, candidates, component))
+        elif flaw := find_flaw(selection, self._definitions):
+            selection.found.clear()
+            if parameter.has_default:
+                selection.warnings.append(f"keeps its default: {flaw}")
+            else:
+                hint = (parameter.whole or parameter).type
+                self.problems.append(UnusableHint(asker, place(), parameter.name, hint, flaw, component))
+        elif not selection.found and chosen.is_required:
+            self.problems.append(self._missing(chosen, asker, place(), component))
+        elif not chosen.is_required:
+            selection.warnings += find_gaps(selection, self._definitions, component)
+        return selection
 
-    def _missing(self, parameter: Parameter, asker: str, place: str) -> Missing:
-        ruled_out = tuple(entry for entry in self._report.negative if _would_provide(entry, parameter.type))
-        names = tuple(each.selector for each in self._definitions.providing(parameter.type))
-        return Missing(asker, place, parameter.name, parameter.type, parameter.qualifier, ruled_out, names)
+    def _missing(self, parameter: Parameter, asker: str, place: str, component: Definition | None) -> Missing:
+        wanted = parameter.type
+        ruled_out = tuple(entry for entry in self._report.negative if _would_provide(entry, wanted))
+        names = tuple(each.selector for each in self._definitions.providing(wanted))
+        near = tuple(near_misses(parameter, self._definitions, component))
+        return Missing(asker, place, parameter.name, wanted, parameter.qualifier, ruled_out, names, near, component)
 
 
 def _would_provide(entry: ReportEntry, wanted: Any) -> bool:
     provided = entry.provides
     if provided is object and isinstance(entry.target, types.FunctionType):  # its class is not loaded yet
         with contextlib.suppress(UnresolvableHintError):
-            provided, _ = read_provided(entry.target, read_hints(entry.target))
-    return provided == wanted or (isinstance(provided, type) and wanted in provided.__mro__)
+            provided = provided_type(read_hints(entry.target, ["return"]).get("return"), kind_of(entry.target))
+    return provided is not None and bool(compare(provided, wanted))
 
 
 def _wider_scopes(wiring: Wiring) -> list[WiringProblem]:
@@ -181,22 +280,30 @@ def _wider_scopes(wiring: Wiring) -> list[WiringProblem]:
 
 def _wider(asker: Definition, binding: Binding, definitions: Mapping[str, Definition]) -> list[WiderScope]:
     """Return the request-scoped components that one of the application would receive. `Lazy` look-ups are allowed."""
-    if asker.scope == "request" or binding.parameter.want is Multiplicity.LAZY:
+    if asker.scope == "request" or binding.parameter.is_deferred:
         return []
     needed = [definitions[name] for name in binding.names]
     return [WiderScope(asker, binding.parameter.name, each) for each in needed if each.scope == "request"]
 
 
-def _looked_up(wiring: Wiring) -> dict[str, tuple[str, ...]]:
-    """Return the request-scoped components that each component may look up."""
+def _looked_up(wiring: Wiring, *, has_request_listeners: bool) -> dict[str, tuple[str, ...]]:
+    """Return the request-scoped components that each component may look up.
+
+    If such components have listeners, each component that may publish events has an entry, even an empty one. The scope
+    of the request is then open when it publishes.
+    """
     lazily = {
-        name: [
-            needed for binding in bindings if binding.parameter.want is Multiplicity.LAZY for needed in binding.names
-        ]
+        name: [needed for binding in bindings if binding.parameter.is_deferred for needed in binding.names]
         for name, bindings in wiring.bindings.items()
     }
-    if not any(wiring.definitions[name].scope == "request" for names in lazily.values() for name in names):
+    is_looked_up = any(wiring.definitions[name].scope == "request" for names in lazily.values() for name in names)
+    if not (is_looked_up or has_request_listeners):
         return {}
+    publishers = {
+        name
+        for name, each in wiring.definitions.items()
+        if has_request_listeners and (each.provides is Events or each.satisfies(_CONTEXT))
+    }
     found = {}
     for start in wiring.definitions:
         reached, waiting = {start: None}, [start]
@@ -205,12 +312,13 @@ def _looked_up(wiring: Wiring) -> dict[str, tuple[str, ...]]:
             new = [each for each in (*wiring.dependencies(name), *lazily[name]) if each not in reached]
             reached |= dict.fromkeys(new)
             waiting += new
-        if names := [name for name in reached if name != start and wiring.definitions[name].scope == "request"]:
+        names = [name for name in reached if name != start and wiring.definitions[name].scope == "request"]
+        if names or not publishers.isdisjoint(reached):
             found[start] = tuple(names)
     return {start: tuple(sorted(names, key=lambda each: len(found.get(each, ())))) for start, names in found.items()}
 
 
-def _creation_order(wiring: Wiring) -> tuple[tuple[str, ...], list[WiringProblem]]:
+def _creation_order(wiring: Wiring) -> tuple[tuple[str, ...], list[Cycle]]:
     """Return the order of creation, and the cycles. It follows the order of definition, so every start is the same."""
     ordered: dict[str, None] = {}
     cycles: dict[frozenset[str], Cycle] = {}

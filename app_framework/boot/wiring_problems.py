@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-import builtins
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from app_framework.boot.assembly import DuplicateName
+from app_framework.boot.assembly import InvalidMethod
+from app_framework.boot.autowiring.annotations import UnresolvableHintError
+from app_framework.boot.autowiring.forms import is_plain_value
+from app_framework.boot.autowiring.names import DuplicateName
 from app_framework.boot.config.shape import KNOWN_STARTERS
-from app_framework.boot.definition import Definition, UnresolvableHintError, describe, locate, type_name
+from app_framework.boot.definition import Definition, describe, locate, type_name
 from app_framework.boot.report import ReportEntry
 from app_framework.boot.sources import InvalidSourceError
 from app_framework.errors import FrameworkError
@@ -27,6 +29,20 @@ class Missing:
     qualifier: str | None
     ruled_out: tuple[ReportEntry, ...]
     names: tuple[str, ...] = ()
+    near_misses: tuple[str, ...] = ()  # the components that look as if they fit, each with the cure
+    component: Definition | None = None  # the component that has the parameter
+
+
+@dataclass(frozen=True, slots=True)
+class UnusableHint:
+    """A parameter has a type hint that does not say which components it is to receive."""
+
+    asker: str
+    place: str
+    parameter: str
+    type: Any
+    flaw: str  # the reason and the cure, as two sentences
+    component: Definition | None = None  # the component that has the parameter
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +54,7 @@ class Ambiguous:
     parameter: str
     type: Any
     candidates: tuple[Definition, ...]
+    component: Definition | None = None  # the component that has the parameter
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +73,17 @@ class WiderScope:
     needed: Definition
 
 
-WiringProblem = Missing | Ambiguous | Cycle | WiderScope | DuplicateName | UnresolvableHintError | InvalidSourceError
+WiringProblem = (
+    Missing
+    | UnusableHint
+    | Ambiguous
+    | Cycle
+    | WiderScope
+    | DuplicateName
+    | UnresolvableHintError
+    | InvalidSourceError
+    | InvalidMethod
+)
 
 
 class WiringError(FrameworkError):
@@ -75,6 +102,10 @@ def describe_problem(problem: WiringProblem) -> str:
     match problem:
         case Missing():
             return _describe_missing(problem)
+        case UnusableHint():
+            return f"{_requirement_text(problem)}, which cannot be wired: {problem.flaw.rpartition('. ')[0]}."
+        case InvalidMethod():
+            return f"{problem.place}: {problem.error}."
         case Ambiguous():
             lines = [f"{_requirement_text(problem)}, and {len(problem.candidates)} components provide it:"]
             lines += [f"  - {each.selector!r}  {each.origin}{_offered_by(each.owner)}" for each in problem.candidates]
@@ -96,7 +127,7 @@ def describe_problem(problem: WiringProblem) -> str:
         case UnresolvableHintError():
             return (
                 f"{describe(problem.target)} ({locate(problem.target)}) has a type hint that cannot be resolved at "
-                f"run time: {problem.name!r} is not defined there."
+                f"run time: {problem.reason}."
             )
         case InvalidSourceError():
             return str(problem)
@@ -107,6 +138,17 @@ def advise(problem: WiringProblem) -> str:
     match problem:
         case Missing():
             return _advise_missing(problem)
+        case UnusableHint():
+            return f"{problem.flaw.rpartition('. ')[2]}."
+        case InvalidMethod():
+            error = problem.error
+            return (
+                advise(error)
+                if isinstance(error, UnresolvableHintError)
+                else "Name the class of the event, or a union of such classes."
+            )
+        case UnresolvableHintError() if not problem.name:
+            return "Correct the type hint, so that Python can evaluate it."
         case Ambiguous():
             selectors = [f"{each.selector!r}" for each in problem.candidates]
             return (
@@ -135,6 +177,7 @@ def _describe_missing(problem: Missing) -> str:
         lines = [f"{_requirement_text(problem)} by the name {problem.qualifier!r}, and there is none of that name."]
         if problem.names:
             lines.append(f"  Components of that type: {', '.join(problem.names)}")
+    lines += [f"  {each}." for each in problem.near_misses]
     if problem.ruled_out:
         lines.append("  These would have provided it:")
         lines += [f"    - {entry.subject}  did not match: {entry.reason}" for entry in problem.ruled_out]
@@ -149,6 +192,8 @@ def _advise_missing(problem: Missing) -> str:
             f"or give parameter {problem.parameter!r} a type hint of your own, or a default."
         )
     remedies = [remedy for entry in problem.ruled_out for remedy in entry.remedies]
+    if problem.near_misses:
+        remedies.append(f"let the component above declare that it is a {name}")
     if problem.qualifier and problem.names:
         remedies.append(f"use one of the names that exist: {', '.join(problem.names)}")
     starter = KNOWN_STARTERS.get(_section_of(problem.type))
@@ -166,7 +211,7 @@ def _section_of(wanted: Any) -> str:
     return {"olap": "schemas", "web": "server"}.get(package_name, package_name) if package == "app_framework" else ""
 
 
-def _requirement_text(problem: Missing | Ambiguous) -> str:
+def _requirement_text(problem: Missing | Ambiguous | UnusableHint) -> str:
     parameter = f" (parameter {problem.parameter!r})" if problem.parameter else ""
     return f"{problem.asker} ({problem.place}) requires {written(problem.type)}{parameter}"
 
@@ -183,11 +228,6 @@ def _draw_cycle(problem: Cycle) -> str:
             lines.append("  ↑     ↓")
         lines.append(f"  |  {name}")
     return "\n".join([*lines, "  └─────┘"])
-
-
-def is_plain_value(wanted: Any) -> bool:
-    """Return whether values of a type are configured rather than injected, such as ``str``, ``int`` or ``None``."""
-    return wanted is None or wanted is Any or getattr(builtins, getattr(wanted, "__name__", ""), None) is wanted
 
 
 def written(parameter_type: Any) -> str:

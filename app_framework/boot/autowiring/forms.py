@@ -15,7 +15,8 @@ NONE = type(None)
 DEPTH_MAX = 24
 """The number of levels to which a type is read. An alias may refer to itself."""
 
-_COLLECTION_MODULES = ("builtins", "collections", "collections.abc")
+STANDARD_MODULES = ("builtins", "collections", "collections.abc")
+"""The modules of the collections of the standard library."""
 
 
 def unwrap(hint: Any) -> tuple[Any, tuple[object, ...]]:
@@ -90,10 +91,10 @@ def class_of(hint: Any) -> type:
 
 def is_collection(hint: Any) -> bool:
     """Return whether a type is a collection of the standard library with arguments, such as ``list[str]``."""
-    origin = get_origin(hint)
+    origin = None if isinstance(hint, type) else get_origin(hint)
     return (
         isinstance(origin, type)
-        and origin.__module__ in _COLLECTION_MODULES
+        and origin.__module__ in STANDARD_MODULES
         and issubclass(origin, collections.abc.Iterable | collections.abc.AsyncIterable)
     )
 
@@ -102,7 +103,7 @@ def is_plain_value(hint: Any) -> bool:
     """Return whether values of a type are configured rather than injected, such as ``str``, ``int`` or ``None``."""
     if hint is None or hint is Any or get_origin(hint) is Literal:
         return True
-    if is_union(hint):
+    if not isinstance(hint, type) and is_union(hint):
         return all(is_plain_value(unwrap(each)[0]) for each in get_args(hint) if each is not NONE)
     return getattr(builtins, getattr(hint, "__name__", ""), None) is hint
 

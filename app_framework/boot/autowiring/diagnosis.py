@@ -1,0 +1,160 @@
+"""Explains why a parameter receives nothing: its hint cannot be wired, or a component only looks as if it fits."""
+
+from __future__ import annotations
+
+import inspect
+import typing
+from collections.abc import Iterator
+from typing import Any, NewType, TypeVar, get_args, get_origin
+
+from app_framework.boot.autowiring.annotations import read_annotations
+from app_framework.boot.autowiring.forms import (
+    class_of,
+    generic_bases,
+    is_collection,
+    is_plain_value,
+    parts_of,
+    quoted_name,
+)
+from app_framework.boot.autowiring.matching import compare, limits_of
+from app_framework.boot.autowiring.parameters import Parameter
+from app_framework.boot.autowiring.selection import Selection
+from app_framework.boot.definition import Definition, Definitions, is_ours, type_name
+from app_framework.boot.injection import Lazy, Named
+
+_COLLECTIONS = "Components are collected in list[T], tuple[T, ...], set[T] or dict[str, T]"
+
+
+def find_flaw(selection: Selection, definitions: Definitions) -> str:
+    """Return why the hint of a parameter cannot be wired, with the cure. It is empty for a hint that can."""
+    parameter = selection.parameter
+    wanted = parameter.type
+    if selection.found:
+        unhashable = [each for each in selection.found if each.provided_class.__hash__ is None]
+        if unhashable and parameter.collection in (set, frozenset) and not parameter.has_lazy_items:
+            return f"{unhashable[0].name!r} is not hashable, so it cannot be in a set. Use a list or a tuple"
+        return ""
+    if wanted is None or (isinstance(wanted, type) and wanted is not Any and wanted is not Lazy):
+        return ""
+    if (name := next(filter(None, map(quoted_name, parts_of(wanted))), None)) and ":" not in name:
+        return f"{name!r} is not defined at run time. Import it outside of `if TYPE_CHECKING:`, and do not quote it"
+    for member in parameter.types[: -1 if parameter.whole else None]:
+        if flaw := _flaw_of(member, parameter, definitions):
+            return flaw
+    return ""
+
+
+def _flaw_of(wanted: Any, parameter: Parameter, definitions: Definitions) -> str:
+    if wanted is Any or (isinstance(wanted, TypeVar) and not limits_of(wanted)):
+        is_silent = not (parameter.has_default or parameter.is_required)
+        return f"{type_name(wanted)} does not say which components are meant. Name a class" if is_silent else ""
+    if wanted is Lazy:
+        return "Lazy does not say which component is meant. Write Lazy[T]"
+    if is_collection(wanted) or get_origin(wanted) is Lazy:
+        inner = [
+            each for each in list(parts_of(wanted))[1:] if not is_plain_value(each) and definitions.providing(each)
+        ]
+        return f"no bean returns {type_name(wanted)}. {_COLLECTIONS}, and T is {type_name(inner[0])}" if inner else ""
+    is_type = isinstance(wanted, type | NewType | TypeVar | str) or type(wanted).__module__.startswith("typing")
+    return "" if is_type or get_origin(wanted) is not None else f"{wanted!r} is not a type. Name a class"
+
+
+def find_gaps(selection: Selection, definitions: Definitions, asker: Definition | None) -> Iterator[str]:
+    """Yield the warnings for a parameter that may do without components, and lacks one that it seems to ask for."""
+    parameter = selection.parameter
+    if parameter.is_many or not selection.found:
+        for each in near_misses(parameter, definitions, asker, is_certain=True):
+            yield f"does not receive a component that looks as if it fits: {each}"
+    if parameter.whole is None or selection.found:
+        return
+    if any(isinstance(each, Named) for each in parameter.labels) and (others := definitions.providing(parameter.type)):
+        yield f"is empty, because none of these has the name: {', '.join(each.selector for each in others)}"
+    elif not parameter.has_default and all(
+        is_plain_value(each) or is_collection(each) for each in parts_of(parameter.type)
+    ):
+        yield (
+            f"is empty, because no bean returns {type_name(parameter.whole.type)}. "
+            "Define one, or configure the values in a ConfigProperties class"
+        )
+
+
+def near_misses(
+    parameter: Parameter, definitions: Definitions, asker: Definition | None = None, *, is_certain: bool = False
+) -> Iterator[str]:
+    """Yield the application's components that look as if they fit a parameter, each with the way to make it fit.
+
+    Args:
+        parameter: the parameter.
+        definitions: all components.
+        asker: the component that has the parameter.
+        is_certain: whether to leave out those that may well be meant for other parameters.
+    """
+    for wanted in parameter.types[: -1 if parameter.whole else None]:
+        if is_plain_value(wanted) or isinstance(wanted, str):
+            continue
+        for each in definitions.values():
+            if each.owner or each is asker or is_ours(each) or each.satisfies(wanted):
+                continue
+            cure = _undeclared(each, wanted) or _wrapped(each, wanted)
+            if cure or (not is_certain and (cure := _different(each, wanted))):
+                yield f"{each.name!r} ({each.origin}) {cure}"
+
+
+def _undeclared(component: Definition, wanted: Any) -> str:
+    """Explain a component that fulfils a protocol or an abstract class without inheriting from it."""
+    cls, base, name = component.provided_class, class_of(wanted), type_name(wanted)
+    if base in cls.__mro__ or isinstance(wanted, NewType) or is_collection(wanted):
+        return ""
+    if vars(base).get("_is_protocol"):
+        if not _has_members(cls, base) or (
+            component.scope != "application" and base.__module__.startswith("app_framework.")
+        ):
+            return ""
+    elif not (inspect.isabstract(base) and base.__module__ != "collections.abc" and issubclass(cls, base)):
+        return ""
+    if component.target is cls and component.factory is cls:
+        cure = f"Write class {cls.__name__}({name}), or @component(provides={name})"
+    else:
+        cure = f"Let {cls.__name__} inherit from it, or write a @bean that returns {name}"
+    return f"has the methods of {name}, but does not declare it. {cure}"
+
+
+def _has_members(cls: type, protocol: type) -> bool:
+    """Return whether a class has the methods of a protocol. Attributes count only if the protocol has no methods."""
+    bases = [each for each in protocol.__mro__ if each not in (object, typing.Generic, typing.Protocol)]
+    members = {name: value for base in bases for name, value in vars(base).items()}
+    methods = [
+        name
+        for name, value in members.items()
+        if inspect.isfunction(getattr(value, "__func__", value))
+        and value.__module__ not in ("typing", "typing_extensions")
+    ]
+    if methods:
+        return all(any(name in vars(base) for base in cls.__mro__) for name in methods)
+    names = {name for name, value in members.items() if isinstance(value, property)} | _attributes(bases)
+    assigned = getattr(getattr(vars(cls).get("__init__"), "__code__", None), "co_names", ())
+    return bool(names) and names <= {*dir(cls), *_attributes(list(cls.__mro__)), *assigned}
+
+
+def _attributes(classes: list[type]) -> set[str]:
+    return {name for each in classes for name in read_annotations(each)}
+
+
+def _wrapped(component: Definition, wanted: Any) -> str:
+    """Explain a bean that returns a context manager, an iterator or an awaitable of the type."""
+    origin, arguments = get_origin(component.provides), get_args(component.provides)
+    kinds = ("Iterator", "Generator", "ContextManager", "Awaitable", "Coroutine")
+    if not (getattr(origin, "__name__", "").endswith(kinds) and any(compare(each, wanted) for each in arguments)):
+        return ""
+    return (
+        f"provides {type_name(component.provides)}. Let the bean enter it, and return or yield the {type_name(wanted)}"
+    )
+
+
+def _different(component: Definition, wanted: Any) -> str:
+    """Explain a component of the same class with other type arguments, or another `NewType`."""
+    cls = class_of(wanted)
+    if cls is object or cls not in component.provided_class.__mro__:
+        return ""
+    bases = (each for each in generic_bases(component.provides) if get_origin(each) is cls)
+    return f"provides {type_name(next(bases, component.provides))}, which is another type"

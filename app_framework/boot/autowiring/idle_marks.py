@@ -1,0 +1,133 @@
+"""Finds marks that have no effect where they stand. Each is reported as a warning at the start."""
+
+from __future__ import annotations
+
+import inspect
+import types
+from collections.abc import Iterator, Mapping
+
+from app_framework.boot.decorators import (
+    AutoConfigurationMark,
+    BackgroundTaskMark,
+    BeanMark,
+    ComponentMark,
+    ConfigurationCheckMark,
+    ConfigurationMark,
+    FailureAnalyzerMark,
+    FunctionMark,
+    ListenerMark,
+    MethodMark,
+    RequirementReaderMark,
+    RunnerMark,
+    ScheduledMark,
+    effective_marks,
+    mark_of,
+    marks_of,
+)
+from app_framework.boot.definition import Definition, FactoryKind, describe, locate
+
+_DECORATORS: Mapping[type, str] = {
+    BackgroundTaskMark: "@background_task",
+    BeanMark: "@bean",
+    ComponentMark: "@component",
+    ConfigurationCheckMark: "@configuration_check",
+    ConfigurationMark: "@configuration",
+    FailureAnalyzerMark: "@failure_analyzer",
+    ListenerMark: "@on_event",
+    RequirementReaderMark: "@requirement_reader",
+    RunnerMark: "@runner",
+    ScheduledMark: "@scheduled",
+}
+
+
+def idle_marks_of_module(module: types.ModuleType) -> Iterator[str]:
+    """Yield a warning for each function of a source module whose mark is not used."""
+    for function in list(vars(module).values()):
+        if inspect.isfunction(function):
+            if (hidden := _hidden_function(function)) is not None and hidden.__module__ == module.__name__:
+                yield _hidden_warning(hidden)
+            elif function.__module__ == module.__name__:
+                for mark in marks_of(function):
+                    if isinstance(mark, MethodMark) and not getattr(mark, "is_implied", False):
+                        yield _warning(function, mark, "it is not a method. Move it into a @component class")
+
+
+def idle_marks_of_component(definition: Definition) -> Iterator[str]:
+    """Yield a warning for each mark of a component, or of its methods, that is not used."""
+    cls = definition.provided_class
+    yield from _repeated(definition.target)
+    if definition.scope not in ("application", "request"):
+        yield (
+            f"component {definition.name!r} ({definition.origin}) has the unknown scope {definition.scope!r}, and is "
+            'created once for each request. Write scope="application" or scope="request"'
+        )
+    if definition.scope != "application" and any(_is_lifecycle(base) for base in cls.__mro__):
+        yield (
+            f"start() and stop() of component {definition.name!r} ({definition.origin}) are not called, because it "
+            "lives as long as one request. Create it in a @bean that is a generator"
+        )
+    own = [base for base in reversed(cls.__mro__[:-1]) if not base.__module__.startswith("app_framework.")]
+    for member in {name: value for base in own for name, value in vars(base).items()}.values():
+        if (hidden := _hidden_function(member)) is not None:
+            yield _hidden_warning(hidden)
+        elif inspect.isroutine(member):
+            yield from _repeated(member)
+            for mark in effective_marks(member):
+                if reason := _idle_reason(mark, definition):
+                    yield _warning(member, mark, reason)
+
+
+def _idle_reason(mark: object, definition: Definition) -> str:
+    """Return why the mark of a method has no effect in a component, or nothing."""
+    target = definition.target
+    if isinstance(mark, BeanMark):
+        is_read = isinstance(target, type) and definition.kind is FactoryKind.PLAIN
+        return "" if is_read else "the container does not create its class. Move it into a @configuration class"
+    if isinstance(mark, FailureAnalyzerMark) and mark_of(target, ConfigurationMark) is None:
+        return "its class is not a @configuration"
+    if isinstance(mark, RequirementReaderMark | ConfigurationCheckMark) and definition.owner is None:
+        return "" if mark_of(target, AutoConfigurationMark) else "its class is not an @auto_configuration"
+    if isinstance(mark, MethodMark | FunctionMark) and not isinstance(mark, ListenerMark):
+        is_short_lived = definition.scope != "application"
+        return "its component lives as long as one request. Move it into another component" if is_short_lived else ""
+    return ""
+
+
+def _repeated(target: object) -> Iterator[str]:
+    effective = effective_marks(target)
+    for mark in marks_of(target):
+        if mark not in effective and type(mark) in _DECORATORS:
+            yield _warning(target, mark, "another one stands above it. Remove one of them")
+
+
+def _hidden_function(member: object) -> types.FunctionType | None:
+    """Return the marked function inside a property, or behind a decorator that does not use `functools.wraps`."""
+    inner: list[object] = []
+    if isinstance(member, property) or type(member).__name__ == "cached_property":
+        inner = [getattr(member, "fget", None), getattr(member, "func", None)]
+    elif inspect.isfunction(member) and member.__closure__ and not marks_of(member):
+        is_wrapper = member.__code__.co_flags & inspect.CO_VARARGS or "<locals>" in member.__qualname__
+        inner = [_content(cell) for cell in member.__closure__] if is_wrapper else []
+    marked = (each for each in inner if inspect.isfunction(each))
+    return next((each for each in marked if type(next(iter(marks_of(each)), None)) in _DECORATORS), None)
+
+
+def _content(cell: types.CellType) -> object:
+    try:
+        return cell.cell_contents
+    except ValueError:  # the variable has no value yet
+        return None
+
+
+def _is_lifecycle(cls: type) -> bool:
+    return (cls.__module__, cls.__name__) == ("app_framework.boot.lifecycle", "Lifecycle")
+
+
+def _hidden_warning(function: types.FunctionType) -> str:
+    reason = "another decorator hides it. Put the mark on top, or use functools.wraps in that decorator"
+    return _warning(function, marks_of(function)[0], reason)
+
+
+def _warning(target: object, mark: object, reason: str) -> str:
+    decorator = _DECORATORS.get(type(mark), "the mark")
+    return f"{decorator} on {describe(target)} ({locate(target)}) has no effect, because {reason}"

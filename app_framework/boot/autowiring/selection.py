@@ -1,0 +1,170 @@
+"""Chooses the components for a parameter. This is the only place that decides what is injected or looked up."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from app_framework.boot.autowiring.forms import is_alias, is_collection, is_plain_value
+from app_framework.boot.autowiring.matching import Fit
+from app_framework.boot.autowiring.parameters import Parameter
+from app_framework.boot.definition import Definition, Definitions, type_name
+
+
+@dataclass(slots=True)
+class Selection:
+    """The components for a parameter: exactly one if the choice is clear, or all for a collection."""
+
+    parameter: Parameter  # the parameter; `Parameter.whole` if one bean is the whole collection
+    found: list[Definition]
+    warnings: list[str] = field(default_factory=list)  # surprises, each as the end of a sentence about the parameter
+    items: Parameter | None = None  # the request for the items of a list or a dict, if one bean stands for them
+
+    @property
+    def is_ambiguous(self) -> bool:
+        """Whether several components remain for a parameter that takes one."""
+        return len(self.found) > 1 and not self.parameter.is_many
+
+    def is_dispensable(self, definition: Definition) -> bool:
+        """Return whether the parameter can do without a component, which it does not ask for by its exact type.
+
+        Such a component is left out with a warning where it would stop the start, for example in a cycle.
+        """
+        parameter = self.parameter
+        is_exact = definition._fit(parameter.type) is Fit.EXACT and not (definition.fallback or parameter.is_indirect)
+        return self.items is not None or not (parameter.is_required or is_exact)
+
+    def leave_out(self, definition: Definition, reason: str) -> None:
+        """Remove a dispensable component, with a warning."""
+        self.found.remove(definition)
+        self.warnings.append(f"does not receive {_names([definition])}, {reason}")
+        if not self.found and self.items is not None:
+            self.parameter, self.items = self.items, None
+
+
+def select(
+    definitions: Definitions, parameter: Parameter, asker: Definition | None = None, *, in_request: bool = True
+) -> Selection:
+    """Return the components for a parameter.
+
+    Args:
+        definitions: all components.
+        parameter: the parameter.
+        asker: the component that has the parameter. It never receives itself, or a bean that it creates.
+        in_request: whether request-scoped components can be injected.
+    """
+    find = _collections if is_collection(parameter.type) else _candidates
+    candidates = find(definitions, parameter, asker)
+    if parameter.whole is None:
+        selection = _select_one(parameter, candidates)
+    else:
+        selection = _select_many(parameter, candidates, _collections(definitions, parameter.whole, asker))
+    if not in_request and not selection.parameter.is_deferred:
+        for each in [each for each in selection.found if each.scope != "application"]:
+            if selection.is_dispensable(each):
+                selection.leave_out(each, f"which lives as long as one request. Use Lazy[{type_name(each.provides)}]")
+    if selection.is_ambiguous and parameter.has_default and all(map(selection.is_dispensable, selection.found)):
+        reason = f"keeps its default, because several components fit: {_names(selection.found)}. Select one with Named"
+        return Selection(selection.parameter, [], [*selection.warnings, reason])
+    return selection
+
+
+def best_fitting(candidates: Sequence[Definition], wanted: object) -> list[Definition]:
+    """Return the components that satisfy a type most closely."""
+    fits = [each._fit(wanted) for each in candidates]
+    return [each for each, fit in zip(candidates, fits, strict=True) if fit == max(fits)]
+
+
+def _candidates(definitions: Definitions, parameter: Parameter, asker: Definition | None) -> list[Definition]:
+    if parameter.made_by is not None:
+        return [each for each in definitions.providing(parameter.type) if each.target is parameter.made_by][:1]
+    found = [each for each in definitions.providing(parameter.type) if each._has_labels(parameter.labels)]
+    if asker is not None:
+        found = [each for each in found if each is not asker and not _is_made_by(each, asker)]
+    if parameter.qualifier is not None and not parameter.is_many:
+        found = [each for each in found if each.is_called(parameter.qualifier)]
+    return found
+
+
+def _is_made_by(bean: Definition, component: Definition) -> bool:
+    return bean.fallback and any(each.made_by is component.target for each in bean.parameters[:1] if each.made_by)
+
+
+def _collections(definitions: Definitions, whole: Parameter, asker: Definition | None) -> list[Definition]:
+    """Return the beans that are the collection itself.
+
+    If the bean or the hint leaves the items open, or it is a class of a starter, it must be asked for by name.
+    Otherwise a bean that returns a `dict` would be injected for every ``dict[str, T]``.
+    """
+    return [
+        each
+        for each in _candidates(definitions, whole, asker)
+        if (fit := each._fit(whole.type)) is Fit.EXACT
+        or (fit is Fit.DERIVED and not (each.owner and isinstance(each.provides, type)))
+        or each.is_called(whole.qualifier or whole.name)
+    ]
+
+
+def _select_many(parameter: Parameter, items: list[Definition], collections: list[Definition]) -> Selection:
+    """Return all items, or one bean that is the whole collection."""
+    whole = parameter.whole
+    assert whole is not None
+    is_exact = any(each._fit(whole.type) is Fit.EXACT for each in collections)
+    is_called = any(each.is_called(parameter.name) for each in collections)
+    if collections and (
+        not items
+        or parameter.qualifier is not None
+        or (is_exact and (parameter.is_rare_collection or parameter.is_lazy))
+        or (is_called and is_plain_value(parameter.type))
+    ):
+        selection = _select_one(whole, collections)
+        selection.items = None if is_exact and (parameter.is_rare_collection or parameter.is_lazy) else parameter
+        return selection
+    if not items and (parameter.qualifier is not None or (parameter.is_rare_collection and parameter.is_optional)):
+        return Selection(whole, [])
+    selection = Selection(parameter, sorted(items, key=lambda each: each.order))
+    if collections:
+        selection.warnings.append(
+            f"receives {_names(items)}, not the collection {_names(collections)}. "
+            f"To receive that, write Annotated[{type_name(whole.type)}, Named({collections[0].selector!r})]"
+        )
+    elif parameter.qualifier is not None:
+        selection.warnings.append(
+            f"receives all of {_names(items)}, because no collection is called {parameter.qualifier!r}. "
+            f"To select an item, put Named inside: list[Annotated[{type_name(parameter.type)}, Named(…)]]"
+        )
+    return selection
+
+
+def _select_one(parameter: Parameter, candidates: list[Definition]) -> Selection:
+    """Choose by labels, then by the closest fit, then by ``primary``, then by the parameter's name."""
+    if len(candidates) < 2:
+        return Selection(parameter, candidates)
+    labelled = [each for each in candidates if any(label in parameter.labels for label in each.labels)]
+    aliased = [each for each in labelled if any(is_alias(label) and label in parameter.labels for label in each.labels)]
+    best = best_fitting(aliased or labelled or candidates, parameter.type)
+    selection = Selection(parameter, _preferred(best, parameter.name))
+    regular = _preferred([each for each in best if not each.fallback], parameter.name)
+    if selection.is_ambiguous and len(regular) == 1:
+        others = [each for each in selection.found if each is not regular[0]]
+        selection.found = regular
+        selection.warnings.append(
+            f"receives {_names(regular)}, although {_names(others)} would fit too. Mark one with primary=True"
+        )
+    elif not selection.is_ambiguous and not labelled:
+        (chosen,), meant = selection.found, _preferred(candidates, parameter.name)
+        if len(meant) == 1 and meant[0] is not chosen and not chosen.is_called(parameter.name):
+            selection.warnings.append(
+                f"receives {_names([chosen])}, whose type fits more closely than that of {_names(meant)}. "
+                f"To receive that, write Annotated[{type_name(parameter.type)}, Named({meant[0].selector!r})]"
+            )
+    return selection
+
+
+def _preferred(candidates: list[Definition], name: str) -> list[Definition]:
+    primary = [each for each in candidates if each.primary]
+    return primary if len(primary) == 1 else [each for each in candidates if each.is_called(name)] or candidates
+
+
+def _names(definitions: Sequence[Definition]) -> str:
+    return ", ".join(f"{each.name!r} ({each.origin})" for each in definitions)
