@@ -25,7 +25,7 @@ COMMANDS_GROUP = "app_framework.commands"
 """The group of the entry points with which starters add commands to `af`."""
 
 FOLDER_OF_WHEELS = "FOLDER_OF_WHEELS"
-"""Stands for the folder that was given to ``pip install --find-links``, because pip does not record it."""
+"""Stands for the folder with the wheels of a release, if pip has no record of it."""
 
 _NAME = re.compile(r"[\w.-]*\w")
 
@@ -68,10 +68,11 @@ def _place_of_ours(name: str) -> list[str]:
     below = f"starters/{name.removeprefix(STARTER)}" if name != FRAMEWORK else ""
     if "vcs_info" in source or ("dir_info" in source and (_path(source) / below / "pyproject.toml").is_file()):
         return [*_place(source), *(_place(source, below) if below else ())]
-    if "archive_info" in source:
-        for wheel in _path(source).parent.glob(f"{name.replace('-', '_')}-{__version__}-*.whl"):
-            return [str(wheel)]
-    return ["--find-links", FOLDER_OF_WHEELS, f"{name}=={__version__}"]
+    # Paths, because pip looks for a name on the index too, even with --find-links. A starter names the framework.
+    wheels = [f"{each.replace('-', '_')}-{__version__}-py3-none-any.whl" for each in dict.fromkeys((FRAMEWORK, name))]
+    folder = _path(source).parent
+    is_known = "archive_info" in source and all((folder / wheel).is_file() for wheel in wheels)
+    return [str((folder if is_known else Path(FOLDER_OF_WHEELS)) / wheel) for wheel in wheels]
 
 
 def _place(source: dict[str, Any], below: str = "") -> list[str]:

@@ -28,9 +28,6 @@ _FOLDERS: dict[Kind, tuple[str, ...]] = {
     "starter": ("starter",),
 }
 """The folders of templates for each kind of project."""
-_SQL_FILES = "COPY application-prod.yml models.py ./\nCOPY migrations ./migrations\n"
-_COPIED: dict[Kind, str] = {"cubes": "COPY data ./data\n", "sql-cubes": _SQL_FILES, "sql-web": _SQL_FILES}
-"""The lines of the Dockerfile that copy what only one kind of project has."""
 
 _ABOUT_CUBE = """
 The cube `orders` has them two seconds later at most:
@@ -62,7 +59,6 @@ def write_project(folder: Path, name: str, kind: Kind = "cubes") -> Iterator[Pat
         "title": name.replace("-", " ").capitalize(),
         "range": _compatible(__version__),
         "module": f"{name.replace('-', '_')}_starter",  # it never hides a library, and is never a keyword
-        "copy_others": _COPIED.get(kind, ""),
         "about_cube": _ABOUT_CUBE if kind == "sql-cubes" else "",
     }
     wheels = write_wheels(folder / "wheels", starters=kind != "starter")

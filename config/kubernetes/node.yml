@@ -10,11 +10,15 @@ server:
   port: 8080
   allowed-hosts: [store-http, store.example.com]      # the names that clients use
   ssl.enabled: false                                  # an Ingress has the certificate
+  # The Ingress tells the node that clients use HTTPS. Narrow this to the network of your pods.
+  forwarded-headers.trusted: [10.0.0.0/8, 100.64.0.0/10, 172.16.0.0/12, 192.168.0.0/16, "fc00::/7"]
 management:
   endpoints.web.exposure.include: [health, info, metrics, prometheus]
   endpoint.health: {show-details: when-authorized, probes.add-additional-paths: true}
 security:
   users: {admin: {password: "${ADMIN_PASSWORD}", roles: [admin]}}
+  tokens: {prometheus: {token: "${METRICS_TOKEN}", roles: [reader]}}
+  access-rules: [{path: /actuator/prometheus, methods: [GET], role: reader}]
 cluster:
   id: store
   secret: "${CLUSTER_SECRET}"

@@ -34,11 +34,21 @@ spec:
     metadata: {labels: {app: store}}
     spec:
       terminationGracePeriodSeconds: 30
-      securityContext: {runAsNonRoot: true, runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000}
+      automountServiceAccountToken: false     # nodes never call the API of Kubernetes
+      securityContext:                # with that of the container, this passes Pod Security "restricted"
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        seccompProfile: {type: RuntimeDefault}
       topologySpreadConstraints:      # the loss of a machine is the loss of one node
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
+          labelSelector: {matchLabels: {app: store}}
+        - maxSkew: 1                  # and so is the loss of a zone, if the cluster has three
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
           labelSelector: {matchLabels: {app: store}}
       containers:
         - name: node
@@ -50,6 +60,7 @@ spec:
             - {name: TMPDIR, value: /tmp}
             - {name: CLUSTER_SECRET, valueFrom: {secretKeyRef: {name: store-secrets, key: CLUSTER_SECRET}}}
             - {name: ADMIN_PASSWORD, valueFrom: {secretKeyRef: {name: store-secrets, key: ADMIN_PASSWORD}}}
+            - {name: METRICS_TOKEN, valueFrom: {secretKeyRef: {name: store-secrets, key: METRICS_TOKEN}}}
           ports: [{name: http, containerPort: 8080}]
           startupProbe:               # ends when the port is open, which takes as long as loading files
             httpGet: {path: /livez, port: http}

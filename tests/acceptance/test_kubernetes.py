@@ -30,7 +30,11 @@ pytestmark = [
         reason="needs network namespaces: apt-get install iproute2, as root",
     ),
 ]
-SECRETS = {"CLUSTER_SECRET": "secret-of-the-nodes-of-this-test", "ADMIN_PASSWORD": "password-of-this-test"}
+SECRETS = {
+    "CLUSTER_SECRET": "secret-of-the-nodes-of-this-test",
+    "ADMIN_PASSWORD": "password-of-this-test",
+    "METRICS_TOKEN": "token-of-the-scraper-of-this-test",
+}
 LOGIN = "Basic " + b64encode(f"admin:{SECRETS['ADMIN_PASSWORD']}".encode()).decode()
 STEP_S = 150.0
 """The time limit for each step of a test, such as the restart of one pod."""

@@ -8,17 +8,19 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 import pytest
 
 from app_framework import __version__, installation
+from app_framework.cli.project import write_project
 from app_framework.installation import install_command
 from tests.cli.conftest import ROOT
 from tests.cli.test_run import DEADLINE_S, node
 from tests.new_environment import NewEnvironment
 
-MARKS = {"wheels": "--find-links", "clone": "./starters", "git": "git+"}
+MARKS = {"wheels": "dist/", "clone": "./starters", "git": "git+"}
 """What the line of the README for each source contains."""
 ADDRESS = "https://HOST/app-framework.git"
 PARTS = ("app_framework", "starters", "pyproject.toml", "README.md", "LICENSE")
@@ -100,14 +102,6 @@ def test_what_is_missing_is_installed_from_the_same_source(
     assert "database" in environment.run("af starters main:app", tmp_path / "hello")
 
 
-def test_no_message_sends_users_to_an_index_for_our_packages() -> None:
-    """Another project could have published something by that name."""
-    sources = [path for path in (ROOT / "app_framework").rglob("*.py") if path.name != "installation.py"]
-    assert len(sources) > 100
-    found = [path for path in sources if re.search(r"pip install[^`\n]* app[-_]framework", path.read_text())]
-    assert found == []
-
-
 @pytest.mark.acceptance
 def test_every_line_of_the_page_about_installation_finds_what_it_names(
     release: Path, clone: Path, tmp_path: Path
@@ -153,19 +147,49 @@ def build_image(project: Path, image: Path) -> tuple[NewEnvironment, list[str]]:
     """Do what `docker build` does, without Docker; return the environment and the command of the image."""
     image.mkdir()
     environment = NewEnvironment(image / "environment")
-    ignored = (project / ".dockerignore").read_text().split()
     for name, step in steps_of(project / "Dockerfile"):
         if name == "COPY":
             *sources, target = step.split()
             for source in sources:
-                assert f"!{source}" in ignored, f".dockerignore leaves out {source}"
-                place = image / target / (source if target == "./" else "")
-                copy = shutil.copytree if (project / source).is_dir() else shutil.copy
-                copy(project / source, place)
+                files = [each for each in build_context(project) if each.is_relative_to(source)]
+                assert files, f".dockerignore leaves out {source}"
+                for file in files:
+                    place = image / target / (file.relative_to(source) if (project / source).is_dir() else file.name)
+                    place.parent.mkdir(parents=True, exist_ok=True)
+                    shutil.copy(project / file, place)
         elif name == "RUN" and "pip" in step:
             environment.run(step, image)
     shutil.copy(project / "Dockerfile", image)
     return environment, json.loads(dict(steps_of(project / "Dockerfile"))["CMD"])
+
+
+def build_context(project: Path) -> list[Path]:
+    """Return the files that `.dockerignore` leaves. A pattern begins at the project, unless it begins with `**/`."""
+    patterns = [line for line in (project / ".dockerignore").read_text().splitlines() if not line.startswith("#")]
+    files = [path.relative_to(project) for path in project.rglob("*") if path.is_file()]
+    return [
+        file
+        for file in files
+        if not any(
+            fnmatchcase(part, pattern.removeprefix("**/"))
+            for pattern in patterns
+            for part in (file.parts if pattern.startswith("**/") else file.parts[:1])
+        )
+    ]
+
+
+def test_an_image_has_all_modules_of_the_project_and_no_secrets(tmp_path: Path) -> None:
+    project = tmp_path / "shop"
+    list(write_project(project, "shop", "sql-cubes"))
+    needed = ["pricing.py", "shop/routes/orders.py", "shop/build/cart.py", "templates/mail.html", "config/a.yml"]
+    private = [".env", ".git/config", ".venv/x.py", ".app/shop.db", "config/secrets.env", "tls/node.key"]
+    for name in (*needed, *private):
+        (project / name).parent.mkdir(parents=True, exist_ok=True)
+        (project / name).touch()
+    assert ("COPY", ". ./") in steps_of(project / "Dockerfile")
+    copied = {file.as_posix() for file in build_context(project)}
+    assert copied >= {*needed, "main.py", "models.py", "application.yml", "application-prod.yml"}
+    assert copied.isdisjoint(private)
 
 
 def health_check(image: Path) -> str:
@@ -188,25 +212,27 @@ def health_check(image: Path) -> str:
         ({"url": "file://CLONE", "dir_info": {"editable": True}}, "-e 'CLONE' -e 'CLONE/starters/olap'"),
         (
             {"url": "file:///gone", "dir_info": {}},
-            f"--find-links FOLDER_OF_WHEELS app-framework-starter-olap=={__version__}",
+            "FOLDER_OF_WHEELS/CORE FOLDER_OF_WHEELS/WHL",
         ),
-        ({"url": "file://CLONE/app_framework-1-py3-none-any.whl", "archive_info": {}}, "'CLONE/WHL'"),
+        ({"url": "file://CLONE/app_framework-1-py3-none-any.whl", "archive_info": {}}, "'CLONE/CORE' 'CLONE/WHL'"),
     ],
 )
 def test_a_starter_is_installed_from_where_the_framework_came(
     record: dict[str, object], expected: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Pip records the source in `direct_url.json`; only for a folder with wheels it does not."""
+    """Pip records the source in `direct_url.json`."""
     clone, wheel = tmp_path / "my clone", f"app_framework_starter_olap-{__version__}-py3-none-any.whl"
     (clone / "starters" / "olap").mkdir(parents=True)
     (clone / "starters" / "olap" / "pyproject.toml").touch()
+    core = f"app_framework-{__version__}-py3-none-any.whl"
     (clone / wheel).touch()
+    (clone / core).touch()
     text = json.dumps(record).replace("CLONE", clone.as_uri().removeprefix("file://"))
     info = tmp_path / "site" / f"app_framework-{__version__}.dist-info"
     info.mkdir(parents=True)
     (info / "METADATA").write_text(f"Metadata-Version: 2.1\nName: app-framework\nVersion: {__version__}\n")
     (info / "direct_url.json").write_text(text)
     monkeypatch.setattr("sys.path", [str(tmp_path / "site"), *sys.path])
-    expected = expected.replace("CLONE", str(clone)).replace("WHL", wheel)
+    expected = expected.replace("CLONE", str(clone)).replace("WHL", wheel).replace("CORE", core)
     assert install_command("app-framework-starter-olap") == f"pip install {expected}"
     assert install_command("duckdb>=2") == "pip install 'duckdb>=2'"

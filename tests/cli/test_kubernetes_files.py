@@ -6,13 +6,15 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import httpx
 import yaml
 
 from app_framework.boot.config.app_properties import AppProperties
+from app_framework.testing import ContextRunner
 from tests.cli.conftest import Af
 
 FILES = Path(__file__).parents[2] / "config" / "kubernetes"
-VARIABLES = {"POD_NAME": "store-0", "CLUSTER_SECRET": "s" * 32, "ADMIN_PASSWORD": "p" * 16}
+VARIABLES = {"POD_NAME": "store-0", "CLUSTER_SECRET": "s" * 32, "ADMIN_PASSWORD": "p" * 16, "METRICS_TOKEN": "t" * 32}
 
 
 def test_the_configuration_is_valid_and_fits_the_pods(af: Af, installed: Callable[..., Path]) -> None:
@@ -32,3 +34,51 @@ def test_the_configuration_is_valid_and_fits_the_pods(af: Af, installed: Callabl
     drain_s = float(node["app"]["lifecycle"]["drain-delay"].removesuffix("s"))
     defaults = AppProperties().lifecycle
     assert drain_s + defaults.stop_s + defaults.exit_timeout.total_seconds() < pod["terminationGracePeriodSeconds"]
+
+
+def read(name: str) -> dict[str, Any]:
+    """Return the last object of a file."""
+    found: dict[str, Any] = list(yaml.safe_load_all((FILES / name).read_text()))[-1]
+    return found
+
+
+def test_the_pods_pass_pod_security_restricted() -> None:
+    pod = read("store.yaml")["spec"]["template"]["spec"]
+    assert pod["automountServiceAccountToken"] is False
+    assert pod["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}
+    assert pod["securityContext"]["runAsNonRoot"] is True
+    assert pod["securityContext"]["runAsUser"] > 0
+    assert not {"hostNetwork", "hostPID", "hostIPC"} & set(pod)
+    assert {key for volume in pod["volumes"] for key in volume} <= {"name", "configMap", "emptyDir", "secret"}
+    for container in pod["containers"]:
+        assert container["securityContext"]["allowPrivilegeEscalation"] is False
+        assert container["securityContext"]["capabilities"] == {"drop": ["ALL"]}
+    assert "topology.kubernetes.io/zone" in [each["topologyKey"] for each in pod["topologySpreadConstraints"]]
+
+
+def test_the_files_name_each_other() -> None:
+    kustomization, labels = read("kustomization.yaml"), read("store.yaml")["spec"]["template"]["metadata"]["labels"]
+    assert all((FILES / name).is_file() for name in (*kustomization["resources"], *kustomization["configurations"]))
+    assert kustomization["secretGenerator"][0]["envs"] == (FILES / ".gitignore").read_text().split()
+    assert read("ingress.yaml")["spec"]["rules"][0]["host"] in read("node.yml")["server"]["allowed-hosts"]
+    assert read("network-policy.yaml")["spec"]["podSelector"]["matchLabels"] == labels
+    assert read("pod-monitor.yaml")["spec"]["selector"]["matchLabels"] == labels
+
+
+def test_a_node_believes_the_ingress_and_is_scraped_with_the_token(installed: Callable[..., Path]) -> None:
+    """This machine stands for the network of the pods."""
+    installed("web")
+    node = {key: value for key, value in read("node.yml").items() if key in ("server", "management", "security")}
+    node["server"] |= {"address": "127.0.0.1", "port": 0}
+    node["server"]["forwarded-headers.trusted"].append("127.0.0.1")
+    (scrape,) = read("pod-monitor.yaml")["spec"]["podMetricsEndpoints"]
+    token = VARIABLES[scrape["authorization"]["credentials"]["key"]]
+    runner = ContextRunner().installed().yaml(yaml.safe_dump(node)).environ(VARIABLES)
+    with runner.run() as context, httpx.Client(base_url=context.addresses["http"]) as client:
+        as_prometheus = {"Host": "10.1.2.3:8080", "Authorization": f"Bearer {token}"}
+        assert client.get(scrape["path"], headers=as_prometheus).status_code == 200
+        assert client.get(scrape["path"]).status_code == 401
+        assert client.get("/actuator/metrics", headers=as_prometheus).status_code == 403
+        as_ingress = {"Host": "store.example.com", "X-Forwarded-Proto": "https"}
+        form = {"name": "admin", "password": VARIABLES["ADMIN_PASSWORD"]}
+        assert "; Secure" in client.post("/login", data=form, headers=as_ingress).headers["set-cookie"]

@@ -121,7 +121,7 @@ def test_the_dockerfile_follows_the_common_rules_for_images(folder: Path, kind: 
     assert set(names) <= {"FROM", "WORKDIR", "COPY", "RUN", "USER", "EXPOSE", "HEALTHCHECK", "CMD"}
     assert re.fullmatch(r"python:3\.\d+(-slim)?", steps[0][1]), "the version of the image must be fixed"
     assert names.index("USER") < names.index("CMD"), "the application must not run as root"
-    assert names.index("RUN") < steps.index(["COPY", "application.yml main.py ./"]), "a change must not install again"
+    assert names.index("RUN") < steps.index(["COPY", ". ./"]), "a change must not install again"
     assert all("--no-cache-dir" in step for _, step in steps if "pip install" in step)
 
 

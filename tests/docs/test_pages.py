@@ -16,7 +16,7 @@ DOCS = ROOT / "docs"
 NOT_RUN = ("decisions", "internals")
 OWN_TEST = "write-a-starter.md"
 """It installs a distribution, which its own test prepares."""
-INSTALLS = re.compile(r'pip install .*(app-framework|starters/|"\.\[)')
+INSTALLS = re.compile(r'pip install .*(app[-_]framework|starters/|"\.\[)')
 """The lines that install app-framework. `tests/cli/test_installation.py` runs them in environments of their own."""
 CODE = re.compile(
     r"\$ |(af|cd|curl|docker|export|git|make|pip|python3?|sh|sudo|\.) "  # a command
