@@ -14,11 +14,10 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlsplit
 
 import httpx
-from joserfc.jwk import KeySet
 
 from app_framework.background import BackgroundTasks
 from app_framework.disk import replace_file
@@ -27,6 +26,9 @@ from app_framework.login.errors import ProviderAwayError, describe_refusal
 from app_framework.login.tokens import ProviderToken, signing_keys
 from app_framework.security import UnauthenticatedError
 from app_framework.security.properties import LOOPBACK
+
+if TYPE_CHECKING:
+    from joserfc.jwk import KeySet
 
 _logger = logging.getLogger(__name__)
 

@@ -32,7 +32,7 @@ TOKEN_CHARS_MAX = 1024
 PASSWORD_CHARS_ADVISED = 8
 
 _TOKEN = re.compile(r"[A-Za-z0-9._~+/=:-]+\Z")
-_DOMAIN = re.compile(r"[\w-]+(\.[\w-]+)+\Z")
+_DOMAIN = re.compile(r"[\w-]+(\.[\w-]+)+\Z", re.ASCII)
 _METHODS = (*sorted(READS), "CONNECT", "DELETE", "PATCH", "POST", "PUT", WEBSOCKET)
 _NAME = re.compile(r"[^:\x00-\x1f\x7f]+\Z")
 

@@ -194,6 +194,7 @@ class RequestContext:
 
     Attributes:
         principal: the sender of the request; None without a login.
+        is_long_poll: whether the request waits for new data, so that it ends with its login also as a POST.
         login: ends the request when its login does; None without a login.
         sessions: recognises the session in the cookies; None if the request has other credentials.
         socket: the messages of a WebSocket; None for other requests.
@@ -223,6 +224,7 @@ class RequestContext:
         "destination",
         "error",
         "is_complete",
+        "is_long_poll",
         "login",
         "middleware",
         "principal",
@@ -247,6 +249,7 @@ class RequestContext:
         self.principal: Principal | None = None
         self.reads: list[AuditedRead] = []
         self.written: dict[str, object] | None = None
+        self.is_long_poll = False
         self.login: LoginWatch | None = None
         self.sessions: Sessions | None = None
         self.socket: GuardedSocket | None = None
@@ -332,11 +335,17 @@ class RequestContext:
         """True if the login has ended since the request was admitted."""
         return self.login is not None and self.login.has_ended
 
+    @property
+    def is_interruptible(self) -> bool:
+        """True if the request can be ended without leaving its client unsure about a change."""
+        is_safe = self.scope is not None and self.scope["method"] in SAFE_METHODS
+        return is_safe or self.is_long_poll or bool(self.status)
+
     def end_with_login(self) -> None:
         """Stop answering, because the login has ended. A change that was accepted is still made and acknowledged."""
         if self.socket is not None:
             self.socket.close()
-        elif self.scope is not None and not self.is_complete and (self.status or self.scope["method"] in SAFE_METHODS):
+        elif self.is_interruptible and not self.is_complete:
             self.end()
 
     def stop_watching(self) -> None:
@@ -665,7 +674,7 @@ class RequestMiddleware:
                 await context._send_now({"type": "http.response.body", "body": b"", "more_body": False})
                 return
             error = StoppingError() if self._open.closing else RequestTimeoutError(self._settings.timeout_s)
-            if context.has_login_ended and (context.status or scope["method"] in SAFE_METHODS):
+            if context.has_login_ended and context.is_interruptible:
                 error = UnauthenticatedError("a login that has ended")
         context.error = error
         if isinstance(error, NoSuchNameError):

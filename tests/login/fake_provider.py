@@ -49,6 +49,7 @@ class FakeProvider(ThreadingHTTPServer):
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), _Endpoints)
         self.issuer = f"http://127.0.0.1:{self.server_port}"
+        self.secret = SECRET
         self.says = Behaviour()
         self.configuration: dict[str, Any] = {}
         self.codes: dict[str, dict[str, str]] = {}
@@ -57,7 +58,7 @@ class FakeProvider(ThreadingHTTPServer):
 
     def settings(self, **more: object) -> dict[str, object]:
         """Return the properties of a node that trusts this provider."""
-        oidc = {"issuer": self.issuer, "client-id": "shop", "client-secret": SECRET, "audience": API, **more}
+        oidc = {"issuer": self.issuer, "client-id": "shop", "client-secret": self.secret, "audience": API, **more}
         named = {f"security.oidc.{name.replace('_', '-')}": value for name, value in oidc.items()}
         return {"security.roles.reader": ["sales"], **named}
 
@@ -125,7 +126,7 @@ class _Endpoints(BaseHTTPRequestHandler):
             "basic": [unquote_plus(part) for part in basic.split(":")],
             "post": [form.get("client_id"), form.get("client_secret")],
         }
-        if client.get(says.method) != ["shop", SECRET]:
+        if client.get(says.method) != ["shop", provider.secret]:
             return 401, {"error": "invalid_client"}
         asked = provider.codes.pop(form["code"], {})
         proof = (encoded(sha256(form["code_verifier"].encode()).digest()), form["redirect_uri"])

@@ -24,6 +24,7 @@ from websockets.sync.client import connect
 from app_framework.boot import ApplicationContext, component
 from app_framework.cli.program import program
 from app_framework.client.saved_login import ProgramLogin
+from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
 from app_framework.errors import ServiceUnavailableError
 from app_framework.login.browser_sessions import BrowserSessions
 from app_framework.login.session import Session, encoded
@@ -37,7 +38,11 @@ from tests.login.fake_provider import LOGOUT, Behaviour, FakeProvider, fake_prov
 from tests.login.test_openid_connect import GROUPS, is_logged_in, log_in, new_browser, runner
 
 ANA = {"name": "ana", "password": "ana-pass-1234"}
-SETTINGS = {"sql-endpoint.port": 0, "security.access-rules": [{"path": "/own/**", "role": "reader"}]}
+SETTINGS = {
+    "security.roles.writer": ["workers"],
+    "sql-endpoint.port": 0,
+    "security.access-rules": [{"path": "/own/**", "role": "reader"}],
+}
 router = APIRouter(prefix="/own")
 
 
@@ -75,7 +80,9 @@ def quick_checks(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[FakeProvider, ApplicationContext]]:
     with fake_provider() as provider:
-        node = runner(tmp_path_factory.mktemp("node"), provider, SqlEndpointAutoConfiguration)
+        node = runner(
+            tmp_path_factory.mktemp("node"), provider, SqlEndpointAutoConfiguration, DocumentsAutoConfiguration
+        )
         with node.properties(SETTINGS).sources(router).run() as context:
             yield provider, context
 
@@ -153,6 +160,17 @@ def test_a_waiting_read_ends_and_an_accepted_change_does_not(browser: httpx.Clie
     assert browser.post("/own/change", headers=headers()).json() == "done"
     late = headers() | {"authorization": f"Bearer {provider.access_token(exp=time.time() - 59)}"}
     assert browser.get("/own/poll", headers=late).status_code == 401
+
+
+def test_a_worker_that_waits_for_documents_ends_with_its_token(browser: httpx.Client, provider: FakeProvider) -> None:
+    admin = ("ben", "ben-pass-1234")
+    browser.post("/databases", json={"name": "Notes"}, auth=admin).raise_for_status()
+    browser.post("/databases/Notes/subscriptions", json={"name": "all", "collection": "Notes"}, auth=admin)
+    headers = {"authorization": f"Bearer {provider.access_token(exp=time.time() + 2, groups=['workers'])}"}
+    answer = browser.post(
+        "/databases/Notes/subscriptions/all/batch", json={"worker": "a", "wait": "20s"}, headers=headers
+    )
+    assert (answer.status_code, "a login that has ended" in answer.text) == (401, True)
 
 
 def test_the_token_of_af_login_works_for_sql_until_the_logout(

@@ -37,6 +37,7 @@ def runner(folder: Path, provider: FakeProvider, *auto: type, **oidc: object) ->
 
 
 def new_browser(url: str) -> httpx.Client:
+    """Return a client like a browser. It uses plain HTTP, so it saves the time to load certificates."""
     return httpx.Client(base_url=url, headers=BROWSER, follow_redirects=True, verify=False, timeout=30)
 
 

@@ -18,7 +18,7 @@ from typing_extensions import TypedDict
 
 from app_framework.documents.subscriptions import BATCH, QUERY_KEYS, SILENCE_S, Subscriptions
 from app_framework.json_text import write
-from app_framework.web.autowired import Autowired
+from app_framework.web.autowired import REQUEST_CONTEXT, Autowired
 from app_framework.web.disconnect import while_connected
 from app_framework.web.openapi import about, answers
 from app_framework.web.replica_routes import DatabaseRoute, ReplicaRoute
@@ -160,6 +160,7 @@ async def fetch_batch(
     fetching = functools.partial(
         subscriptions.next_batch, acknowledge=body.acknowledge, size=body.size, wait_s=body.wait
     )
+    request.scope[REQUEST_CONTEXT].is_long_poll = True
     batch = await while_connected(request, fetching(database, name, body.worker))
     return text_response(batch.as_text())
 
