@@ -44,8 +44,8 @@ class CorsPolicy:
 
     def _follow(self, rules: CORSMiddleware) -> None:
         self._rules = rules
-        self._with_credentials = rules.allow_credentials
-        self._is_same_for_all = rules.allow_all_origins and not rules.allow_credentials
+        self._with_credentials = "Access-Control-Allow-Credentials" in rules.simple_headers
+        self._is_same_for_all = rules.allow_all_origins and not self._with_credentials
         headers = ((name.lower().encode(), value.encode()) for name, value in rules.simple_headers.items())
         self._headers = [each for each in headers if self._is_same_for_all or each[0] != ALLOW_ORIGIN]
 

@@ -16,12 +16,13 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache, cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from starlette.applications import Starlette
+from starlette.datastructures import Headers
 from starlette.routing import BaseRoute, Match, Router
 
 from app_framework.boot import EndpointRegistry
@@ -143,6 +144,11 @@ class Owners:
         """
         if not self.is_shared or ON_MANAGEMENT_PORT in scope:
             return NODE
+        if origin is not None and (announced := _announced_method(scope)):
+            return replace(self._decide({**scope, "method": announced}, path, origin), guards=())
+        return self._decide(scope, path, origin)
+
+    def _decide(self, scope: Scope, path: str, origin: str | None) -> Destination:
         if self._is_for_node(scope, path):
             if not self.has_management_port or self._is_on_both_ports(path):
                 return NODE
@@ -202,8 +208,9 @@ class Owners:
         if found is not None and found.is_of_router:
             return False
         if path == "/":
-            is_router = found is None or isinstance(found.app, Starlette | Router)
-            return is_router and not self.tree.has_frontend(scope)
+            is_page = found is not None and not isinstance(found.app, Starlette | Router)
+            if is_page or self.tree.has_frontend(scope):
+                return False
         match = self._node_match({**scope, "method": "GET"} if scope.get("method") == "HEAD" else scope)
         if match is Match.FULL or self.sources.at_root:
             return match is Match.FULL
@@ -229,6 +236,11 @@ class Owners:
                 return match
             best = match if match is Match.PARTIAL else best
         return best
+
+
+def _announced_method(scope: Scope) -> str | None:
+    """Return the method that a CORS preflight asks about. It belongs to the owner of that request."""
+    return Headers(scope=scope).get("access-control-request-method") if scope.get("method") == "OPTIONS" else None
 
 
 def _is_covered(own: OwnRoute, rule: AccessRule) -> bool:

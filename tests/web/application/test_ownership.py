@@ -263,6 +263,7 @@ TOKENS = {"security.tokens.ci": {"token": "a-token-for-this-test", "roles": ["ad
 def test_the_origins_of_the_application_count_for_its_paths(place: str) -> None:
     own = APIRouter() if place == "source" else FastAPI(middleware=[CORS])
     own.post("/orders")(mine)
+    own.post("/")(mine)
     own.post("/defect")(fail)
     runner = ContextRunner(sources=[own, *([CORS] if place == "source" else [])]).only("web", "security")
     runner = runner.properties({"server.enabled": False, **TOKENS})
@@ -271,11 +272,12 @@ def test_the_origins_of_the_application_count_for_its_paths(place: str) -> None:
     with runner.run() as context, Client(context, token="a-token-for-this-test") as client, Client(context) as nobody:
         answers = [
             nobody.options("/orders", headers=PREFLIGHT),
+            nobody.options("/", headers=PREFLIGHT),
             nobody.post("/orders", headers=SHOP),
             client.post("/orders", headers={**SHOP, "Cookie": "a=b"}),
             client.post("/defect", headers=SHOP),
         ]
-        assert [each.status_code for each in answers] == [200, 401, 200, 500]
+        assert [each.status_code for each in answers] == [200, 200, 401, 200, 500]
         assert {each.headers["access-control-allow-origin"] for each in answers} == {SHOP["Origin"]}
         assert client.post("/orders", headers={"Origin": "https://evil.example"}).status_code == 403
         assert client.post("/api/cluster/stop", headers=SHOP).status_code == 403
