@@ -6,7 +6,7 @@ import ast
 
 from tests.architecture.source_tree import ROOT
 
-KNOWN = {"cube_streams", "cubes_section", "_source_finder", "names"}
+KNOWN = {"cube_streams", "cubes_section", "_table_finder", "names"}
 """The functions that take the manager from the context.
 
 The first two ask it for the cubes of each user, the others read only the names of tables.
