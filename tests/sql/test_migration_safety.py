@@ -20,7 +20,9 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from alembic import command
+from alembic.autogenerate import produce_migrations, render_python_code
 from alembic.config import Config
+from alembic.runtime.migration import MigrationContext
 from sqlalchemy.dialects import postgresql
 from sqlalchemy.orm import registry
 from sqlmodel import Field, SQLModel
@@ -83,7 +85,7 @@ def pg(server: str, tmp_path: Path) -> Iterator[Project]:
         yield Project(address, tmp_path / "migrations")
 
 
-@pytest.fixture(params=["lite", "pg"])
+@pytest.fixture(params=["lite", pytest.param("pg", marks=pytest.mark.acceptance)])
 def each(request: pytest.FixtureRequest) -> Project:
     found: Project = request.getfixturevalue(request.param)
     return found
@@ -241,6 +243,7 @@ def test_partitions_and_other_schemas_are_left_alone(pg: Project) -> None:
     ]
 
 
+@pytest.mark.acceptance
 def test_what_only_postgresql_has_is_written_and_compared(pg: Project) -> None:
     def make(*values: str) -> sa.MetaData:
         numbers, letter = sa.Sequence("numbers", start=100), sa.Enum(*values, name="letter", schema="kinds")
@@ -280,6 +283,7 @@ def test_what_only_postgresql_has_is_written_and_compared(pg: Project) -> None:
     pg.follow(sa.Table("others", sa.MetaData(), sa.Column("a", sa.Integer)).metadata)
 
 
+@pytest.mark.acceptance
 def test_the_numbers_of_a_key_go_on_when_it_changes(lite: Project, pg: Project) -> None:
     big = sa.BigInteger().with_variant(sa.Integer, "sqlite")
     for number, parts in enumerate(
@@ -319,6 +323,35 @@ def test_an_own_environment_still_runs_and_names_its_drops(each: Project) -> Non
     each.call("check", models=things())
 
 
+def test_migrations_of_autogenerate_still_run(each: Project) -> None:
+    """Version 0.2 wrote them."""
+    name, flag = sa.Column("name", sa.String(5), index=True), sa.Column("flag", sa.Boolean(create_constraint=True))
+    first = things(name, flag, sa.Column("gone", sa.Text, index=True), sa.Column("size", sa.Enum("a", name="size")))
+    second = things(
+        sa.Column("name", sa.String(50), nullable=False),
+        sa.Column("flag", sa.Boolean(create_constraint=True), nullable=False),
+        sa.Column("size", sa.Enum("a", name="size")),
+        sa.Column("at", sa.DateTime, server_default=sa.func.now(), nullable=False),
+        sa.Column("parent", sa.ForeignKey("things.id", name="parents", ondelete="CASCADE")),
+        sa.UniqueConstraint("name", name="names"),
+    )
+    for models in (first, second):
+        with each.engine.connect() as connection:
+            context = MigrationContext.configure(
+                connection, opts={"include_name": lambda n, *_: n != "alembic_version"}
+            )
+            steps = produce_migrations(context, models).upgrade_ops
+            assert steps is not None
+            is_sqlite = connection.dialect.name == "sqlite"
+            code = render_python_code(steps, render_as_batch=is_sqlite, migration_context=context)
+        each.add(f"    {code}")
+        each.call("upgrade")
+        if models is first:
+            each.sql("INSERT INTO things VALUES (1, 'Ada', true, 'x', 'a')")
+    assert each.call("_check", models=second) == []
+    assert each.sql("SELECT name FROM things WHERE at IS NOT NULL") == [("Ada",)]
+
+
 def test_after_two_heads_only_the_new_migration_is_missing(each: Project) -> None:
     for number in (111, 222):
         each.last = None
@@ -333,7 +366,7 @@ def test_after_two_heads_only_the_new_migration_is_missing(each: Project) -> Non
     assert len(each.sql("SELECT * FROM alembic_version")) == 1
 
 
-@pytest.fixture(params=["psycopg", "asyncpg"])
+@pytest.fixture(params=["psycopg", pytest.param("asyncpg", marks=pytest.mark.acceptance)])
 def pooled(request: pytest.FixtureRequest, pg: Project) -> Iterator[Project]:
     """The same project behind PgBouncer in transaction mode, which uses its connections in turn."""
     program = shutil.which("pgbouncer", path=f"{os.environ['PATH']}:/usr/sbin")

@@ -83,8 +83,8 @@ def _guard_early_commits(connection: Connection, guard: ExitStack) -> Iterator[N
         if re.match(r"\s*(COMMIT|END)\b", statement, re.IGNORECASE):
             before_commit(connection)
 
-    event.listen(connection, "commit", before_commit)
-    event.listen(connection, "before_cursor_execute", before_statement)
+    event.listen(connection.engine, "commit", before_commit)
+    event.listen(connection.engine, "before_cursor_execute", before_statement)
     try:
         yield
     finally:

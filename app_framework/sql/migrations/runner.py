@@ -342,7 +342,7 @@ class Migrations:
         def run(connection: Connection, *, replaces_enums: bool = False) -> T:
             if connection.dialect.name == SQLITE:
                 check_before_commits(connection)
-            event.listen(connection, "commit", commits.append)
+            event.listen(connection.engine, "commit", commits.append)
             config = self._config(connection)
             config.attributes["replaces_enums"] = replaces_enums
             return work(connection, config)
@@ -372,6 +372,8 @@ class Migrations:
                     raise explained from error
 
         is_cancelled = threading.Event()
+        # With an option, the connection has an engine of its own, whose listeners end with it. SQLAlchemy 2.0 refuses
+        # listeners on the connection itself.
         running = asyncio.ensure_future(self._database.run(run, **{WRITES_FIRST: True}))
         try:
             return await asyncio.shield(running)

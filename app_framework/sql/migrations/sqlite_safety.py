@@ -36,7 +36,7 @@ def check_before_commits(connection: Connection) -> None:
     """Refuse each later commit that would leave more broken than is broken now."""
     known = _find_damage(connection)
 
-    @event.listens_for(connection, "commit")
+    @event.listens_for(connection.engine, "commit")
     def check(_: Connection) -> None:
         if damage := _find_damage(connection) - known:
             found = "; ".join(text.replace("{rows}", f"{n} row{'s' * (n > 1)}") for text, n in damage.items())
