@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field, replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
-from app_framework.errors import near_matches
+from app_framework.errors import ServiceUnavailableError, UserError, near_matches
 from app_framework.olap.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.building import ModelBuilder
 from app_framework.olap.computed_levels import EXPRESSION, LevelComputer, with_computed
@@ -27,6 +30,10 @@ if TYPE_CHECKING:
 
 MODELS_MAX = 100
 """The number of models that are kept, each with the measures of other queries."""
+
+LONG_CHARS = 2_000
+"""The length from which definitions take too long to be read on the event loop."""
+_THREAD = ThreadPoolExecutor(1, thread_name_prefix="long-definitions")
 
 ONLY_IN_MODELS = {PYTHON: "runs Python code", LOOKUP: "reads a table beside the cube"}
 """The kinds of measures that a query cannot define, with the reason."""
@@ -56,7 +63,9 @@ class DefinedMeasures:
     _: KW_ONLY
     # For a query cube, the columns of each application. Without them, its nodes decide whether they have a column.
     columns: Mapping[str, Collection[str] | None] | None = None
-    _models: RecentValues[str, CubeModel] = field(default_factory=lambda: RecentValues(MODELS_MAX), init=False)
+    _models: RecentValues[str, tuple[CubeModel, tuple[QueryProblem, ...]]] = field(
+        default_factory=lambda: RecentValues(MODELS_MAX), init=False
+    )
 
     def model_for(self, query: CubeQuery) -> tuple[CubeModel, tuple[QueryProblem, ...]]:
         """Return the model with the measures of a query, and the mistakes in them. With mistakes, it has none of them.
@@ -70,11 +79,12 @@ class DefinedMeasures:
         zone = query.time_zone or ""
         key = json.dumps([query.to_dict()["define"], filtered, zone], sort_keys=True, default=str)
         if (known := self._models.get(key)) is not None:
-            return known, ()
+            return known
         model, problems = self._extended(query.definitions, filtered, zone)
         if problems:
-            return self.model, tuple(_query_problem(problem, self.model.unavailable) for problem in problems)
-        return self._models.keep(key, model), ()
+            refused = self.model, tuple(_query_problem(problem, self.model.unavailable) for problem in problems)
+            return self._models.keep(key, refused) if is_long(query.define) else refused
+        return self._models.keep(key, (model, ()))
 
     def _extended(
         self, measures: Mapping[str, Mapping[str, object]], filtered: Collection[str], time_zone: str
@@ -142,6 +152,18 @@ class DefinedMeasures:
             return None
         text = f"`{measure.kind}` {ONLY_IN_MODELS[measure.kind]}; only the model of the cube can have such a measure."
         return ModelProblem(measure.path, "NOT_IN_QUERIES", text)
+
+
+def is_long(define: Mapping[str, object]) -> bool:
+    """Return whether the definitions of a query take long to read."""
+    return len(repr(define)) > LONG_CHARS
+
+
+async def read_ahead(define: Mapping[str, object], plan: Callable[[], object]) -> None:
+    """Plan a query with long definitions in a thread, so that the event loop finds their model in the cache."""
+    if is_long(define):
+        with suppress(UserError, ServiceUnavailableError):  # the caller gets it again when it plans
+            await asyncio.get_running_loop().run_in_executor(_THREAD, plan)
 
 
 def _query_problem(problem: ModelProblem, unavailable: Mapping[str, str]) -> QueryProblem:

@@ -193,13 +193,23 @@ class Manager:
             UnknownCubeError: there is no such cube.
             QueryError: the document has mistakes, including names that the cube does not know.
         """
+        from app_framework.olap.defined_measures import is_long
         from app_framework.olap.query import read_query
 
         queried = self.cube(cube)
         query, problems = read_query(document)
         if problems:
-            raise QueryError.of(queried.check(query, problems))
+            raise QueryError.of(problems if is_long(query.define) else queried.check(query, problems))
         return query
+
+    async def _prepared(self, cube: str, query: CubeQuery) -> Queryable:
+        """Return a cube that can plan a query without blocking the event loop."""
+        found = self.cube(cube)
+        if query.define:
+            from app_framework.olap.defined_measures import read_ahead
+
+            await read_ahead(query.define, lambda: found.check(query))
+        return found
 
     def read_drillthrough(self, cube: str, document: object) -> Drillthrough:
         """Return the drillthrough in a decoded JSON document. See `read`."""
@@ -220,7 +230,7 @@ class Manager:
             TooLargeError, QueryTimeoutError, OverloadedError: the answer is too large, takes too long, or the node is
                 busy.
         """
-        return await self.cube(cube).query(query)
+        return await (await self._prepared(cube, query)).query(query)
 
     async def query_all(self, questions: Sequence[Question]) -> list[CellSet | Exception]:
         """Answer several queries concurrently. Each has an answer or an error of its own.
@@ -241,15 +251,15 @@ class Manager:
 
     async def query_arrow(self, cube: str, query: CubeQuery) -> CellSet:
         """Answer a query with rows fetched as Arrow. See `query`."""
-        return await self.cube(cube).query_arrow(query)
+        return await (await self._prepared(cube, query)).query_arrow(query)
 
     async def query_stream(self, cube: str, query: CubeQuery) -> CellStream:
         """Answer a query in batches of Arrow while its rows are read. The caller closes the stream. See `query`."""
-        return await self.cube(cube).query_stream(query)
+        return await (await self._prepared(cube, query)).query_stream(query)
 
     async def explain(self, cube: str, query: CubeQuery) -> dict[str, object]:
         """Return how a query is answered: plan, SQL, nodes, milliseconds."""
-        return await self.cube(cube).explain(query)
+        return await (await self._prepared(cube, query)).explain(query)
 
     async def drillthrough(self, cube: str, drillthrough: Drillthrough) -> RowSet:
         """Return exactly the rows that a cell counts. The caller closes them.

@@ -13,6 +13,7 @@ import pytest
 from psycopg import errors
 
 from app_framework.boot import ApplicationContext
+from app_framework.olap.defined_measures import DefinedMeasures
 from app_framework.sql_endpoint import cube_statements
 from app_framework.sql_endpoint.dialect import parse
 from app_framework.testing import ContextRunner
@@ -205,3 +206,19 @@ def test_expressions_of_queries_have_the_same_limits(define: dict[str, Any], lim
     asked = {"measures": ["x"]} if "formula" in define["x"] else {"measures": ["n"], "levels": ["x"]}
     answer = http.post("/cubes/sales/query", json={**asked, "define": define})
     assert (answer.status_code, limit in answer.text) == (400, True), answer.text
+
+
+@pytest.mark.parametrize(("last", "status"), [("n", 200), ("unknown", 400)])
+def test_long_definitions_are_read_once_and_not_on_the_event_loop(
+    last: str, status: int, http: httpx.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    threads, extended = [], DefinedMeasures._extended
+
+    def recorded(*arguments: Any) -> Any:
+        threads.append(threading.current_thread().name)
+        return extended(*arguments)
+
+    monkeypatch.setattr(DefinedMeasures, "_extended", recorded)
+    query = {"measures": ["x"], "define": {"x": {"formula": f"n +{' ' * 3000}{last}"}}}
+    assert http.post("/cubes/sales/query", json=query).status_code == status
+    assert threads == ["long-definitions_0"]

@@ -269,6 +269,8 @@ async def _answer_query(cube: str, request: Request, manager: Manager, cache: An
     parsed = await _parse_cached(cube, request, manager, cache.queries)
     target, query = parsed.cube, parsed.query
     read = access_of(request).check_query(cube, query)
+    if query.define:
+        await manager._prepared(cube, query)
     try:
         tag = parsed.tag()
     except ServiceUnavailableError:
