@@ -11,14 +11,14 @@ from sqlalchemy import ForeignKey, select, text
 from sqlalchemy.exc import DBAPIError, IntegrityError
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
-from starlette.responses import StreamingResponse
+from starlette.responses import Response, StreamingResponse
 
 from app_framework import Autowired, after_commit, bean, component
 from app_framework.boot import ApplicationContext
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.sql import TransactionError, transaction, transactional
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
-from app_framework.testing import Client, ContextRunner
+from app_framework.testing import AsyncClient, Client, ContextRunner
 from app_framework.web import exception_handler
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
@@ -158,6 +158,22 @@ async def post_first_part(name: str, stock: Autowired[Stock]) -> None:
     await stock.add(f"{name}-2")
 
 
+@router.post("/caught/{name}")
+async def post_caught(name: str, status: int, stock: Autowired[Stock]) -> Response:
+    await stock.add(name)
+    with pytest.raises(IntegrityError):
+        await stock.session.flush()
+    return Response(status_code=status)
+
+
+@router.get("/counted/{name}")
+async def count_view(name: str, stock: Autowired[Stock]) -> None:
+    """Its first write is sent by the commit."""
+    item = await stock.session.get_one(Item, name, with_for_update=True)
+    await asyncio.sleep(0.01)
+    item.pieces += 1
+
+
 @router.post("/audited/{name}")
 async def post_audited(name: str, stock: Autowired[Stock]) -> None:
     await stock.add_anyway(f"{name}-audit")
@@ -275,6 +291,27 @@ def test_an_error_of_the_database_has_the_status_of_its_handler(context: Applica
 def test_a_commit_that_fails_decides_the_answer(context: ApplicationContext, client: Client) -> None:
     assert client.post("/orphans/lid").status_code == 409
     assert context[Stock].mails == []
+
+
+@pytest.mark.parametrize(("returned", "answered"), [(200, 500), (422, 422)])
+def test_a_failed_flush_that_is_caught_is_no_success(
+    context: ApplicationContext, client: Client, returned: int, answered: int
+) -> None:
+    client.post("/items/tea").raise_for_status()
+    assert client.post(f"/caught/tea?status={returned}").status_code == answered
+    assert context[Stock].mails == ["tea"]
+
+
+def test_get_requests_that_change_an_object_lose_no_change(context: ApplicationContext) -> None:
+    async def work() -> int:
+        await context[Stock].add_alone("tea")
+        async with AsyncClient(context) as client:
+            for answer in await asyncio.gather(*(client.get("/counted/tea") for _ in range(4))):
+                answer.raise_for_status()
+        async with transaction():
+            return (await context[AsyncSession].get_one(Item, "tea")).pieces
+
+    assert context.call(work()) == 4
 
 
 def test_components_of_the_request_use_its_transaction(context: ApplicationContext, client: Client) -> None:
