@@ -507,7 +507,10 @@ def _marked(target: type, kind: type[Any]) -> list[Callable[..., Any]]:
     They must work before any component exists.
     """
     methods = [
-        attribute for base in reversed(target.__mro__) for attribute in vars(base).values() if mark_of(attribute, kind)
+        attribute
+        for base in reversed(target.__mro__[:-1])
+        for attribute in vars(base).values()
+        if mark_of(attribute, kind)
     ]
     if not methods:
         return []

@@ -171,7 +171,6 @@ def on_single_candidate(wanted: Any) -> Condition:
     def evaluate(context: ConditionContext) -> Outcome:
         found = context.find(wanted)
         best = best_fitting(found, wanted)
-        best = [definition for definition in best if not definition.fallback or definition.primary] or best
         primary = [definition for definition in best if definition.primary]
         outcome = _found(found, matched_when_found=True)
         return replace(outcome, matched=len(best) == 1 or len(primary) == 1)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import os
 import re
 import sys
 import types
@@ -25,7 +26,6 @@ from app_framework.boot.autowiring.forms import (
 )
 from app_framework.boot.autowiring.matching import Fit, compare, is_named, loaded_class
 from app_framework.boot.autowiring.parameters import Parameter
-from app_framework.boot.autowiring.parameters import read_parameter as read_parameter
 from app_framework.boot.decorators import BeanMark, mark_of
 from app_framework.boot.injection import Named, Scope
 from app_framework.boot.origin import Origin
@@ -77,7 +77,7 @@ class Definition:
         alias: the name of its function, if it has another name because several beans have that one.
         labels: the aliases and the metadata of `Annotated` around the type in its return annotation.
         is_optional: whether its factory may return None, so that there is no component.
-        fallback: whether it gives way to another component that fits a parameter equally well.
+        fallback: whether it gives way to components that have exactly the type of a parameter.
     """
 
     name: str
@@ -144,7 +144,7 @@ class Definition:
                 fit = min(Fit.DERIVED, max(map(self._fit, alternatives(core))))
             else:
                 fit = compare(self.provides, core)
-        is_wrapped = self.labels or self.is_optional or (self._is_union and self.provides != wanted)
+        is_wrapped = self.labels or self.is_optional or self.fallback or (self._is_union and self.provides != wanted)
         return min(fit, Fit.DERIVED) if is_wrapped else fit
 
     def _has_labels(self, labels: tuple[object, ...]) -> bool:
@@ -275,10 +275,7 @@ def type_name(provided: Any) -> str:
 
 def _file_origin(filename: str, line: int) -> Origin:
     path = Path(filename)
-    shown = path
     roots = sorted(filter(None, sys.path), key=len, reverse=True)
-    for base in (Path.cwd(), *map(Path, roots)):
-        if path.is_relative_to(base):
-            shown = path.relative_to(base)
-            break
-    return Origin(str(shown), line, None, path)
+    bases = (os.path.normpath(each).rstrip(os.sep) + os.sep for each in (str(Path.cwd()), *roots))
+    shown = next((str(path).removeprefix(base) for base in bases if str(path).startswith(base)), str(path))
+    return Origin(shown, line, None, path)

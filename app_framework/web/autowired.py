@@ -18,7 +18,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 from app_framework.boot import ApplicationContext, RequestScope, Requirement
-from app_framework.boot.definition import describe, locate, read_parameter
+from app_framework.boot.autowiring.annotations import read_signature
+from app_framework.boot.autowiring.forms import resolve_quoted
+from app_framework.boot.autowiring.parameters import read_parameter
+from app_framework.boot.definition import describe, locate
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
@@ -106,7 +109,8 @@ class HandlerComponents:
         if binding is None:
             parameter = _parameter_of(resolver, request)
             wanted = read_parameter(parameter.name, resolver.wanted, parameter.default is not parameter.empty)
-            await self._context.begin(wanted.type)
+            for each in wanted.types:
+                await self._context.begin(each)
             binding = self._bindings[resolver] = self._context.bind(wanted)
             if not binding.is_given:
                 self.found[resolver] = parameter.default
@@ -217,6 +221,8 @@ def _resolvers(dependant: Dependant) -> Iterator[tuple[Resolver, inspect.Paramet
     """Yield the `Autowired` parameters of a handler and of its dependencies."""
     for dependency in dependant.dependencies:
         if isinstance(dependency.call, Resolver):
-            own = inspect.signature(dependant.call).parameters if dependant.call and dependency.name else {}
+            # A quoted name may be defined only after the handler.
+            dependency.call.wanted = resolve_quoted(dependency.call.wanted, getattr(dependant.call, "__module__", ""))
+            own = read_signature(dependant.call).parameters if dependant.call and dependency.name else {}
             yield dependency.call, own.get(dependency.name or "", _UNNAMED)
         yield from _resolvers(dependency)

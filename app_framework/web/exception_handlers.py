@@ -12,7 +12,8 @@ from collections.abc import Callable, Coroutine, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
-from app_framework.boot.decorators import FunctionMark, mark, mark_of, marked_attributes
+from app_framework.boot.autowiring.annotations import read_signature
+from app_framework.boot.decorators import FunctionMark, mark, marked_attributes, marks_of
 from app_framework.boot.definition import describe, locate
 from app_framework.errors import FrameworkError, UserError
 
@@ -68,7 +69,7 @@ def exception_handler(*errors: type[Exception], status: int = 500, code: str = "
         raise TypeError("@exception_handler needs the types of the errors: @exception_handler(OutOfStockError)")
 
     def decorate(function: F) -> F:
-        names = [name for name in inspect.signature(function).parameters if name != "self"]
+        names = [name for name in read_signature(function).parameters if name != "self"]
         if len(names) not in (1, 2):
             raise TypeError(f"{describe(function)} must take the error, or the request and the error, not {names}")
         return mark(function, ExceptionHandlerMark(errors, status, code))
@@ -113,15 +114,15 @@ def _functions(context: ApplicationContext) -> Iterator[tuple[Callable[..., Any]
         if definition.scope != "application":
             continue
         value = context.store.get(definition.name)
-        if (own := mark_of(value, ExceptionHandlerMark)) is not None and inspect.isfunction(value):
-            yield value, own
+        if inspect.isfunction(value):
+            yield from ((value, each) for each in marks_of(value) if isinstance(each, ExceptionHandlerMark))
         for name, marked in marked_attributes(type(value), ExceptionHandlerMark):
             yield getattr(value, name), marked
 
 
 def _handler_of(function: Callable[..., Any], marked: ExceptionHandlerMark) -> Handler:
     """Return a function that calls a handler with the parameters that it takes, and completes its answer."""
-    takes_request = len(inspect.signature(function).parameters) == 2
+    takes_request = len(read_signature(function).parameters) == 2
 
     async def answer(connection: HTTPConnection, error: Exception) -> Response:
         from starlette.concurrency import run_in_threadpool

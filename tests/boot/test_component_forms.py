@@ -63,6 +63,10 @@ def returning(hint: object, value: object, name: str, **options: Any) -> object:
     return bean(name=name, **options)(factory)
 
 
+def yield_tax() -> Iterator[Tax]:
+    yield Tax()
+
+
 def logged(function: Callable[..., T]) -> Callable[..., T]:
     @functools.wraps(function)
     def call(*arguments: object, **named: object) -> T:
@@ -291,9 +295,13 @@ def test_an_exact_match_wins_over_one_that_is_derived(log: pytest.LogCaptureFixt
     exact: Repository[User] = Repository()
     primary = component(primary=True)(type("Primary", (Users,), {}))
     assert received(Repository[User], primary, returning(Repository[User], exact, "exact")) is exact
-    assert "fits more closely than that of 'primary'" in log.text
+    assert "fits more closely than 'primary'" in log.text
     for hint in (Tax | None, Annotated[Tax, "x"], NewType("Special", Tax)):
         assert type(received(Tax, returning(hint, Tax(), "other"), Vat)) is Vat
+    managed = bean(contextmanager(yield_tax))
+    assert type(received(Tax, managed, Vat, name="yield_tax")) is Vat
+    assert "Named('yield_tax')" in log.text
+    assert type(received(Annotated[Tax, Named("yield_tax")], managed, Vat)) is Tax
     whole = (Tax(),)
     assert received(tuple[Tax, ...], Vat, returning(tuple[Tax, ...], whole, "whole")) is whole
 
@@ -456,6 +464,24 @@ def test_a_request_scoped_listener_receives_the_events_of_its_request() -> None:
         context.call(context[Events].publish(Order()))
     assert len(heard) == 4
     assert heard[0] == heard[1] != heard[2] == heard[3]
+
+
+def test_routes_resolve_quoted_names_and_every_exception_handler_mark_counts(load: Load) -> None:
+    shop = load("""
+        from app_framework.web import exception_handler
+        router = APIRouter()
+        @router.get("/count")
+        async def count(later: Autowired[list["Later"]]) -> int:
+            raise (KeyError, IndexError)[len(later)]()
+        @component
+        class Later: ...
+        @exception_handler(KeyError, status=404)
+        @exception_handler(IndexError, status=410)
+        def explain(error: Exception) -> None: ...
+    """)
+    application = ContextRunner(sources=[shop]).installed().only("web").properties({"server.enabled": False})
+    with application.run() as context, Client(context) as client:
+        assert client.get("/count").status_code == 410
 
 
 def test_a_method_runs_for_each_of_its_marks_and_never_twice_at_once() -> None:

@@ -10,7 +10,7 @@ from app_framework.testing import GoldenFiles
 from docs.generate import PAGES
 from tests.docs.page import ROOT
 
-BY_HAND = ("distribution-test-helper.md", "file-formats.md", "measures.md")
+BY_HAND = ("distribution-test-helper.md", "file-formats.md", "measures.md", "type-hints.md")
 """Pages whose blocks run instead."""
 
 

@@ -53,6 +53,9 @@ def compare(provided: Any, wanted: Any, depth: int = 0) -> Fit:
     origin = get_origin(wanted)
     if not isinstance(origin, type) or not get_args(wanted):
         return Fit.NONE
+    cls = class_of(provided)
+    if origin not in cls.__mro__ and not (is_collection(wanted) and issubclass(cls, origin)):
+        return Fit.NONE
     return max(_compare_generic(base, wanted, origin, depth + 1) for base in generic_bases(provided))
 
 

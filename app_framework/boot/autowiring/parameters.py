@@ -6,7 +6,7 @@ from collections import OrderedDict, abc, deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from enum import Enum
-from typing import Any, get_args, get_origin
+from typing import Any, NewType, get_args, get_origin
 
 from app_framework.boot.autowiring.forms import (
     alternatives,
@@ -81,7 +81,9 @@ class Parameter:
 
     @property
     def is_indirect(self) -> bool:
-        """Whether the hint names its components through an alias, or inside more than a list or a dict."""
+        """Whether the hint names its components by an alias or a `NewType`, or inside more than a list or a dict."""
+        if isinstance(self.type, NewType):
+            return True
         if self.whole is None:
             return any(map(is_alias, self.labels)) or (self.is_lazy and self.is_optional)
         is_plain = get_args(self.whole.type)[-1] == self.type and not self.whole.is_indirect

@@ -31,7 +31,7 @@ class Selection:
         Such a component is left out with a warning where it would stop the start, for example in a cycle.
         """
         parameter = self.parameter
-        is_exact = definition._fit(parameter.type) is Fit.EXACT and not (definition.fallback or parameter.is_indirect)
+        is_exact = definition._fit(parameter.type) is Fit.EXACT and not parameter.is_indirect
         return self.items is not None or not (parameter.is_required or is_exact)
 
     def leave_out(self, definition: Definition, reason: str) -> None:
@@ -115,7 +115,7 @@ def _select_many(parameter: Parameter, items: list[Definition], collections: lis
         not items
         or parameter.qualifier is not None
         or (is_exact and (parameter.is_rare_collection or parameter.is_lazy))
-        or (is_called and is_plain_value(parameter.type))
+        or (is_called and is_plain_value(parameter.type) and parameter.type is not object)
     ):
         selection = _select_one(whole, collections)
         selection.items = None if is_exact and (parameter.is_rare_collection or parameter.is_lazy) else parameter
@@ -144,20 +144,16 @@ def _select_one(parameter: Parameter, candidates: list[Definition]) -> Selection
     aliased = [each for each in labelled if any(is_alias(label) and label in parameter.labels for label in each.labels)]
     best = best_fitting(aliased or labelled or candidates, parameter.type)
     selection = Selection(parameter, _preferred(best, parameter.name))
-    regular = _preferred([each for each in best if not each.fallback], parameter.name)
-    if selection.is_ambiguous and len(regular) == 1:
-        others = [each for each in selection.found if each is not regular[0]]
-        selection.found = regular
+    if selection.is_ambiguous or labelled:
+        return selection
+    (chosen,), meant = selection.found, _preferred(candidates, parameter.name)
+    if len(meant) > 1:  # nothing says which one is meant
+        meant = [each for each in meant if each.fallback and not chosen.fallback]
+    if meant and chosen not in meant and not chosen.primary:
         selection.warnings.append(
-            f"receives {_names(regular)}, although {_names(others)} would fit too. Mark one with primary=True"
+            f"receives {_names([chosen])}, which fits more closely than {_names(meant)}. "
+            f"To receive that, write Annotated[{type_name(parameter.type)}, Named({meant[0].selector!r})]"
         )
-    elif not selection.is_ambiguous and not labelled:
-        (chosen,), meant = selection.found, _preferred(candidates, parameter.name)
-        if len(meant) == 1 and meant[0] is not chosen and not chosen.is_called(parameter.name):
-            selection.warnings.append(
-                f"receives {_names([chosen])}, whose type fits more closely than that of {_names(meant)}. "
-                f"To receive that, write Annotated[{type_name(parameter.type)}, Named({meant[0].selector!r})]"
-            )
     return selection
 
 

@@ -33,7 +33,7 @@ def check(selection: Selection) -> None:
     context = selection.checked()
     for line in _summary(context):
         click.echo(line)
-    for problem in context.environment.warnings:
+    for problem in (*context.environment.warnings, *context.wiring.warnings):
         say(f"{toned('warning', 'yellow')}: {problem}")
     if selection.overlooks_main:
         say(selection.suggest_main())

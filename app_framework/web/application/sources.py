@@ -50,6 +50,7 @@ class WebSources:
         self.routers: list[Router] = [*self._served(routers), *([Router(single)] if single else [])]
         self.at_root = [*(Mount("", each) for each in self.applications), *filter(is_at_root, routes)]
         ordered = sorted((d for d in context.definitions.values() if d.satisfies(Middleware)), key=lambda d: d.order)
+        ordered = [d for d in ordered if d.name not in context.store.absent]
         self.outer: list[Middleware] = self._served([context.store.get(d.name) for d in ordered if d.order < 0])
         self.inner: list[Middleware] = self._served([context.store.get(d.name) for d in ordered if d.order >= 0])
 
