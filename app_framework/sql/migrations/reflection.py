@@ -47,7 +47,8 @@ FROM pg_constraint k JOIN pg_class c ON c.oid = conrelid JOIN pg_namespace n ON 
 WHERE nspname = coalesce(:schema, current_schema())
 """
 _TYPES = """
-SELECT relname, attname, format_type(atttypid, atttypmod)
+SELECT relname, attname, format_type(atttypid, atttypmod),
+    (SELECT collname FROM pg_collation WHERE oid = attcollation AND collname <> 'default')
 FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
 WHERE nspname = coalesce(:schema, current_schema()) AND attnum > 0 AND relkind IN ('r', 'p')
 """
@@ -85,10 +86,13 @@ def _reflect_postgresql(connection: sa.Connection, schema: str | None, tables: d
         for (_, name), found in method(schema=schema, filter_names=list(tables)).items():
             yield from ((tables[name], each) for each in (found if isinstance(found, list) else [found]))
 
-    types = {(table, column): sql for table, column, sql in connection.execute(sa.text(_TYPES), chosen)}
+    types = {(table, column): rest for table, column, *rest in connection.execute(sa.text(_TYPES), chosen)}
     for table, found in read(inspector.get_multi_columns):
+        type_sql, collation = types[table.name, found["name"]]
+        if collation and isinstance(found["type"], sa.String):  # early versions of SQLAlchemy 2.0 leave it out
+            found["type"].collation = collation
         is_known = not isinstance(found["type"], sa.types.NullType)
-        kind = generalize_type(found["type"], POSTGRESQL) if is_known else RawType(types[table.name, found["name"]])
+        kind = generalize_type(found["type"], POSTGRESQL) if is_known else RawType(type_sql)
         computed = found.get("computed", {}).get("sqltext")
         table.columns[found["name"]] = _make_column(found, kind, found["default"], computed)
     for table, found in read(inspector.get_multi_table_comment):
