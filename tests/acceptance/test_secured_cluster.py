@@ -124,7 +124,9 @@ def test_a_login_outlives_the_node_where_it_began(nodes: list[ClusterNode]) -> N
 def test_rules_that_differ_are_named_until_both_nodes_have_the_same(nodes: list[ClusterNode], tmp_path: Path) -> None:
     def until_named(node: ClusterNode, is_named: bool) -> None:
         sentence = "rules of cube 'world' in security.cube-rules differ between the nodes 'a' and 'b'"
-        until(lambda: (sentence in node.get("/actuator/health/distribution").text) == is_named, "the health is right")
+        url = f"{node.url}/actuator/health/distribution"
+        until(lambda: (sentence in httpx.get(url, auth=ZOE, timeout=30).text) == is_named, "the health is right")
+        assert "world" not in httpx.get(url, timeout=30).text  # which does not exist without a login
 
     first, second = nodes
     for model, is_named in ((MODEL.removesuffix(", hide: [customer]}\n") + "}\n", True), (MODEL, False)):
