@@ -296,6 +296,8 @@ WAYS: dict[str, tuple[int | str, int | str]] = {  # the answer if the commit wou
 }
 ON_POSTGRESQL = {"caught-error": (500, 500), "caught-and-answered": (422, 422)}
 """There, the failed statement has aborted the transaction."""
+QUICK = {("nested", "plain"), ("nested", "stream"), ("buffer", "stream")}
+"""The combinations that the default suite has besides those behind plain middleware."""
 
 
 @pytest.fixture(scope="module")
@@ -330,10 +332,12 @@ async def settle(shop: ApplicationContext) -> None:
             await asyncio.sleep(0.001)
 
 
-@pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize(
-    "front",
-    [each if each in ("middleware", "mount") else pytest.param(each, marks=pytest.mark.acceptance) for each in FRONTS],
+    ("front", "way"),
+    [
+        pytest.param(front, way, marks=() if front == "middleware" or (front, way) in QUICK else pytest.mark.acceptance)
+        for front, way in itertools.product(FRONTS, WAYS)
+    ],
 )
 def test_status_rows_and_mails_agree(
     shop: ApplicationContext, client: httpx.Client, address: str, front: str, way: str
