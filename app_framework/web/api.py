@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
@@ -204,7 +205,8 @@ async def _answer_http(request: Request, error: Exception) -> Response:
     if problem.status == 404 and "endpoint" not in request.scope:
         path = request.scope["path"]
         detail = f"There is nothing at {request.method} {path}."
-        near = near_matches(routed_path(request.scope), _plain_paths(_routes_near(request)))
+        routes = await asyncio.to_thread(_routes_near, request)  # the first call imports all deferred routes
+        near = near_matches(routed_path(request.scope), _plain_paths(routes))
         problem = Problem("NOT_FOUND", detail, (Mistake("NOT_FOUND", detail, "path", near),))
         return explained(problem, request.scope).response()
     if problem.status == 405:

@@ -202,7 +202,6 @@ def test_an_endless_statement_is_cancelled() -> None:
     ],
 )
 def test_expressions_of_queries_have_the_same_limits(define: dict[str, Any], limit: str, http: httpx.Client) -> None:
-    """Assistants send the same queries through MCP."""
     asked = {"measures": ["x"]} if "formula" in define["x"] else {"measures": ["n"], "levels": ["x"]}
     answer = http.post("/cubes/sales/query", json={**asked, "define": define})
     assert (answer.status_code, limit in answer.text) == (400, True), answer.text
