@@ -268,6 +268,8 @@ def type_name(provided: Any) -> str:
     """Return a type as written in code, without its module."""
     if isinstance(provided, type) and typing.get_origin(provided) is None:
         return provided.__qualname__
+    if is_union(provided):  # Python prints it in several ways
+        return " | ".join("None" if each is type(None) else type_name(each) for each in typing.get_args(provided))
     if isinstance(provided, typing.NewType | TypeVar):
         return provided.__name__
     return re.sub(r"\b(?:\w+\.|<locals>\.)+(?=\w)", "", str(provided))

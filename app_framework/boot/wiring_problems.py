@@ -193,7 +193,7 @@ def _advise_missing(problem: Missing) -> str:
         )
     remedies = [remedy for entry in problem.ruled_out for remedy in entry.remedies]
     if problem.near_misses:
-        remedies.append(f"let the component above declare that it is a {name}")
+        remedies.append("change the component that is named above")
     if problem.qualifier and problem.names:
         remedies.append(f"use one of the names that exist: {', '.join(problem.names)}")
     starter = KNOWN_STARTERS.get(_section_of(problem.type))

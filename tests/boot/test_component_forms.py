@@ -353,6 +353,24 @@ def test_what_would_stop_a_working_application_is_left_out_with_a_warning(log: p
         assert expected in log.text
 
 
+def test_an_optional_parameter_names_the_component_that_almost_fits(log: pytest.LogCaptureFixture) -> None:
+    class Rated(Protocol):
+        rate: int
+
+    class Duty:
+        def __init__(self) -> None:
+            self.rate = 5
+
+    assert received(Rated | None, Duty) is None
+    assert "Write class Duty(" in log.text
+    assert received(Tax | None, returning(Tax | User, Tax(), "either")) is None
+    assert "provides Tax | User" in log.text
+    assert received(list[Tax], returning(NewType("Special", Tax), Tax(), "special")) == []
+    assert "provides Special" in log.text
+    with pytest.raises(Exception, match="does not say which components are meant"):
+        received(list | None)
+
+
 def test_conditions_and_overrides_match_like_parameters() -> None:
     Url = NewType("Url", str)
     sources = [

@@ -9,6 +9,7 @@ from typing import Any, NewType, TypeVar, get_args, get_origin
 
 from app_framework.boot.autowiring.annotations import read_annotations
 from app_framework.boot.autowiring.forms import (
+    alternatives,
     class_of,
     generic_bases,
     is_collection,
@@ -22,6 +23,8 @@ from app_framework.boot.autowiring.selection import Selection
 from app_framework.boot.definition import Definition, Definitions, is_ours, type_name
 from app_framework.boot.injection import Lazy, Named
 
+_BARE = (list, tuple, set, dict, typing.List, typing.Tuple, typing.Set, typing.Dict)  # noqa: UP006
+_VAGUE = (Any, typing.Self, *_BARE)
 _COLLECTIONS = "Components are collected in list[T], tuple[T, ...], set[T] or dict[str, T]"
 
 
@@ -34,7 +37,7 @@ def find_flaw(selection: Selection, definitions: Definitions) -> str:
         if unhashable and parameter.collection in (set, frozenset) and not parameter.has_lazy_items:
             return f"{unhashable[0].name!r} is not hashable, so it cannot be in a set. Use a list or a tuple"
         return ""
-    if wanted is None or (isinstance(wanted, type) and wanted is not Any and wanted is not Lazy):
+    if wanted is None or (isinstance(wanted, type) and wanted is not Lazy and wanted not in _VAGUE):
         return ""
     if (name := next(filter(None, map(quoted_name, parts_of(wanted))), None)) and ":" not in name:
         return f"{name!r} is not defined at run time. Import it outside of `if TYPE_CHECKING:`, and do not quote it"
@@ -45,8 +48,9 @@ def find_flaw(selection: Selection, definitions: Definitions) -> str:
 
 
 def _flaw_of(wanted: Any, parameter: Parameter, definitions: Definitions) -> str:
-    if wanted is Any or (isinstance(wanted, TypeVar) and not limits_of(wanted)):
-        is_silent = not (parameter.has_default or parameter.is_required)
+    if wanted in _VAGUE or (isinstance(wanted, TypeVar) and not limits_of(wanted)):
+        is_value = parameter.is_many and wanted in _BARE  # `list[dict]`
+        is_silent = not (parameter.has_default or parameter.is_required or is_value)
         return f"{type_name(wanted)} does not say which components are meant. Name a class" if is_silent else ""
     if wanted is Lazy:
         return "Lazy does not say which component is meant. Write Lazy[T]"
@@ -65,6 +69,13 @@ def find_gaps(selection: Selection, definitions: Definitions, asker: Definition 
     if parameter.is_many or not selection.found:
         for each in near_misses(parameter, definitions, asker, is_certain=True):
             yield f"does not receive a component that looks as if it fits: {each}"
+    wanted = parameter.type
+    if (
+        not (selection.found or parameter.has_default)
+        and get_origin(wanted) is type
+        and definitions.providing(get_args(wanted)[0])
+    ):
+        yield f"is empty, because classes are not injected. Ask for their instances: {type_name(get_args(wanted)[0])}"
     if parameter.whole is None or selection.found:
         return
     if any(isinstance(each, Named) for each in parameter.labels) and (others := definitions.providing(parameter.type)):
@@ -95,7 +106,7 @@ def near_misses(
         for each in definitions.values():
             if each.owner or each is asker or is_ours(each) or each.satisfies(wanted):
                 continue
-            cure = _undeclared(each, wanted) or _wrapped(each, wanted)
+            cure = _undeclared(each, wanted) or _wrapped(each, wanted) or _partly(each, wanted, parameter, definitions)
             if cure or (not is_certain and (cure := _different(each, wanted))):
                 yield f"{each.name!r} ({each.origin}) {cure}"
 
@@ -127,6 +138,7 @@ def _has_members(cls: type, protocol: type) -> bool:
         name
         for name, value in members.items()
         if inspect.isfunction(getattr(value, "__func__", value))
+        and not name.startswith("__annotate")
         and value.__module__ not in ("typing", "typing_extensions")
     ]
     if methods:
@@ -149,6 +161,16 @@ def _wrapped(component: Definition, wanted: Any) -> str:
     return (
         f"provides {type_name(component.provides)}. Let the bean enter it, and return or yield the {type_name(wanted)}"
     )
+
+
+def _partly(component: Definition, wanted: Any, parameter: Parameter, definitions: Definitions) -> str:
+    """Explain a bean of a `NewType` or a union, where no component has the class behind it."""
+    provided = component.provides
+    if isinstance(provided, type) or parameter.has_default or definitions.providing(wanted):
+        return ""
+    behind = (provided.__supertype__,) if isinstance(provided, NewType) else alternatives(provided)
+    is_close = any(compare(each, wanted) for each in behind)
+    return f"provides {type_name(provided)}. Ask for that type" if is_close else ""
 
 
 def _different(component: Definition, wanted: Any) -> str:
