@@ -50,6 +50,7 @@ class FakeProvider(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Endpoints)
         self.issuer = f"http://127.0.0.1:{self.server_port}"
         self.secret = SECRET
+        self.unusable_keys = [{"kty": "RSA", "n": "damaged"}]
         self.says = Behaviour()
         self.configuration: dict[str, Any] = {}
         self.codes: dict[str, dict[str, str]] = {}
@@ -104,7 +105,7 @@ class _Endpoints(BaseHTTPRequestHandler):
                 self._send(200, own | provider.configuration)
             case "/keys":
                 keys = [key_named(kid).as_dict(private=False) for kid in ("other", says.kid)]
-                self._send(200, {"keys": [{"kty": "RSA", "n": "damaged"}, *keys]})
+                self._send(200, {"keys": [*provider.unusable_keys, *keys]})
             case "/authorization":
                 provider.codes[code := secrets.token_hex()] = given
                 query = urlencode({"code": code, "state": given["state"], **says.redirect})

@@ -162,6 +162,7 @@ def test_a_waiting_read_ends_and_an_accepted_change_does_not(browser: httpx.Clie
     assert browser.get("/own/poll", headers=late).status_code == 401
 
 
+@pytest.mark.acceptance
 def test_a_worker_that_waits_for_documents_ends_with_its_token(browser: httpx.Client, provider: FakeProvider) -> None:
     admin = ("ben", "ben-pass-1234")
     browser.post("/databases", json={"name": "Notes"}, auth=admin).raise_for_status()

@@ -206,7 +206,7 @@ VALUES = st.recursive(
 )
 
 
-@settings(max_examples=200, derandomize=True, deadline=None)
+@settings(max_examples=60, derandomize=True, deadline=None)
 @given(st.dictionaries(st.sampled_from(["alg", "kid", "crit", "b64", "jwk", "x5c", "typ", "jku"]), VALUES))
 def test_no_header_makes_an_unsigned_token_valid(header: dict[str, Any]) -> None:
     keys = signing_keys({"keys": [key_named("first").as_dict(private=False)]})

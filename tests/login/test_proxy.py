@@ -144,6 +144,7 @@ def test_af_logs_in_below_the_prefix(url: str, tmp_path: Path, monkeypatch: pyte
     assert "You are logged out" in CliRunner().invoke(program, ["logout", f"{url}/"]).output
 
 
+@pytest.mark.acceptance
 @pytest.mark.browser
 @needs_chromium
 def test_a_person_uses_the_studio_below_the_prefix(url: str, provider: FakeProvider, chromium: Browser) -> None:
