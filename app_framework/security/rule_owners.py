@@ -29,14 +29,14 @@ class Reach(IntEnum):
     EVERYTHING = 2
 
 
-class _Selection(AccessRules):
+class _SelectedRules(AccessRules):
     """Some of the access rules of a node, with what these know about the sources of cubes."""
 
     def __init__(self, rules: AccessRules, own: Iterable[AccessRule]) -> None:
         super().__init__(own, rules._actuator, rules._parts, rules._databases, rules._tables, rules._restricted)
 
 
-class ApplicationRules(_Selection):
+class ApplicationRules(_SelectedRules):
     """The rules for the routes of the application: all but those with ``for: node``."""
 
     def __init__(self, rules: AccessRules) -> None:
@@ -51,7 +51,7 @@ class ExplicitRules(ApplicationRules):
         return self._own_needs(method, path.removesuffix("\n"))
 
 
-class NodeRules(_Selection):
+class NodeRules(_SelectedRules):
     """The rules for the routes of the node. A request has to meet all of them, and also those that can open it.
 
     Args:
@@ -61,8 +61,8 @@ class NodeRules(_Selection):
 
     def __init__(self, rules: AccessRules, reach_of: Callable[[AccessRule], Reach]) -> None:
         super().__init__(rules, (each for each in rules._given if each.owner != "application"))
-        self._all = _Selection(self, self._given)
-        self._built_in = _Selection(self, ())
+        self._all = _SelectedRules(self, self._given)
+        self._built_in = _SelectedRules(self, ())
         self._reach_of = reach_of
         self.protected = ProtectedData(rules.protected.rules, rules.protected._tables, _RulesOfNode(self))
 
@@ -96,7 +96,7 @@ class NodeRules(_Selection):
         if all(reach is Reach.EVERYTHING for _, reach in reaches):
             return {}
         return {
-            least: _Selection(self, (rule for rule, reach in reaches if reach >= least))
+            least: _SelectedRules(self, (rule for rule, reach in reaches if reach >= least))
             for least in (Reach.READS, Reach.EVERYTHING)
         }
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+from pathlib import Path
 from typing import Any
 
 import httpx
@@ -43,6 +44,18 @@ def test_each_port_serves_one_owner(listening: ContextRunner, kind: Any) -> None
         assert sorted(main.get("/openapi.json").json()["paths"]) == ["/mine", "/studio/status"]
         assert "/mine" not in management.get("/openapi.json").json()["paths"]
         assert [Client(context, management=each).get("/studio").status_code for each in (False, True)] == [404, 200]
+
+
+def test_users_of_the_application_can_log_in_on_the_main_port(tmp_path: Path) -> None:
+    own = FastAPI()
+    own.get("/mine")(mine)
+    runner = ContextRunner(sources=[own]).only("web", "security", "login").directory(tmp_path)
+    user = {"security.users.ana": {"password": "ana's password", "roles": ["reader"]}}
+    browser = {"User-Agent": "Mozilla/5.0", "Accept": "text/html"}
+    with runner.properties({**PORTS, **user}).run() as context, Client(context, follow_redirects=True) as client:
+        page = client.get("/mine", headers=browser)
+        assert (page.status_code, page.url.path) == (200, "/login")
+        assert client.get("/assets/studio.css").status_code == 200
 
 
 def test_a_used_management_port_is_named(listening: ContextRunner) -> None:
