@@ -21,7 +21,7 @@ NodeState = Literal["LEADER", "FOLLOWER", "CANDIDATE", "PASSIVE"]
 COLLECTION = "_system._clusternodes"
 """The collection of the membership documents."""
 
-DAMAGED_FILES = "its files are damaged"
+DAMAGED_FILES = "its voting server cannot use its files"
 """The beginning of a trouble that has its own advice, because room on the disk does not help."""
 UNTAGGED = "?"
 """The tag of a node before the first operation of its cluster."""

@@ -99,10 +99,12 @@ class VoterRepair:
             damage.is_suspended, damage.switches_s = False, now_s + 2 * ALONE_S
             damage.can_vote = await self._start(slot)
             return ""
+        trouble = f"{DAMAGED_FILES} in {settings.directory / 'store'} ({brief(damage.reason)})"
+        if damage.can_vote:
+            return f"{trouble}. It waits some seconds for the other voting nodes, and then continues by itself"
         return (
-            f"{DAMAGED_FILES} in {settings.directory / 'store'} ({brief(damage.reason)}). It fetches new ones "
-            "when the other voting nodes have a majority, so start them. If they are gone for good, stop the node "
-            f"and run 'af cluster recover --data-dir {settings.directory.parents[2]}'"
+            f"{trouble}. It fetches new ones when the other voting nodes have a majority, so start them. If they are "
+            f"gone for good, stop the node and run 'af cluster recover --data-dir {settings.directory.parents[2]}'"
         )
 
     async def _is_due_again(self, settings: NatsServerSettings, damage: Damage, now_s: float) -> bool:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from app_framework.boot import EndpointRegistry
+from app_framework.errors import ServiceUnavailableError
 
 if TYPE_CHECKING:
     from app_framework.documents.databases import DocumentDatabases
@@ -154,13 +155,16 @@ class DatabasesSection(StudioSection):
     async def items(self, base_url: str) -> Sequence[StudioItem]:
         """Return the links to the pages, each with a summary."""
         known = self._databases()
-        records = [record for record in known.records.values() if not record.is_deleted] if known is not None else []
+        try:
+            records, without = await known.registry.list_records() if known is not None else [], "Create the first"
+        except ServiceUnavailableError:
+            records, without = [], "Unknown until this node has joined its cluster"
         count = len(records)
         here = sum(record.name in known for record in records) if known is not None else 0
         conflicts = sum(len(each.file.conflicted(limit=1, is_open=True)) for each in known.values()) if known else 0
         links = known.local.links.values() if known else ()
         troubles = [link for each in links for link in each.values() if link.state.trouble]
-        databases = f"{count} database{'' if count == 1 else 's'}, {here} on this node" if count else "Create the first"
+        databases = f"{count} database{'' if count == 1 else 's'}, {here} on this node" if count else without
         return [
             StudioItem("Databases", "/studio/databases", databases),
             StudioItem("Conflicts", "/studio/conflicts", "Some need a decision" if conflicts else "None on this node"),
