@@ -17,7 +17,7 @@ from app_framework.boot.autowiring.diagnosis import find_flaw, find_gaps, near_m
 from app_framework.boot.autowiring.factories import kind_of, provided_type
 from app_framework.boot.autowiring.matching import compare
 from app_framework.boot.autowiring.parameters import Parameter
-from app_framework.boot.autowiring.selection import Selection, select
+from app_framework.boot.autowiring.selection import ComponentChoice, select
 from app_framework.boot.decorators import ListenerMark, marked_attributes
 from app_framework.boot.definition import Definition, Definitions, type_name
 from app_framework.boot.events import Events
@@ -150,7 +150,7 @@ def _affected(problem: WiringProblem) -> tuple[Definition, ...]:
     return ()
 
 
-def _open_cycle(cycle: Cycle, selections: Mapping[str, Sequence[Selection]]) -> bool:
+def _open_cycle(cycle: Cycle, selections: Mapping[str, Sequence[ComponentChoice]]) -> bool:
     """Remove one dispensable dependency from a cycle, and return whether it had one."""
     ring = cycle.definitions
     for asker, needed in zip(ring, (*ring[1:], ring[0]), strict=True):
@@ -162,7 +162,7 @@ def _open_cycle(cycle: Cycle, selections: Mapping[str, Sequence[Selection]]) -> 
     return False
 
 
-def binding_of(selection: Selection) -> Binding:
+def binding_of(selection: ComponentChoice) -> Binding:
     """Return the binding for a selection. An ambiguous one has no components."""
     return Binding(selection.parameter, () if selection.is_ambiguous else tuple(each.name for each in selection.found))
 
@@ -203,10 +203,10 @@ class _Matcher:
     def __init__(self, definitions: Definitions, report: ConditionReport) -> None:
         self._definitions = definitions
         self._report = report
-        self._selections: list[tuple[Selection, str, Callable[[], str]]] = []
+        self._selections: list[tuple[ComponentChoice, str, Callable[[], str]]] = []
         self.problems: list[WiringProblem] = []
 
-    def bind(self, definition: Definition) -> list[Selection]:
+    def bind(self, definition: Definition) -> list[ComponentChoice]:
         """Return the components for each parameter of a component."""
         asker, in_request = f"component {definition.name!r}", definition.scope != "application"
         return [
@@ -232,7 +232,7 @@ class _Matcher:
 
     def _match(
         self, parameter: Parameter, asker: str, place: Callable[[], str], component: Definition | None, in_request: bool
-    ) -> Selection:
+    ) -> ComponentChoice:
         selection = select(self._definitions, parameter, component, in_request=in_request)
         self._selections.append((selection, asker, place))
         chosen = selection.parameter

@@ -19,7 +19,7 @@ from app_framework.boot.autowiring.forms import (
 )
 from app_framework.boot.autowiring.matching import compare, limits_of
 from app_framework.boot.autowiring.parameters import Parameter
-from app_framework.boot.autowiring.selection import Selection
+from app_framework.boot.autowiring.selection import ComponentChoice
 from app_framework.boot.definition import Definition, Definitions, is_ours, type_name
 from app_framework.boot.injection import Lazy, Named
 
@@ -28,7 +28,7 @@ _VAGUE = (Any, typing.Self, *_BARE)
 _COLLECTIONS = "Components are collected in list[T], tuple[T, ...], set[T] or dict[str, T]"
 
 
-def find_flaw(selection: Selection, definitions: Definitions) -> str:
+def find_flaw(selection: ComponentChoice, definitions: Definitions) -> str:
     """Return why the hint of a parameter cannot be wired, with the cure. It is empty for a hint that can."""
     parameter = selection.parameter
     wanted = parameter.type
@@ -63,7 +63,7 @@ def _flaw_of(wanted: Any, parameter: Parameter, definitions: Definitions) -> str
     return "" if is_type or get_origin(wanted) is not None else f"{wanted!r} is not a type. Name a class"
 
 
-def find_gaps(selection: Selection, definitions: Definitions, asker: Definition | None) -> Iterator[str]:
+def find_gaps(selection: ComponentChoice, definitions: Definitions, asker: Definition | None) -> Iterator[str]:
     """Yield the warnings for a parameter that may do without components, and lacks one that it seems to ask for."""
     parameter = selection.parameter
     if parameter.is_many or not selection.found:

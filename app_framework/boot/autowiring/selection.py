@@ -12,7 +12,7 @@ from app_framework.boot.definition import Definition, Definitions, type_name
 
 
 @dataclass(slots=True)
-class Selection:
+class ComponentChoice:
     """The components for a parameter: exactly one if the choice is clear, or all for a collection."""
 
     parameter: Parameter  # the parameter; `Parameter.whole` if one bean is the whole collection
@@ -44,7 +44,7 @@ class Selection:
 
 def select(
     definitions: Definitions, parameter: Parameter, asker: Definition | None = None, *, in_request: bool = True
-) -> Selection:
+) -> ComponentChoice:
     """Return the components for a parameter.
 
     Args:
@@ -65,7 +65,7 @@ def select(
                 selection.leave_out(each, f"which lives as long as one request. Use Lazy[{type_name(each.provides)}]")
     if selection.is_ambiguous and parameter.has_default and all(map(selection.is_dispensable, selection.found)):
         reason = f"keeps its default, because several components fit: {_names(selection.found)}. Select one with Named"
-        return Selection(selection.parameter, [], [*selection.warnings, reason])
+        return ComponentChoice(selection.parameter, [], [*selection.warnings, reason])
     return selection
 
 
@@ -105,7 +105,7 @@ def _collections(definitions: Definitions, whole: Parameter, asker: Definition |
     ]
 
 
-def _select_many(parameter: Parameter, items: list[Definition], collections: list[Definition]) -> Selection:
+def _select_many(parameter: Parameter, items: list[Definition], collections: list[Definition]) -> ComponentChoice:
     """Return all items, or one bean that is the whole collection."""
     whole = parameter.whole
     assert whole is not None
@@ -121,8 +121,8 @@ def _select_many(parameter: Parameter, items: list[Definition], collections: lis
         selection.items = None if is_exact and (parameter.is_rare_collection or parameter.is_lazy) else parameter
         return selection
     if not items and (parameter.qualifier is not None or (parameter.is_rare_collection and parameter.is_optional)):
-        return Selection(whole, [])
-    selection = Selection(parameter, sorted(items, key=lambda each: each.order))
+        return ComponentChoice(whole, [])
+    selection = ComponentChoice(parameter, sorted(items, key=lambda each: each.order))
     if collections:
         selection.warnings.append(
             f"receives {_names(items)}, not the collection {_names(collections)}. "
@@ -136,14 +136,14 @@ def _select_many(parameter: Parameter, items: list[Definition], collections: lis
     return selection
 
 
-def _select_one(parameter: Parameter, candidates: list[Definition]) -> Selection:
+def _select_one(parameter: Parameter, candidates: list[Definition]) -> ComponentChoice:
     """Choose by labels, then by the closest fit, then by ``primary``, then by the parameter's name."""
     if len(candidates) < 2:
-        return Selection(parameter, candidates)
+        return ComponentChoice(parameter, candidates)
     labelled = [each for each in candidates if any(label in parameter.labels for label in each.labels)]
     aliased = [each for each in labelled if any(is_alias(label) and label in parameter.labels for label in each.labels)]
     best = best_fitting(aliased or labelled or candidates, parameter.type)
-    selection = Selection(parameter, _preferred(best, parameter.name))
+    selection = ComponentChoice(parameter, _preferred(best, parameter.name))
     if selection.is_ambiguous or labelled:
         return selection
     (chosen,), meant = selection.found, _preferred(candidates, parameter.name)
