@@ -286,9 +286,8 @@ def test_what_only_postgresql_has_is_written_and_compared(pg: Project) -> None:
 @pytest.mark.acceptance
 def test_the_numbers_of_a_key_go_on_when_it_changes(lite: Project, pg: Project) -> None:
     big = sa.BigInteger().with_variant(sa.Integer, "sqlite")
-    for number, parts in enumerate(
-        ([sa.Integer], [big], [big, sa.Identity()], [big, sa.Identity(always=True)], [big]), 1
-    ):
+    keys: list[list[Any]] = [[sa.Integer], [big], [big, sa.Identity()], [big, sa.Identity(always=True)], [big]]
+    for number, parts in enumerate(keys, 1):
         lite.follow(models := sa.Table("things", sa.MetaData(), sa.Column("id", *parts, primary_key=True)).metadata)
         pg.call("upgrade")
         pg.call("check", models=models)
@@ -325,8 +324,12 @@ def test_an_own_environment_still_runs_and_names_its_drops(each: Project) -> Non
 
 def test_migrations_of_autogenerate_still_run(each: Project) -> None:
     """Version 0.2 wrote them."""
-    name, flag = sa.Column("name", sa.String(5), index=True), sa.Column("flag", sa.Boolean(create_constraint=True))
-    first = things(name, flag, sa.Column("gone", sa.Text, index=True), sa.Column("size", sa.Enum("a", name="size")))
+    first = things(
+        sa.Column("name", sa.String(5), index=True),
+        sa.Column("flag", sa.Boolean(create_constraint=True)),
+        sa.Column("gone", sa.Text, index=True),
+        sa.Column("size", sa.Enum("a", name="size")),
+    )
     second = things(
         sa.Column("name", sa.String(50), nullable=False),
         sa.Column("flag", sa.Boolean(create_constraint=True), nullable=False),
