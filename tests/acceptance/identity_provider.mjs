@@ -9,12 +9,12 @@ const groups = { carl: ["sales"], zoe: [] };
 const provider = new Provider(`http://127.0.0.1:${port}`, {
   clients: [{
     client_id: "shop",
-    client_secret: "a-secret-of-the-test",
+    client_secret: "a+secret%of/the=test",
     redirect_uris: at("/login/callback"),
     post_logout_redirect_uris: at("/login"),
   }],
+  // By the standard, the groups are then only at the UserInfo endpoint.
   claims: { openid: ["sub"], profile: ["groups"] },
-  conformIdTokenClaims: false,
   cookies: { keys: ["only for a test"] },
   findAccount: (_, id) => ({ accountId: id, claims: () => ({ sub: id, groups: groups[id] ?? [] }) }),
   features: { devInteractions: { enabled: true }, rpInitiatedLogout: { enabled: true } },

@@ -24,7 +24,7 @@ cluster: {{secret: a secret of the nodes of this test}}
 security:
   roles: {{reader: [sales]}}
   users: {{rescue: {{password: a password for emergencies, roles: admin}}}}
-  oidc: {{issuer: "{issuer}", client-id: shop, client-secret: a-secret-of-the-test, name-claim: sub}}
+  oidc: {{issuer: "{issuer}", client-id: shop, client-secret: "a+secret%of/the=test", name-claim: sub}}
 """
 
 
