@@ -115,7 +115,7 @@ def _add_node_routes(node: APIRouter, routers: Iterable[Router | Later]) -> None
             node.routes.append(LaterRoutes(node.routes, router))
         else:
             node.routes.extend(router.routes)
-    node.mount(ASSETS, StaticFiles(directory=STATIC), name="assets")
+    node.mount(ASSETS, StaticFiles(directory=STATIC, packages=[("fastapi_offline", "static")]), name="assets")
 
 
 def _add_own_routes(api: FastAPI, owners: Owners, handlers: ExceptionHandlers) -> None:

@@ -14,7 +14,6 @@ from tests.architecture.source_tree import ROOT
 pytestmark = pytest.mark.acceptance  # `make check` runs them, too
 
 NOT_OURS = {".git", "__pycache__", "build", "dist", "site", "node_modules"}
-VENDORED = ("app_framework/web/static/", "app_framework/web/studio/static/")
 NEW_LINE = "\n"
 TEXT = {
     ".py",
@@ -58,7 +57,7 @@ def files() -> Iterator[Path]:
 def texts() -> dict[str, str]:
     """Return what each file holds, by its path."""
     shown = {path.relative_to(ROOT).as_posix(): path for path in files()}
-    return {name: path.read_text(encoding="utf-8") for name, path in shown.items() if not name.startswith(VENDORED)}
+    return {name: path.read_text(encoding="utf-8") for name, path in shown.items()}
 
 
 @pytest.mark.parametrize("what", REFUSED)

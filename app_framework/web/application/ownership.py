@@ -42,6 +42,8 @@ if TYPE_CHECKING:
 _logger = logging.getLogger(__name__)
 
 STATIC = Path(__file__).parent.parent / "static"
+SWAGGER_UI = ("swagger-ui.css", "swagger-ui-bundle.js")
+"""The assets that come from the package `fastapi_offline`."""
 ASSETS = "/assets"
 DOCS = ("/docs", "/openapi.json")
 STUDIO_DOCS = ("/studio/docs", "/studio/openapi.json", "/studio/application")
@@ -266,4 +268,5 @@ def _has_file(own: OwnRoute, path: str) -> bool:
 
 @cache
 def _node_assets() -> frozenset[str]:
-    return frozenset(f"{ASSETS}/{file.relative_to(STATIC).as_posix()}" for file in STATIC.rglob("*") if file.is_file())
+    own = (file.relative_to(STATIC).as_posix() for file in STATIC.rglob("*") if file.is_file())
+    return frozenset(f"{ASSETS}/{name}" for name in (*own, *SWAGGER_UI))
