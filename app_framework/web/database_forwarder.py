@@ -25,8 +25,7 @@ from app_framework.security.node_certificate import NodeCertificate
 from app_framework.security.tls import TlsFiles
 from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.disconnect import while_connected
-from app_framework.web.guard import SAFE_METHODS
-from app_framework.web.pages import PREFIX_HEADER
+from app_framework.web.guard import PREFIX_HEADER, SAFE_METHODS
 from app_framework.web.request_middleware import RequestContext, route_template
 
 if TYPE_CHECKING:

@@ -117,6 +117,8 @@ def _explicit(port: int | None, scheme: str) -> int | None:
 Address = IPv4Address | IPv6Address
 
 HEADER = b"x-forwarded-"
+PREFIX_HEADER = "x-page-prefix"
+"""The header in which a node that forwards a request passes on the path prefix of its proxy."""
 _PREFIX = re.compile(r"(/[A-Za-z0-9._~-]+)+")
 _HOST = re.compile(r"[A-Za-z0-9._~:\[\]-]+")
 

@@ -13,6 +13,7 @@ from starlette.responses import RedirectResponse, Response
 from typing_extensions import override
 
 from app_framework.web.encoding import dumps
+from app_framework.web.guard import PREFIX_HEADER
 
 if TYPE_CHECKING:
     from jinja2 import Environment
@@ -37,22 +38,20 @@ HEADERS = {
     "Referrer-Policy": "same-origin",
     "Cache-Control": "no-store",
 }
-PREFIX_HEADER = "x-page-prefix"
-"""The header in which a node that forwards a request passes on the path prefix of its proxy."""
 _PREFIX = re.compile(r"(/[A-Za-z0-9._~-]+)+")
 
 
-def render(template: str, **values: object) -> Page:
+def render(template: str, **values: object) -> HtmlPage:
     """Return an HTML page.
 
     Args:
         template: a file in ``templates``. It begins each path of this node with ``{{ root }}``.
         **values: the variables of the template; they are escaped.
     """
-    return Page(template, values)
+    return HtmlPage(template, values)
 
 
-class Page(Response):
+class HtmlPage(Response):
     """An HTML page that is rendered when it is sent, because its links depend on the path prefix of the request."""
 
     media_type = "text/html"

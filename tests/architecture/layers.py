@@ -68,7 +68,7 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
     "client": (),
     "web": (*DOMAIN, "backup", "inference", "security", "verify"),
     "login": ("cluster", "security", "web"),
-    "mcp": ("olap", "web"),
+    "mcp": ("olap", "security", "web"),
     "sql_endpoint": ("database", "olap", "security", "web"),
     # what works without a node: `recover`, `files`, `backup check`
     "cli": ("backup", "client", "cluster", "database", "engines", "inference", "security", "sql", "web"),
@@ -103,6 +103,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "web.database_forwarder",
         "documents.outgoing_http",
     ),
+    "joserfc": ("login.provider", "login.tokens"),
     "nats": ("messaging.nats_bus", "messaging.nats_client"),
     "numpy": ("olap.partial", "sql_endpoint"),
     "packaging": ("boot", "cli"),
@@ -123,7 +124,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "pydantic_core": ("boot", "web"),
     "sqlglot": ("engines",),
     "starlette": ("web", "login", "mcp", "sql_endpoint"),
-    "typing_extensions": ("backup", "cluster", "documents", "sql", "tables", "testing", "web"),
+    "typing_extensions": ("backup", "cluster", "documents", "login", "security", "sql", "tables", "testing", "web"),
 }
 """The packages, modules or kinds of modules that may import a library. Any other library has one module that does."""
 

@@ -86,7 +86,7 @@ def check_values(node: Node) -> Sequence[RunTimeCheck]:
 
 
 @dataclass(slots=True)
-class _Rows:
+class _RowEstimate:
     """The columns of a table or a query."""
 
     columns: list[tuple[str, ValueSize]]
@@ -99,11 +99,11 @@ class _Scope:
     """The names that the expressions of one `SELECT` can use."""
 
     outer: _Scope | None = None
-    queries: Mapping[str, _Rows] = field(default_factory=dict)  # those of `WITH`
+    queries: Mapping[str, _RowEstimate] = field(default_factory=dict)  # those of `WITH`
     has_many_rows: bool = False
     aggregates_to_many: bool = False
     columns: dict[str, ValueSize] = field(default_factory=dict)
-    tables: list[tuple[str, _Rows]] = field(default_factory=list)
+    tables: list[tuple[str, _RowEstimate]] = field(default_factory=list)
     largest_bytes: int = STORED_BYTES
 
     def add_column(self, name: str, size: ValueSize) -> None:
@@ -168,7 +168,7 @@ class _Estimate:
 
     # Queries
 
-    def _query(self, node: Node, outer: _Scope) -> _Rows:
+    def _query(self, node: Node, outer: _Scope) -> _RowEstimate:
         scope = _Scope(outer, self._with(node, outer))
         if node["type"] == "SELECT_NODE":
             return self._select(node, scope)
@@ -179,7 +179,7 @@ class _Estimate:
         self._below(node.get("modifiers"), scope)
         return rows
 
-    def _with(self, node: Node, outer: _Scope) -> Mapping[str, _Rows]:
+    def _with(self, node: Node, outer: _Scope) -> Mapping[str, _RowEstimate]:
         named = node["cte_map"]["map"]
         queries = dict(outer.queries) if named else {}
         for each in named:
@@ -189,7 +189,7 @@ class _Estimate:
             queries[each["key"].lower()] = replace(rows, parts=self._parts - before if is_written_out else 0)
         return queries or outer.queries
 
-    def _recursive(self, node: Node, scope: _Scope) -> _Rows:
+    def _recursive(self, node: Node, scope: _Scope) -> _RowEstimate:
         """Return the rows of a recursive query. Columns that grow with each step are limited to the allowance."""
         first = _renamed(self._query(node["left"], scope), node["aliases"])
         first.are_many = True
@@ -212,7 +212,7 @@ class _Estimate:
         self._query(node["right"], scope)
         return first
 
-    def _select(self, node: Node, scope: _Scope) -> _Rows:
+    def _select(self, node: Node, scope: _Scope) -> _RowEstimate:
         self._source(node["from_table"], scope)
         scope.aggregates_to_many = (
             bool(node.get("group_expressions")) or node["aggregate_handling"] != "STANDARD_HANDLING"
@@ -238,7 +238,7 @@ class _Estimate:
         self._below(
             [value for key, value in node.items() if key not in ("select_list", "from_table", "cte_map")], scope
         )
-        return _Rows([(name, largest([size])) for name, size in columns], are_many)
+        return _RowEstimate([(name, largest([size])) for name, size in columns], are_many)
 
     def _source(self, node: Node, scope: _Scope) -> None:
         self._count(1)
@@ -250,21 +250,23 @@ class _Estimate:
             return
         if kind == "EMPTY":
             return
-        rows = _Rows([("", ValueSize(STORED_BYTES))], are_many=True)
+        rows = _RowEstimate([("", ValueSize(STORED_BYTES))], are_many=True)
         if kind == "SUBQUERY":
             rows = self._query(node["subquery"]["node"], scope)
         elif kind == "EXPRESSION_LIST":
-            rows = _united([_Rows([("", self._value(each, scope)) for each in row], True) for row in node["values"]])
+            rows = _united(
+                [_RowEstimate([("", self._value(each, scope)) for each in row], True) for row in node["values"]]
+            )
             rows.are_many = len(node["values"]) > 1
         elif kind == "TABLE_FUNCTION":  # it returns its rows in batches
             sizes = [self._value(each, scope) for each in _arguments(node["function"])]
-            rows = _Rows([("", result_size("unnest", [each])) for each in sizes] or rows.columns, are_many=True)
+            rows = _RowEstimate([("", result_size("unnest", [each])) for each in sizes] or rows.columns, are_many=True)
         elif kind == "BASE_TABLE" and len(path := node["qualified_name"]["path"]) == 1:
             rows, name = scope.queries.get(path[0].lower(), rows), name or path[0]
             self._count(rows.parts)
         self._add_table(scope, name.lower(), _renamed(rows, node.get("column_name_alias")))
 
-    def _add_table(self, scope: _Scope, name: str, rows: _Rows) -> None:
+    def _add_table(self, scope: _Scope, name: str, rows: _RowEstimate) -> None:
         self._count(len(rows.columns))
         scope.tables.append((name, rows))
         scope.has_many_rows |= rows.are_many
@@ -359,16 +361,16 @@ def _number(text: str | None) -> int | None:
         return None
 
 
-def _united(parts: Sequence[_Rows]) -> _Rows:
+def _united(parts: Sequence[_RowEstimate]) -> _RowEstimate:
     """Return the columns of rows that follow each other."""
     names = [name for name, _ in parts[0].columns] if parts else []
     if all(len(each.columns) == len(names) for each in parts):
-        return _Rows([(name, largest([p.columns[i][1] for p in parts])) for i, name in enumerate(names)], True)
+        return _RowEstimate([(name, largest([p.columns[i][1] for p in parts])) for i, name in enumerate(names)], True)
     size = largest([size for each in parts for _, size in each.columns])  # `*` stands for an unknown number of columns
-    return _Rows([(name, size) for name in names], True)
+    return _RowEstimate([(name, size) for name in names], True)
 
 
-def _renamed(rows: _Rows, names: Sequence[str] | None) -> _Rows:
+def _renamed(rows: _RowEstimate, names: Sequence[str] | None) -> _RowEstimate:
     if not names:
         return replace(rows, columns=list(rows.columns))
     sizes = [size for _, size in rows.columns]

@@ -13,13 +13,13 @@ from sqlalchemy.exc import DBAPIError, NoReferenceError
 from app_framework.sql.errors import MigrationError, UnreachableDatabaseError
 from app_framework.sql.migrations.column_types import ColumnType, find_enum, resolve_type
 from app_framework.sql.migrations.reflection import reflect_tables
-from app_framework.sql.migrations.schema import ColumnSchema, ConstraintSchema, TableSchema, describe_table
+from app_framework.sql.migrations.schema import ColumnSchema, ConstraintSchema, TableStructure, describe_table
 from app_framework.sql.migrations.sql_text import (
     DIALECTS,
     NAME_MAX,
     POSTGRESQL,
     SQLITE,
-    Expression,
+    SqlText,
     escape_colons,
     normalize_sql,
     quote,
@@ -37,7 +37,7 @@ _COMPARED = {
 _COMPARED_OF_KEYS = ("ondelete", "onupdate", "deferrable", "initially", "match")
 
 
-def describe_models(models: Sequence[sa.MetaData]) -> list[TableSchema]:
+def describe_models(models: Sequence[sa.MetaData]) -> list[TableStructure]:
     """Return the tables of the models.
 
     Raises:
@@ -65,10 +65,10 @@ class Comparison:
     """
 
     def __init__(
-        self, connection: sa.Connection, models: Sequence[sa.MetaData], declared: list[TableSchema], *, on_both: bool
+        self, connection: sa.Connection, models: Sequence[sa.MetaData], declared: list[TableStructure], *, on_both: bool
     ) -> None:
         self._connection, self._dialect, self._on_both = connection, connection.dialect.name, on_both
-        wanted: dict[_Key, TableSchema] = {}
+        wanted: dict[_Key, TableStructure] = {}
         for table in describe_models(models):
             if (other := wanted.setdefault(self._locate(table.key), table)) is not table:
                 reason = ", because SQLite has no schemas" if other.key != table.key and self._dialect == SQLITE else ""
@@ -82,14 +82,14 @@ class Comparison:
         self.wanted = [each for key, each in wanted.items() if key not in left_alone]
         for table in self.existing:
             key = self._locate(table.key)
-            self._reconcile(table, known.get(key) or TableSchema(*key), wanted.get(key))
+            self._reconcile(table, known.get(key) or TableStructure(*key), wanted.get(key))
 
     def _locate(self, key: _Key) -> _Key:
         if self._dialect == SQLITE:
             return None, key[1].lower()
         return None if key[0] == self._connection.dialect.default_schema_name else key[0], key[1]
 
-    def _reconcile(self, table: TableSchema, declared: TableSchema, model: TableSchema | None) -> None:
+    def _reconcile(self, table: TableStructure, declared: TableStructure, model: TableStructure | None) -> None:
         """Describe each part of a table as its model does if the two agree, or else as its migration does."""
         table.schema, table.name = self._names.get(self._locate(table.key), table.key)
         table.options = declared.options
@@ -124,7 +124,7 @@ class Comparison:
                     table.constraints.append(earlier)
 
     def _reconcile_column(
-        self, table: TableSchema, column: ColumnSchema, declared: ColumnSchema | None, model: ColumnSchema | None
+        self, table: TableStructure, column: ColumnSchema, declared: ColumnSchema | None, model: ColumnSchema | None
     ) -> None:
         is_declared = declared is not None and self._have_same_type(column.type, declared.type)
         if declared is not None:
@@ -154,7 +154,7 @@ class Comparison:
             return enum.schema is None and found.postgresql == unqualified  # its schema is in the search path
         return False
 
-    def _have_same_default(self, table: TableSchema, found: ColumnSchema, other: ColumnSchema) -> bool:
+    def _have_same_default(self, table: TableStructure, found: ColumnSchema, other: ColumnSchema) -> bool:
         source = other.source
         if other.default is None and source is not None:
             is_serial = found.default is not None and found.default.postgresql.startswith("nextval(")
@@ -164,7 +164,7 @@ class Comparison:
         cast = found.type.type.compile(DIALECTS[POSTGRESQL]) if self._dialect == POSTGRESQL else ""
         return self._are_same(table, found.default, other.default, f"CAST(({{}}) AS {cast})")
 
-    def _agree(self, table: TableSchema, found: ConstraintSchema, other: ConstraintSchema) -> bool:
+    def _agree(self, table: TableStructure, found: ConstraintSchema, other: ConstraintSchema) -> bool:
         if found.kind != other.kind or other.dialect not in (None, self._dialect):
             return False
         is_shortened = len(found.name) > NAME_MAX and found.name.startswith(other.name[:-5])
@@ -179,25 +179,25 @@ class Comparison:
             targets = {each.target and self._locate(each.target) for each in (found, other)}
             return len(targets) == 1 and (found.columns, found.target_columns) == (other.columns, other.target_columns)
         conditions = (each.options.get(f"{self._dialect}_where") for each in (found, other))
-        first, second = (Expression(each, each) if each else None for each in conditions)
+        first, second = (SqlText(each, each) if each else None for each in conditions)
         return (
             len(found.expressions) == len(other.expressions)
             and self._are_same(table, first, second)
             and all(self._sort_alike(table, *pair) for pair in zip(found.expressions, other.expressions, strict=True))
         )
 
-    def _sort_alike(self, table: TableSchema, *elements: Expression) -> bool:
+    def _sort_alike(self, table: TableStructure, *elements: SqlText) -> bool:
         expressions, orders = [], set()
         for each in elements:
             parts = _ORDER.fullmatch(each.text(self._dialect))
             assert parts is not None
             is_descending = (parts[2] or "").upper() == "DESC"
             orders.add((is_descending, parts[3].upper() == "FIRST" if parts[3] else is_descending))
-            expressions.append(Expression(parts[1], parts[1]))
+            expressions.append(SqlText(parts[1], parts[1]))
         return len(orders) == 1 and self._are_same(table, expressions[0], expressions[1])
 
     def _are_same(
-        self, table: TableSchema, found: Expression | None, other: Expression | None, frame: str = "({})"
+        self, table: TableStructure, found: SqlText | None, other: SqlText | None, frame: str = "({})"
     ) -> bool:
         first, second = (each.text(self._dialect) if each else "" for each in (found, other))
         if normalize_sql(first) == normalize_sql(second):
@@ -212,7 +212,7 @@ class Comparison:
             )
         return self._have_same_plan(table, *(frame.replace("{}", each, 1) for each in (first, second)))
 
-    def _have_same_plan(self, table: TableSchema | None, *expressions: str) -> bool:
+    def _have_same_plan(self, table: TableStructure | None, *expressions: str) -> bool:
         """Let PostgreSQL print expressions in its own spelling. It runs neither of them."""
         source = f" FROM ONLY {quote(table.schema, table.name)}" if table else ""
         query = f"EXPLAIN (VERBOSE, FORMAT JSON) SELECT {', '.join(expressions)}{source}"

@@ -22,7 +22,7 @@ from sqlalchemy.schema import conv
 
 from app_framework.sql.migrations.column_types import ColumnType
 from app_framework.sql.migrations.schema import (
-    TableSchema,
+    TableStructure,
     describe_column,
     describe_constraint,
     describe_default,
@@ -46,9 +46,9 @@ _OPERATIONS: dict[str, Any] = {
 }
 
 
-def read_declared_tables(scripts: Iterable[Script]) -> list[TableSchema]:
+def read_declared_tables(scripts: Iterable[Script]) -> list[TableStructure]:
     """Return the tables as some migrations leave them."""
-    tables: dict[tuple[str | None, str], TableSchema] = {}
+    tables: dict[tuple[str | None, str], TableStructure] = {}
     for script in scripts:
         for operation, dialect in _read_operations(script):
             with contextlib.suppress(KeyError, sa.exc.SQLAlchemyError):  # SQL text has created the table or column
@@ -103,12 +103,12 @@ def _read_operations(script: Script) -> Iterator[tuple[Any, str | None]]:
                 yield from visit(each.body, None, None)
 
 
-def _apply(operation: Any, dialect: str | None, tables: dict[tuple[str | None, str], TableSchema]) -> None:
+def _apply(operation: Any, dialect: str | None, tables: dict[tuple[str | None, str], TableStructure]) -> None:
     key = operation.schema, operation.table_name
     if isinstance(operation, ops.CreateTableOp):
         tables[key] = describe_table(operation.to_table())
         return
-    table = tables.setdefault(key, TableSchema(*key))
+    table = tables.setdefault(key, TableStructure(*key))
     match operation:
         case ops.DropTableOp():
             del tables[key]
@@ -133,7 +133,7 @@ def _apply(operation: Any, dialect: str | None, tables: dict[tuple[str | None, s
                 table.constraints.append(constraint)
 
 
-def _alter_column(operation: Any, table: TableSchema) -> None:
+def _alter_column(operation: Any, table: TableStructure) -> None:
     column = table.columns.pop(operation.column_name)
     column.name = operation.modify_name or column.name
     table.columns[column.name] = column

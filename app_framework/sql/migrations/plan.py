@@ -9,14 +9,14 @@ from sqlalchemy.schema import CreateSequence
 
 from app_framework.sql.migrations import python_code as code
 from app_framework.sql.migrations.column_types import find_enum, resolve_type
-from app_framework.sql.migrations.schema import ColumnSchema, ConstraintSchema, TableSchema
+from app_framework.sql.migrations.schema import ColumnSchema, ConstraintSchema, TableStructure
 from app_framework.sql.migrations.sql_text import DIALECTS, POSTGRESQL, find_columns, quote
 
 _KINDS = {"primary": "primary key", "foreignkey": "foreign key", "index": "index"}
 _NUMBERS = (sa.Integer, sa.Numeric, sa.Float)
 
 
-class Plan:
+class MigrationPlan:
     """The changes from one set of tables to another. With the two swapped, it is the downgrade.
 
     Attributes:
@@ -24,7 +24,7 @@ class Plan:
         warnings: the steps that need a decision before they run on a database with rows.
     """
 
-    def __init__(self, before: Sequence[TableSchema], after: Sequence[TableSchema]) -> None:
+    def __init__(self, before: Sequence[TableStructure], after: Sequence[TableStructure]) -> None:
         self.differences: list[str] = []
         self.warnings: list[str] = []
         self._steps: list[str] = []
@@ -71,7 +71,7 @@ class Plan:
             is_gone = each not in self._after[table.key].constraints
             self._add(code.write_removal(table, each), f"remove {_describe(table, each)}" if is_gone else None)
 
-    def _is_replaced(self, constraint: ConstraintSchema, table: TableSchema, other: TableSchema) -> bool:
+    def _is_replaced(self, constraint: ConstraintSchema, table: TableStructure, other: TableStructure) -> bool:
         """Return whether the other version of a table lacks a constraint, or a change needs it out of the way."""
         if constraint not in other.constraints:
             return True
@@ -87,7 +87,7 @@ class Plan:
         keys = [[each for each in side.constraints if _is_key(each, constraint.target_columns)] for side in (old, new)]
         return is_retyped or keys[0] != keys[1]
 
-    def _create_tables(self) -> list[tuple[TableSchema, ConstraintSchema]]:
+    def _create_tables(self) -> list[tuple[TableStructure, ConstraintSchema]]:
         """Create the new tables, and return the constraints that have to wait."""
         later, created = [], set()
         for table in _sort([each for key, each in self._after.items() if key not in self._before]):
@@ -147,7 +147,7 @@ class Plan:
         for each in altered:
             self._alter_column(*each)
 
-    def _replace_columns(self, old: TableSchema, new: TableSchema) -> None:
+    def _replace_columns(self, old: TableStructure, new: TableStructure) -> None:
         for name, column in sorted(new.columns.items(), key=lambda pair: pair[1].computed is not None):
             if name not in old.columns or _is_regenerated(old.columns[name], column):
                 self._add_column(new, column)
@@ -158,10 +158,10 @@ class Plan:
                     rename = code.write_operation("alter_column", new, repr(name), new_column_name=repr(added[0]))
                     self.warnings.append(f"If {old}.{name} was renamed, write this instead: {' '.join(rename.split())}")
 
-    def _drop_column(self, table: TableSchema, column: ColumnSchema) -> None:
+    def _drop_column(self, table: TableStructure, column: ColumnSchema) -> None:
         self._add(code.write_operation("drop_column", table, repr(column.name)), f"remove column {table}.{column.name}")
 
-    def _add_column(self, table: TableSchema, column: ColumnSchema) -> None:
+    def _add_column(self, table: TableStructure, column: ColumnSchema) -> None:
         needs_values = not (column.nullable or column.default or column.computed or column.identity)
         added = code.write_column(column, nullable=column.nullable or needs_values)
         self._add(code.write_operation("add_column", table, added), f"add column {table}.{column.name}")
@@ -169,7 +169,7 @@ class Plan:
             self._fill(table, column)
             self._add(code.write_operation("alter_column", table, repr(column.name), nullable="False"))
 
-    def _alter_column(self, table: TableSchema, old: ColumnSchema, new: ColumnSchema) -> None:
+    def _alter_column(self, table: TableStructure, old: ColumnSchema, new: ColumnSchema) -> None:
         def alter(what: str | None, **named: str | None) -> None:
             step = code.write_operation("alter_column", table, repr(new.name), **named)
             self._add(step, what and f"modify {what} {table}.{new.name}")
@@ -194,7 +194,7 @@ class Plan:
         if old.comment != new.comment:
             alter("comment", comment=repr(new.comment))
 
-    def _fill(self, table: TableSchema, column: ColumnSchema) -> None:
+    def _fill(self, table: TableStructure, column: ColumnSchema) -> None:
         if (value := code.write_initial_value(column)) is not None:
             self._add(code.write_fill(table, column, value))
             if value.startswith("sa.func.") and getattr(getattr(column.source, "default", None), "is_callable", False):
@@ -208,11 +208,11 @@ class Plan:
         )
 
 
-def _sort(tables: list[TableSchema]) -> list[TableSchema]:
+def _sort(tables: list[TableStructure]) -> list[TableStructure]:
     """Put each table after those that it refers to, except in cycles."""
     waiting, ordered = {each.key: each for each in tables}, []
 
-    def visit(table: TableSchema) -> None:
+    def visit(table: TableStructure) -> None:
         del waiting[table.key]
         for each in table.constraints:
             if each.target in waiting:
@@ -224,7 +224,7 @@ def _sort(tables: list[TableSchema]) -> list[TableSchema]:
     return ordered
 
 
-def _describe(table: TableSchema, constraint: ConstraintSchema) -> str:
+def _describe(table: TableStructure, constraint: ConstraintSchema) -> str:
     return f"{_KINDS.get(constraint.kind, f'{constraint.kind} constraint')} {constraint.name} of {table}"
 
 
@@ -257,7 +257,7 @@ def _may_round(old: ColumnSchema, new: ColumnSchema) -> bool:
     return isinstance(before, sa.DateTime) and isinstance(after, sa.Date)
 
 
-def _list_enums(tables: Sequence[TableSchema]) -> set[str]:
+def _list_enums(tables: Sequence[TableStructure]) -> set[str]:
     enums = (find_enum(column.type.type) for table in tables for column in table.columns.values())
     return {quote(each.schema, each.name) for each in enums if each is not None}
 
@@ -266,7 +266,7 @@ def _write_enum_removal(name: str) -> str:
     return f"DO $$ BEGIN DROP TYPE IF EXISTS {name}; EXCEPTION WHEN dependent_objects_still_exist THEN NULL; END $$"
 
 
-def _list_namespaces(tables: Sequence[TableSchema]) -> Iterator[str]:
+def _list_namespaces(tables: Sequence[TableStructure]) -> Iterator[str]:
     """Return the statements that create the schemas and sequences of some tables."""
     columns = [each for table in tables for each in table.columns.values()]
     sequences = [each for each in map(code.find_sequence, columns) if each is not None and not each.optional]

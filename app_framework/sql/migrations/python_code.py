@@ -17,14 +17,14 @@ from app_framework.sql.migrations.schema import (
     RANDOM_UUID,
     ColumnSchema,
     ConstraintSchema,
-    TableSchema,
+    TableStructure,
     describe_default,
     read_options,
 )
 from app_framework.sql.migrations.sql_text import (
     DIALECTS,
     POSTGRESQL,
-    Expression,
+    SqlText,
     escape_colons,
     quote,
     split_terms,
@@ -51,7 +51,7 @@ def write_call(function: str, *arguments: str, **named: str | None) -> str:
     return "\n".join([f"{function}(", *(indent(f"{each},") for each in items), ")"])
 
 
-def write_operation(name: str, table: TableSchema, *arguments: str, **named: str | None) -> str:
+def write_operation(name: str, table: TableStructure, *arguments: str, **named: str | None) -> str:
     """Return the call of an operation on a table."""
     return write_call(f"op.{name}", repr(table.name), *arguments, **named, schema=write_optional(table.schema))
 
@@ -84,7 +84,7 @@ def write_imports(code: str) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-def write_expression(expression: Expression, function: str = "sa.text") -> str:
+def write_expression(expression: SqlText, function: str = "sa.text") -> str:
     """Return the code of an expression."""
     if expression.code:
         return expression.code
@@ -93,13 +93,13 @@ def write_expression(expression: Expression, function: str = "sa.text") -> str:
     return f"{function}({escape_colons(expression.sqlite) if function == 'sa.text' else expression.sqlite!r})"
 
 
-def write_default(default: Expression | None) -> str | None:
+def write_default(default: SqlText | None) -> str | None:
     """Return the code of a default of the database. SQLite wants parentheses around all but a single value."""
     if default is None:
         return None
     if default.code or len(split_terms(default.sqlite)) <= 1:
         return write_expression(default)
-    return write_expression(Expression(f"({default.postgresql})", f"({default.sqlite})"))
+    return write_expression(SqlText(f"({default.postgresql})", f"({default.sqlite})"))
 
 
 def write_column(column: ColumnSchema, *, nullable: bool | None = None) -> str:
@@ -142,7 +142,7 @@ def write_constraint(constraint: ConstraintSchema) -> str:
     return write_call(function, *map(repr, constraint.columns), **named)
 
 
-def write_addition(table: TableSchema, constraint: ConstraintSchema) -> str:
+def write_addition(table: TableStructure, constraint: ConstraintSchema) -> str:
     """Return the operation that adds a constraint or an index to a table."""
     arguments, columns = [repr(constraint.name), repr(table.name)], repr(list(constraint.columns))
     named = {"schema": write_optional(table.schema), **_write_options(constraint.options)}
@@ -161,14 +161,14 @@ def write_addition(table: TableSchema, constraint: ConstraintSchema) -> str:
     return restrict(code, constraint.dialect)
 
 
-def write_removal(table: TableSchema, constraint: ConstraintSchema) -> str:
+def write_removal(table: TableStructure, constraint: ConstraintSchema) -> str:
     """Return the operation that drops a constraint or an index."""
     function = "op.drop_index" if constraint.kind == "index" else "op.drop_constraint"
     code = write_call(function, repr(constraint.name), repr(table.name), schema=write_optional(table.schema))
     return restrict(code, constraint.dialect)
 
 
-def write_fill(table: TableSchema, column: ColumnSchema, value: str) -> str:
+def write_fill(table: TableStructure, column: ColumnSchema, value: str) -> str:
     """Return the operations that give a value to the rows that have none."""
     described = write_call("sa.column", repr(column.name), column.type.write_code())
     rows = write_call("rows = sa.table", repr(table.name), described, schema=write_optional(table.schema))

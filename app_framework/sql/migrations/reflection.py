@@ -14,7 +14,7 @@ from app_framework.sql.migrations.column_types import ColumnType, RawType, gener
 from app_framework.sql.migrations.schema import (
     ColumnSchema,
     ConstraintSchema,
-    TableSchema,
+    TableStructure,
     describe_default,
     describe_element,
     read_options,
@@ -22,7 +22,7 @@ from app_framework.sql.migrations.schema import (
 from app_framework.sql.migrations.sql_text import (
     POSTGRESQL,
     SQLITE,
-    Expression,
+    SqlText,
     escape_colons,
     split_list,
     split_terms,
@@ -56,12 +56,12 @@ WHERE nspname = coalesce(:schema, current_schema()) AND attnum > 0 AND relkind I
 
 def reflect_tables(
     connection: sa.Connection, schemas: Iterable[str | None], modelled: set[tuple[str | None, str]]
-) -> tuple[list[TableSchema], set[tuple[str | None, str]]]:
+) -> tuple[list[TableStructure], set[tuple[str | None, str]]]:
     """Return the tables of some schemas, and the names that migrations leave alone.
 
     These are views, partitions, virtual tables, the tables of extensions, and inheriting tables without a model.
     """
-    tables: list[TableSchema] = []
+    tables: list[TableStructure] = []
     others: set[tuple[str | None, str]] = {(None, VERSION_TABLE)}
     with warnings.catch_warnings(action="ignore", category=SAWarning):  # about types that SQLAlchemy does not know
         if connection.dialect.name == SQLITE:
@@ -72,17 +72,17 @@ def reflect_tables(
                     if not is_table or (inherits and (schema, name) not in modelled):
                         others.add((schema, name))
                     elif (schema, name) not in others:
-                        tables.append(TableSchema(schema, name))
+                        tables.append(TableStructure(schema, name))
                 _reflect_postgresql(connection, schema, {each.name: each for each in tables if each.schema == schema})
     return sorted(tables, key=str), others
 
 
-def _reflect_postgresql(connection: sa.Connection, schema: str | None, tables: dict[str, TableSchema]) -> None:
+def _reflect_postgresql(connection: sa.Connection, schema: str | None, tables: dict[str, TableStructure]) -> None:
     if not tables:
         return
     inspector, chosen = sa.inspect(connection), {"schema": schema}
 
-    def read(method: Any) -> Iterator[tuple[TableSchema, Any]]:
+    def read(method: Any) -> Iterator[tuple[TableStructure, Any]]:
         for (_, name), found in method(schema=schema, filter_names=list(tables)).items():
             yield from ((tables[name], each) for each in (found if isinstance(found, list) else [found]))
 
@@ -106,7 +106,7 @@ def _reflect_postgresql(connection: sa.Connection, schema: str | None, tables: d
             ConstraintSchema("unique", found["name"], tuple(found["column_names"]), options=options)
         )
     for table, found in read(inspector.get_multi_check_constraints):
-        table.constraints.append(ConstraintSchema("check", found["name"], (), (Expression.of(found["sqltext"]),)))
+        table.constraints.append(ConstraintSchema("check", found["name"], (), (SqlText.of(found["sqltext"]),)))
     for table, found in read(inspector.get_multi_foreign_keys):
         key = ConstraintSchema("foreignkey", found["name"], tuple(found["constrained_columns"]))
         key.target, key.options = (found["referred_schema"], found["referred_table"]), read_options(found["options"])
@@ -120,7 +120,7 @@ def _reflect_postgresql(connection: sa.Connection, schema: str | None, tables: d
         if is_inherited:  # a foreign key to a partitioned table has a copy for each partition
             constraints[:] = [each for each in constraints if each.name != name]
         elif kind == "x":
-            constraints.append(ConstraintSchema("exclude", name, (), (Expression(sql, ""),), dialect=POSTGRESQL))
+            constraints.append(ConstraintSchema("exclude", name, (), (SqlText(sql, ""),), dialect=POSTGRESQL))
         elif kind in "pu":
             for each in constraints:
                 if each.name == name:
@@ -134,7 +134,7 @@ def _make_column(found: Any, kind: sa.types.TypeEngine[Any], default: str | None
         ColumnType.of(kind),
         found["nullable"],
         describe_default(sa.text(escape_colons(default)) if default else None, kind),
-        Expression.of(computed) if computed else None,
+        SqlText.of(computed) if computed else None,
         found.get("comment"),
         sa.Column(found["name"], sa.Integer, *identity),
         ("ALWAYS" if identity[0].always else "BY DEFAULT") if identity else None,
@@ -144,14 +144,14 @@ def _make_column(found: Any, kind: sa.types.TypeEngine[Any], default: str | None
 def _make_index(found: Any) -> ConstraintSchema:
     elements = []
     for name, sql in zip(found["column_names"], found.get("expressions") or found["column_names"], strict=True):
-        element = describe_element(name) if name else Expression.of(f"({strip_parentheses(sql)})")
+        element = describe_element(name) if name else SqlText.of(f"({strip_parentheses(sql)})")
         order = " ".join(found.get("column_sorting", {}).get(sql, ())).replace("_", " ").upper()
-        elements.append(Expression.of(f"{element.postgresql} {order}") if order else element)
+        elements.append(SqlText.of(f"{element.postgresql} {order}") if order else element)
     options = read_options({"unique": found["unique"], **found.get("dialect_options", {})})
     return ConstraintSchema("index", found["name"], (), tuple(elements), options=options)
 
 
-def _reflect_sqlite(connection: sa.Connection, others: set[tuple[str | None, str]]) -> Iterator[TableSchema]:
+def _reflect_sqlite(connection: sa.Connection, others: set[tuple[str | None, str]]) -> Iterator[TableStructure]:
     catalog = connection.exec_driver_sql("SELECT type, name, tbl_name, sql FROM sqlite_master WHERE sql NOT NULL").all()
     virtual = [each.name for each in catalog if each.sql.startswith("CREATE VIRTUAL")]
     shadows = "data|idx|content|docsize|config|segments|segdir|stat|node|parent|rowid"
@@ -161,7 +161,7 @@ def _reflect_sqlite(connection: sa.Connection, others: set[tuple[str | None, str
     for entry in catalog:
         if entry.type != "table" or (None, entry.name) in others:
             continue
-        table, definition = TableSchema(None, entry.name), TableDefinition.parse(entry.name, entry.sql)
+        table, definition = TableStructure(None, entry.name), TableDefinition.parse(entry.name, entry.sql)
         keys = [name for each in definition.list_constraints() if each.kind == "primary" for name in each.columns]
         for found, column in zip(inspector.get_columns(entry.name), definition.columns, strict=True):
             computed, collation = column.find("GENERATED", "AS"), column.find("COLLATE")
@@ -183,7 +183,7 @@ def _reflect_sqlite(connection: sa.Connection, others: set[tuple[str | None, str
 def _read_constraint(clause: Clause, inspector: sa.Inspector) -> ConstraintSchema:
     constraint = ConstraintSchema(clause.kind or "", clause.name or "", clause.columns)
     if clause.kind == "check":
-        constraint.expressions = (Expression.of(strip_parentheses(clause.group)),)
+        constraint.expressions = (SqlText.of(strip_parentheses(clause.group)),)
     elif clause.kind == "foreignkey":
         target, *rest = clause.terms[[each.upper() for each in clause.terms].index("REFERENCES") + 1 :]
         constraint.target = None, unquote(target)
@@ -203,7 +203,7 @@ def _read_index(name: str, sql: str) -> ConstraintSchema:
     group = next(each for each in terms if each.startswith("("))
     condition = re.sub(r"^\s*WHERE", "", sql.partition(group)[2], flags=re.IGNORECASE).strip()
     elements = tuple(
-        describe_element(unquote(each)) if len(split_terms(each)) == 1 and each[0] != "(" else Expression.of(each)
+        describe_element(unquote(each)) if len(split_terms(each)) == 1 and each[0] != "(" else SqlText.of(each)
         for each in split_list(group)
     )
     options = read_options({"unique": terms[1].upper() == "UNIQUE", "sqlite_where": condition or None})

@@ -29,9 +29,9 @@ from app_framework.sql.errors import MigrationError, MissingMigrationsError
 from app_framework.sql.migrations.comparison import Comparison, describe_models
 from app_framework.sql.migrations.history import list_drops, read_declared_tables
 from app_framework.sql.migrations.locks import lock_tables
-from app_framework.sql.migrations.plan import Plan
+from app_framework.sql.migrations.plan import MigrationPlan
 from app_framework.sql.migrations.python_code import write_imports
-from app_framework.sql.migrations.schema import TableSchema
+from app_framework.sql.migrations.schema import TableStructure
 from app_framework.sql.migrations.sql_text import DIALECTS, SQLITE
 from app_framework.sql.migrations.sqlite_safety import check_before_commits, record_statements, suspend_foreign_keys
 
@@ -198,7 +198,7 @@ class Migrations:
 
         def list_differences(connection: Connection, *, on_both: bool) -> str:
             found = self._compare(connection, on_both=on_both)
-            return "; ".join(dict.fromkeys(Plan(found.existing, found.wanted).differences))
+            return "; ".join(dict.fromkeys(MigrationPlan(found.existing, found.wanted).differences))
 
         def compare(connection: Connection) -> list[str]:
             here = elsewhere = ""
@@ -270,9 +270,11 @@ class Migrations:
             )
         return Comparison(connection, self._models, read_declared_tables(scripts), on_both=on_both)
 
-    def _write(self, message: str, before: list[TableSchema], after: list[TableSchema]) -> tuple[Script, list[str]]:
-        plan = Plan(before, after)
-        upgrades, downgrades = plan.write_code(), Plan(after, before).write_code()
+    def _write(
+        self, message: str, before: list[TableStructure], after: list[TableStructure]
+    ) -> tuple[Script, list[str]]:
+        plan = MigrationPlan(before, after)
+        upgrades, downgrades = plan.write_code(), MigrationPlan(after, before).write_code()
         imports = write_imports(upgrades + downgrades)
         return self._generate(message, upgrades=upgrades, downgrades=downgrades, imports=imports), plan.warnings
 

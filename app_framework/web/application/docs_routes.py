@@ -10,7 +10,6 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from app_framework.web.application.paths import ON_MANAGEMENT_PORT
-from app_framework.web.pages import render
 from app_framework.web.studio.routes import describe_node
 
 if TYPE_CHECKING:
@@ -31,12 +30,12 @@ def docs_router(context: ApplicationContext, descriptions: Callable[[], Descript
     async def show_docs(request: Request) -> Response:
         """Return the page."""
         node = {**describe_node(context), **({"pages": []} if is_public(request) else {})}
-        return render("docs.html", node=node, openapi="/openapi.json", is_alone=is_public(request))
+        return _render_docs(node=node, openapi="/openapi.json", is_alone=is_public(request))
 
     @router.get("/studio/docs")
     async def show_docs_of_node() -> Response:
         """Return the page, also if the application has its own at `/docs`."""
-        return render("docs.html", node=describe_node(context), openapi="/studio/openapi.json", is_alone=False)
+        return _render_docs(node=describe_node(context), openapi="/studio/openapi.json", is_alone=False)
 
     @router.get("/openapi.json")
     @router.get("/studio/openapi.json")
@@ -59,3 +58,9 @@ def _answer(request: Request, schema: Schema) -> Response:
     if root and root not in (each.get("url") for each in servers):
         schema = {**schema, "servers": [{"url": root}, *servers]}
     return JSONResponse(schema)
+
+
+def _render_docs(**values: object) -> Response:
+    from app_framework.web.pages import render  # a start does not load the pages
+
+    return render("docs.html", **values)
