@@ -127,6 +127,6 @@ def test_a_free_port_is_used_if_the_default_is_taken(
 def test_a_configured_port_is_never_replaced(tmp_path: Path, taken_port: int) -> None:
     settings = {"server.port": 0, "sql-endpoint.port": 5432}
     runner = ContextRunner(AUTO).directory(tmp_path).properties(settings)
-    with pytest.raises(Exception, match="'sql_server' .* could not be started") as failure, runner.run():
+    with pytest.raises(Exception, match=r"'sql_server' .* could not be started") as failure, runner.run():
         pass
     assert f"{taken_port}" in str(failure.value.__cause__)

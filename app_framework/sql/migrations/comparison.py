@@ -19,7 +19,7 @@ from app_framework.sql.migrations.sql_text import (
     NAME_MAX,
     POSTGRESQL,
     SQLITE,
-    SqlText,
+    PortableSql,
     escape_colons,
     normalize_sql,
     quote,
@@ -179,25 +179,25 @@ class Comparison:
             targets = {each.target and self._locate(each.target) for each in (found, other)}
             return len(targets) == 1 and (found.columns, found.target_columns) == (other.columns, other.target_columns)
         conditions = (each.options.get(f"{self._dialect}_where") for each in (found, other))
-        first, second = (SqlText(each, each) if each else None for each in conditions)
+        first, second = (PortableSql(each, each) if each else None for each in conditions)
         return (
             len(found.expressions) == len(other.expressions)
             and self._are_same(table, first, second)
             and all(self._sort_alike(table, *pair) for pair in zip(found.expressions, other.expressions, strict=True))
         )
 
-    def _sort_alike(self, table: TableStructure, *elements: SqlText) -> bool:
+    def _sort_alike(self, table: TableStructure, *elements: PortableSql) -> bool:
         expressions, orders = [], set()
         for each in elements:
             parts = _ORDER.fullmatch(each.text(self._dialect))
             assert parts is not None
             is_descending = (parts[2] or "").upper() == "DESC"
             orders.add((is_descending, parts[3].upper() == "FIRST" if parts[3] else is_descending))
-            expressions.append(SqlText(parts[1], parts[1]))
+            expressions.append(PortableSql(parts[1], parts[1]))
         return len(orders) == 1 and self._are_same(table, expressions[0], expressions[1])
 
     def _are_same(
-        self, table: TableStructure, found: SqlText | None, other: SqlText | None, frame: str = "({})"
+        self, table: TableStructure, found: PortableSql | None, other: PortableSql | None, frame: str = "({})"
     ) -> bool:
         first, second = (each.text(self._dialect) if each else "" for each in (found, other))
         if normalize_sql(first) == normalize_sql(second):

@@ -24,7 +24,7 @@ from app_framework.sql.migrations.schema import (
 from app_framework.sql.migrations.sql_text import (
     DIALECTS,
     POSTGRESQL,
-    SqlText,
+    PortableSql,
     escape_colons,
     quote,
     split_terms,
@@ -84,7 +84,7 @@ def write_imports(code: str) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-def write_expression(expression: SqlText, function: str = "sa.text") -> str:
+def write_expression(expression: PortableSql, function: str = "sa.text") -> str:
     """Return the code of an expression."""
     if expression.code:
         return expression.code
@@ -93,13 +93,13 @@ def write_expression(expression: SqlText, function: str = "sa.text") -> str:
     return f"{function}({escape_colons(expression.sqlite) if function == 'sa.text' else expression.sqlite!r})"
 
 
-def write_default(default: SqlText | None) -> str | None:
+def write_default(default: PortableSql | None) -> str | None:
     """Return the code of a default of the database. SQLite wants parentheses around all but a single value."""
     if default is None:
         return None
     if default.code or len(split_terms(default.sqlite)) <= 1:
         return write_expression(default)
-    return write_expression(SqlText(f"({default.postgresql})", f"({default.sqlite})"))
+    return write_expression(PortableSql(f"({default.postgresql})", f"({default.sqlite})"))
 
 
 def write_column(column: ColumnSchema, *, nullable: bool | None = None) -> str:

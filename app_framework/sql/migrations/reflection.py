@@ -22,7 +22,7 @@ from app_framework.sql.migrations.schema import (
 from app_framework.sql.migrations.sql_text import (
     POSTGRESQL,
     SQLITE,
-    SqlText,
+    PortableSql,
     escape_colons,
     split_list,
     split_terms,
@@ -106,7 +106,7 @@ def _reflect_postgresql(connection: sa.Connection, schema: str | None, tables: d
             ConstraintSchema("unique", found["name"], tuple(found["column_names"]), options=options)
         )
     for table, found in read(inspector.get_multi_check_constraints):
-        table.constraints.append(ConstraintSchema("check", found["name"], (), (SqlText.of(found["sqltext"]),)))
+        table.constraints.append(ConstraintSchema("check", found["name"], (), (PortableSql.of(found["sqltext"]),)))
     for table, found in read(inspector.get_multi_foreign_keys):
         key = ConstraintSchema("foreignkey", found["name"], tuple(found["constrained_columns"]))
         key.target, key.options = (found["referred_schema"], found["referred_table"]), read_options(found["options"])
@@ -120,7 +120,7 @@ def _reflect_postgresql(connection: sa.Connection, schema: str | None, tables: d
         if is_inherited:  # a foreign key to a partitioned table has a copy for each partition
             constraints[:] = [each for each in constraints if each.name != name]
         elif kind == "x":
-            constraints.append(ConstraintSchema("exclude", name, (), (SqlText(sql, ""),), dialect=POSTGRESQL))
+            constraints.append(ConstraintSchema("exclude", name, (), (PortableSql(sql, ""),), dialect=POSTGRESQL))
         elif kind in "pu":
             for each in constraints:
                 if each.name == name:
@@ -134,7 +134,7 @@ def _make_column(found: Any, kind: sa.types.TypeEngine[Any], default: str | None
         ColumnType.of(kind),
         found["nullable"],
         describe_default(sa.text(escape_colons(default)) if default else None, kind),
-        SqlText.of(computed) if computed else None,
+        PortableSql.of(computed) if computed else None,
         found.get("comment"),
         sa.Column(found["name"], sa.Integer, *identity),
         ("ALWAYS" if identity[0].always else "BY DEFAULT") if identity else None,
@@ -144,9 +144,9 @@ def _make_column(found: Any, kind: sa.types.TypeEngine[Any], default: str | None
 def _make_index(found: Any) -> ConstraintSchema:
     elements = []
     for name, sql in zip(found["column_names"], found.get("expressions") or found["column_names"], strict=True):
-        element = describe_element(name) if name else SqlText.of(f"({strip_parentheses(sql)})")
+        element = describe_element(name) if name else PortableSql.of(f"({strip_parentheses(sql)})")
         order = " ".join(found.get("column_sorting", {}).get(sql, ())).replace("_", " ").upper()
-        elements.append(SqlText.of(f"{element.postgresql} {order}") if order else element)
+        elements.append(PortableSql.of(f"{element.postgresql} {order}") if order else element)
     options = read_options({"unique": found["unique"], **found.get("dialect_options", {})})
     return ConstraintSchema("index", found["name"], (), tuple(elements), options=options)
 
@@ -183,7 +183,7 @@ def _reflect_sqlite(connection: sa.Connection, others: set[tuple[str | None, str
 def _read_constraint(clause: Clause, inspector: sa.Inspector) -> ConstraintSchema:
     constraint = ConstraintSchema(clause.kind or "", clause.name or "", clause.columns)
     if clause.kind == "check":
-        constraint.expressions = (SqlText.of(strip_parentheses(clause.group)),)
+        constraint.expressions = (PortableSql.of(strip_parentheses(clause.group)),)
     elif clause.kind == "foreignkey":
         target, *rest = clause.terms[[each.upper() for each in clause.terms].index("REFERENCES") + 1 :]
         constraint.target = None, unquote(target)
@@ -203,7 +203,7 @@ def _read_index(name: str, sql: str) -> ConstraintSchema:
     group = next(each for each in terms if each.startswith("("))
     condition = re.sub(r"^\s*WHERE", "", sql.partition(group)[2], flags=re.IGNORECASE).strip()
     elements = tuple(
-        describe_element(unquote(each)) if len(split_terms(each)) == 1 and each[0] != "(" else SqlText.of(each)
+        describe_element(unquote(each)) if len(split_terms(each)) == 1 and each[0] != "(" else PortableSql.of(each)
         for each in split_list(group)
     )
     options = read_options({"unique": terms[1].upper() == "UNIQUE", "sqlite_where": condition or None})

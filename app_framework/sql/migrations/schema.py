@@ -15,7 +15,7 @@ from app_framework.sql.migrations.sql_text import (
     DIALECTS,
     POSTGRESQL,
     SQLITE,
-    SqlText,
+    PortableSql,
     choose_name,
     find_columns,
     normalize_sql,
@@ -24,9 +24,9 @@ from app_framework.sql.migrations.sql_text import (
     strip_parentheses,
 )
 
-NOW = SqlText("now()", "CURRENT_TIMESTAMP", "sa.func.now()")
-RANDOM_UUID = SqlText("gen_random_uuid()", "lower(hex(randomblob(16)))")
-_TRUE, _FALSE = SqlText("true", "1", "sa.true()"), SqlText("false", "0", "sa.false()")
+NOW = PortableSql("now()", "CURRENT_TIMESTAMP", "sa.func.now()")
+RANDOM_UUID = PortableSql("gen_random_uuid()", "lower(hex(randomblob(16)))")
+_TRUE, _FALSE = PortableSql("true", "1", "sa.true()"), PortableSql("false", "0", "sa.false()")
 _BOOLEANS = dict.fromkeys(("1", "true", "t", "yes", "on"), _TRUE) | dict.fromkeys(
     ("0", "false", "f", "no", "off"), _FALSE
 )
@@ -47,8 +47,8 @@ class ColumnSchema:
     name: str
     type: ColumnType
     nullable: bool
-    default: SqlText | None = None  # the default of the database
-    computed: SqlText | None = None  # the expression of a generated column
+    default: PortableSql | None = None  # the default of the database
+    computed: PortableSql | None = None  # the expression of a generated column
     comment: str | None = None
     source: sa.Column[Any] | None = None  # has what is not compared: sequences, and the default of the model
     identity: str | None = None  # ``ALWAYS`` or ``BY DEFAULT`` for an identity column of PostgreSQL
@@ -61,7 +61,7 @@ class ConstraintSchema:
     kind: str  # primary, unique, foreignkey, check, exclude or index
     name: str
     columns: tuple[str, ...] = ()
-    expressions: tuple[SqlText, ...] = ()  # the condition of a check, or the elements of an index
+    expressions: tuple[PortableSql, ...] = ()  # the condition of a check, or the elements of an index
     target: tuple[str | None, str] | None = None  # the schema and the table that a foreign key refers to
     target_columns: tuple[str, ...] = ()
     options: dict[str, Any] = field(default_factory=dict)  # further arguments of its operation
@@ -112,21 +112,23 @@ def describe_column(column: sa.Column[Any]) -> ColumnSchema:
         ColumnType.of(column.type),
         bool(column.nullable),
         describe_default(getattr(column.server_default, "arg", None), column.type),
-        None if column.computed is None else SqlText.of(column.computed.sqltext),
+        None if column.computed is None else PortableSql.of(column.computed.sqltext),
         column.comment or None,
         column,
         None if column.identity is None else "ALWAYS" if column.identity.always else "BY DEFAULT",
     )
 
 
-def describe_default(default: sa.ClauseElement | str | None, column_type: sa.types.TypeEngine[Any]) -> SqlText | None:
+def describe_default(
+    default: sa.ClauseElement | str | None, column_type: sa.types.TypeEngine[Any]
+) -> PortableSql | None:
     """Return a default of the database. The usual ones that only one database understands are translated."""
     if default is None:
         return None
     if isinstance(default, str):
-        expression = SqlText(quote_value(default), quote_value(default), repr(default))
+        expression = PortableSql(quote_value(default), quote_value(default), repr(default))
     else:
-        expression = SqlText.of(default)
+        expression = PortableSql.of(default)
     text = "".join(normalize_sql(expression.sqlite or expression.postgresql))
     if isinstance(resolve_type(column_type, POSTGRESQL), sa.Boolean):
         expression = _BOOLEANS.get(text.strip("'").lower(), expression)
@@ -150,7 +152,7 @@ def describe_constraint(part: sa.Constraint | sa.Index, names: Iterable[str]) ->
         described.expressions = tuple(describe_element(each, classes) for each in part.expressions)
         described.options |= {"unique": True} if part.unique else {}
     elif isinstance(part, sa.CheckConstraint):
-        described.kind, described.expressions = "check", (SqlText.of(part.sqltext),)
+        described.kind, described.expressions = "check", (PortableSql.of(part.sqltext),)
         described.columns = find_columns(described.expressions[0].sqlite, names)
     elif isinstance(part, sa.ForeignKeyConstraint):
         described.kind, described.is_named = "foreignkey", False
@@ -160,7 +162,7 @@ def describe_constraint(part: sa.Constraint | sa.Index, names: Iterable[str]) ->
         described.target_columns = tuple(str(each.column.name) for each in part.elements)
     elif isinstance(part, ExcludeConstraint):
         sql = re.sub(r"^CONSTRAINT .*? (?=EXCLUDE )", "", _COMPILERS[POSTGRESQL].process(part))
-        described.kind, described.expressions, described.options = "exclude", (SqlText(sql, ""),), {}
+        described.kind, described.expressions, described.options = "exclude", (PortableSql(sql, ""),), {}
     elif isinstance(part, sa.PrimaryKeyConstraint):
         described.kind, described.is_named = "primary", False
     else:
@@ -168,12 +170,12 @@ def describe_constraint(part: sa.Constraint | sa.Index, names: Iterable[str]) ->
     return described if dialects and (described.columns or described.expressions) else None
 
 
-def describe_element(element: sa.ClauseElement | str, operator_classes: Mapping[str, str] | None = None) -> SqlText:
+def describe_element(element: sa.ClauseElement | str, operator_classes: Mapping[str, str] | None = None) -> PortableSql:
     """Return an element of an index: a column, its name, or an expression."""
     if isinstance(element, str | sa.Column):
         name = str(element if isinstance(element, str) else element.name)
-        return SqlText(quote(name), quote(name), repr(name))
-    expression = SqlText.of(element if isinstance(element, sa.TextClause) else element.self_group())
+        return PortableSql(quote(name), quote(name), repr(name))
+    expression = PortableSql.of(element if isinstance(element, sa.TextClause) else element.self_group())
     if operator_class := (operator_classes or {}).get(getattr(element, "key", "")):  # the text has no label
         return replace(expression, postgresql=f"{expression.postgresql} {operator_class}")
     return expression
@@ -184,7 +186,9 @@ def read_options(given: Any) -> dict[str, Any]:
     options: dict[str, Any] = {}
     for key, value in sorted(given.items()):
         if isinstance(value, sa.ClauseElement) or (key.endswith("_where") and value is not None):
-            options[key] = strip_parentheses(SqlText.of(value).text(SQLITE if key.startswith(SQLITE) else POSTGRESQL))
+            options[key] = strip_parentheses(
+                PortableSql.of(value).text(SQLITE if key.startswith(SQLITE) else POSTGRESQL)
+            )
         elif value and key.endswith("_include"):
             options[key] = [str(getattr(each, "name", each)) for each in value]
         elif value and key in ("ondelete", "onupdate", "initially", "match", "postgresql_using"):

@@ -32,7 +32,7 @@ _CAST = re.compile(
 
 
 @dataclass(frozen=True, slots=True)
-class SqlText:
+class PortableSql:
     """An expression in the SQL of each database. A database that cannot express it has an empty text."""
 
     postgresql: str
@@ -40,7 +40,7 @@ class SqlText:
     code: str = field(default="", compare=False)  # Python that stands for it, if there is a better one than its text
 
     @classmethod
-    def of(cls, element: ClauseElement | str) -> SqlText:
+    def of(cls, element: ClauseElement | str) -> PortableSql:
         """Return the expression for an element of SQLAlchemy, or for a text."""
         texts = [element if isinstance(element, str) else _compile(element, each) for each in DIALECTS.values()]
         return cls(texts[0], _CAST.sub(lambda found: found[1] or "", texts[1]))
