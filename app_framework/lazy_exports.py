@@ -1,36 +1,49 @@
-"""Lazy public names of packages: loads a module when one of its names is first used (PEP 562).
+"""Lazy names of packages and modules: a name is imported when it is first used (PEP 562).
 
-In the `__init__.py` of a package:
+The imports that type checkers read are the only declaration. As for them, `import Name as Name` exports a name:
 
-__getattr__, __dir__ = lazy_exports(__name__, {"cube": "Cube", "dimension": "Dimension Hierarchy Level"})
+    if TYPE_CHECKING:
+        from app_framework.olap.cube import Cube as Cube
+
+    __getattr__, __dir__ = lazy_exports(globals())
 """
 
 from __future__ import annotations
 
 import importlib
-import sys
-from collections.abc import Callable, Mapping
+import re
+from collections.abc import Callable
+from typing import Any
+
+# Parsing a whole module with `ast` would take a hundred times as long, for each package of every start.
+_BLOCK = re.compile(r"^if TYPE_CHECKING:\n(?:(?: .*)?\n)+", re.MULTILINE)
+_IMPORT = re.compile(r"from ([\w.]+) import (\([^)]*\)|.*)")
+_NAME = re.compile(r"(\w+)(?: as (\w+))?")
+_COMMENT = re.compile(r"#.*")
 
 
-def lazy_exports(package: str, names: Mapping[str, str]) -> tuple[Callable[[str], object], Callable[[], list[str]]]:
-    """Return the functions `__getattr__` and `__dir__` of a package.
+def lazy_exports(namespace: dict[str, Any]) -> tuple[Callable[[str], object], Callable[[], list[str]]]:
+    """Return the functions `__getattr__` and `__dir__` of a module, and set its `__all__` if it exports names.
 
     Args:
-        package: the name of the package.
-        names: the public names of each module, separated by spaces. A module is relative to the package. A leading dot
-            means the package above.
+        namespace: the `globals()` of the module.
 
-    >>> get, names = lazy_exports("app_framework.olap", {"cube": "Cube"})
-    >>> get("Cube"), names()
-    (<class 'app_framework.olap.cube.Cube'>, ['Cube'])
+    >>> from app_framework import olap
+    >>> olap.Cube, "Cube" in olap.__all__
+    (<class 'app_framework.olap.cube.Cube'>, True)
     """
-    modules = {name: module for module, listed in names.items() for name in listed.split()}
+    with open(namespace["__file__"], encoding="utf-8") as source:  # noqa: PTH123 - `af --help` does not load pathlib
+        declarations = _COMMENT.sub("", "".join(_BLOCK.findall(source.read())))
+    imports = [(module, *each) for module, names in _IMPORT.findall(declarations) for each in _NAME.findall(names)]
+    origins = {alias or name: (module, name) for module, name, alias in imports}
+    if exported := sorted(alias for _, name, alias in imports if alias == name):
+        namespace["__all__"] = exported
 
     def get(name: str) -> object:
-        if name not in modules:
-            raise AttributeError(f"module {package!r} has no attribute {name!r}")
-        value: object = getattr(importlib.import_module(f".{modules[name]}", package), name)
-        setattr(sys.modules[package], name, value)
+        if name not in origins:
+            raise AttributeError(f"module {namespace['__name__']!r} has no attribute {name!r}")
+        module, original = origins[name]
+        value = namespace[name] = getattr(importlib.import_module(module), original)
         return value
 
-    return get, lambda: sorted(modules)
+    return get, lambda: sorted(origins)

@@ -11,9 +11,8 @@ from typing import TYPE_CHECKING
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.backup.repository import Backup, BackupRepository
-    from app_framework.backup.storage import open_storage
+    from app_framework.backup.repository import Backup as Backup, BackupRepository as BackupRepository
+    from app_framework.backup.storage import open_storage as open_storage
 
-__all__ = ["Backup", "BackupRepository", "open_storage"]
 
-__getattr__, __dir__ = lazy_exports(__name__, {"repository": "Backup BackupRepository", "storage": "open_storage"})
+__getattr__, __dir__ = lazy_exports(globals())

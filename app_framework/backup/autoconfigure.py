@@ -24,18 +24,7 @@ if TYPE_CHECKING:
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.tables.keyed_tables import KeyedTables
 
-__getattr__, __dir__ = lazy_exports(
-    __name__,
-    {
-        "..cluster.node": "ClusterNode",
-        "..database.database": "Database",
-        "..documents.databases": "DocumentDatabases",
-        "..tables.keyed_tables": "KeyedTables",
-        ".health": "BackupHealth",
-        ".node": "NodeBackups",
-        ".schedule": "BackupSchedule",
-    },
-)
+__getattr__, __dir__ = lazy_exports(globals())
 
 DOCUMENTS = "app_framework.documents.databases:DocumentDatabases"
 

@@ -13,8 +13,7 @@ from app_framework.boot.ordering import AutoConfigurationCycleError
 from app_framework.boot.sources import InvalidSourceError
 from app_framework.boot.starters import StarterError
 from app_framework.boot.wiring import NoSuchComponentError
-from app_framework.boot.wiring_problems import WiringError, describe_problem
-from app_framework.boot.wiring_problems import advise as advise_problem
+from app_framework.boot.wiring_problems import WiringError, advise as advise_problem, describe_problem
 from app_framework.disk import is_full, with_free_space
 from app_framework.errors import UserError
 

@@ -14,44 +14,22 @@ from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
     from app_framework.cluster.errors import (
-        ClusterDataError,
-        ConflictError,
-        EntryExistsError,
-        NodeRefusedError,
-        NoQuorumError,
-        NotLeaderError,
-        UnknownNodeError,
-        UnreachableNodeError,
+        ClusterDataError as ClusterDataError,
+        ConflictError as ConflictError,
+        EntryExistsError as EntryExistsError,
+        NodeRefusedError as NodeRefusedError,
+        NoQuorumError as NoQuorumError,
+        NotLeaderError as NotLeaderError,
+        UnknownNodeError as UnknownNodeError,
+        UnreachableNodeError as UnreachableNodeError,
     )
-    from app_framework.cluster.service import ClusterService
-    from app_framework.cluster.store import Change, ConsensusStore, Entry
-    from app_framework.cluster.view import ClusterView, Decision, NodeDocument
+    from app_framework.cluster.service import ClusterService as ClusterService
+    from app_framework.cluster.store import Change as Change, ConsensusStore as ConsensusStore, Entry as Entry
+    from app_framework.cluster.view import (
+        ClusterView as ClusterView,
+        Decision as Decision,
+        NodeDocument as NodeDocument,
+    )
 
-__all__ = [
-    "Change",
-    "ClusterDataError",
-    "ClusterService",
-    "ClusterView",
-    "ConflictError",
-    "ConsensusStore",
-    "Decision",
-    "Entry",
-    "EntryExistsError",
-    "NoQuorumError",
-    "NodeDocument",
-    "NodeRefusedError",
-    "NotLeaderError",
-    "UnknownNodeError",
-    "UnreachableNodeError",
-]
 
-_NAMES_OF = {
-    "errors": "ClusterDataError ConflictError EntryExistsError NoQuorumError NodeRefusedError NotLeaderError "
-    "UnknownNodeError UnreachableNodeError",
-    "service": "ClusterService",
-    "store": "Change ConsensusStore Entry",
-    "view": "ClusterView Decision NodeDocument",
-}
-"""The public names of each module, which is loaded when one of them is first used."""
-
-__getattr__, __dir__ = lazy_exports(__name__, _NAMES_OF)
+__getattr__, __dir__ = lazy_exports(globals())

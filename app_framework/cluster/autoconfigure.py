@@ -58,16 +58,7 @@ if TYPE_CHECKING:
     from app_framework.cluster.rules import ClusterRules
     from app_framework.cluster.view import ClusterView
 
-__getattr__, __dir__ = lazy_exports(
-    __name__,
-    {
-        ".backend": "ClusterBackend",
-        ".errors": "ClusterDataError JetStreamMissingError NodeRefusedError",
-        ".health": "ClusterHealth",
-        ".node": "ClusterNode",
-        ".peers": "PeerClient",
-    },
-)
+__getattr__, __dir__ = lazy_exports(globals())
 """These types are imported only on nodes that have a cluster, or after a failure."""
 
 _logger = logging.getLogger(__name__)

@@ -11,98 +11,49 @@ from typing import TYPE_CHECKING
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.database.changes import BadRow, Commit, Condition, Delete, Insert
-    from app_framework.database.commit_listener import CommitListener, CommitNews
-    from app_framework.database.database import Database, DatabaseLimits
-    from app_framework.database.datatype import DataType
-    from app_framework.database.errors import (
-        BranchConflictError,
-        BranchExistsError,
-        DatabaseError,
-        DatabaseLockedError,
-        EngineError,
-        ExpressionError,
-        InvalidRowsError,
-        ModelError,
-        ModelProblem,
-        NoSuchBranchError,
-        OverloadedError,
-        QueryTimeoutError,
-        RejectsFullError,
-        ResultTooLargeError,
-        RowProblem,
-        TooManyCommitsError,
-        TooManyRejectedError,
-        TooManyStreamsError,
-        UnknownTableError,
-        VersionGoneError,
+    from app_framework.database.changes import (
+        BadRow as BadRow,
+        Commit as Commit,
+        Condition as Condition,
+        Delete as Delete,
+        Insert as Insert,
     )
-    from app_framework.database.expression import Expression, ExpressionParser
-    from app_framework.database.receipt import Receipt
-    from app_framework.database.schema import Column, Reference, Table, TableSchema
-    from app_framework.database.source import Source
-    from app_framework.database.stream import RowStream
-    from app_framework.database.version import Branch
+    from app_framework.database.commit_listener import CommitListener as CommitListener, CommitNews as CommitNews
+    from app_framework.database.database import Database as Database, DatabaseLimits as DatabaseLimits
+    from app_framework.database.datatype import DataType as DataType
+    from app_framework.database.errors import (
+        BranchConflictError as BranchConflictError,
+        BranchExistsError as BranchExistsError,
+        DatabaseError as DatabaseError,
+        DatabaseLockedError as DatabaseLockedError,
+        EngineError as EngineError,
+        ExpressionError as ExpressionError,
+        InvalidRowsError as InvalidRowsError,
+        ModelError as ModelError,
+        ModelProblem as ModelProblem,
+        NoSuchBranchError as NoSuchBranchError,
+        OverloadedError as OverloadedError,
+        QueryTimeoutError as QueryTimeoutError,
+        RejectsFullError as RejectsFullError,
+        ResultTooLargeError as ResultTooLargeError,
+        RowProblem as RowProblem,
+        TooManyCommitsError as TooManyCommitsError,
+        TooManyRejectedError as TooManyRejectedError,
+        TooManyStreamsError as TooManyStreamsError,
+        UnknownTableError as UnknownTableError,
+        VersionGoneError as VersionGoneError,
+    )
+    from app_framework.database.expression import Expression as Expression, ExpressionParser as ExpressionParser
+    from app_framework.database.receipt import Receipt as Receipt
+    from app_framework.database.schema import (
+        Column as Column,
+        Reference as Reference,
+        Table as Table,
+        TableSchema as TableSchema,
+    )
+    from app_framework.database.source import Source as Source
+    from app_framework.database.stream import RowStream as RowStream
+    from app_framework.database.version import Branch as Branch
 
-__all__ = [
-    "BadRow",
-    "Branch",
-    "BranchConflictError",
-    "BranchExistsError",
-    "Column",
-    "Commit",
-    "CommitListener",
-    "CommitNews",
-    "Condition",
-    "DataType",
-    "Database",
-    "DatabaseError",
-    "DatabaseLimits",
-    "DatabaseLockedError",
-    "Delete",
-    "EngineError",
-    "Expression",
-    "ExpressionError",
-    "ExpressionParser",
-    "Insert",
-    "InvalidRowsError",
-    "ModelError",
-    "ModelProblem",
-    "NoSuchBranchError",
-    "OverloadedError",
-    "QueryTimeoutError",
-    "Receipt",
-    "Reference",
-    "RejectsFullError",
-    "ResultTooLargeError",
-    "RowProblem",
-    "RowStream",
-    "Source",
-    "Table",
-    "TableSchema",
-    "TooManyCommitsError",
-    "TooManyRejectedError",
-    "TooManyStreamsError",
-    "UnknownTableError",
-    "VersionGoneError",
-]
 
-_NAMES_OF = {
-    "changes": "BadRow Commit Condition Delete Insert",
-    "commit_listener": "CommitListener CommitNews",
-    "database": "Database DatabaseLimits",
-    "datatype": "DataType",
-    "errors": "BranchConflictError BranchExistsError DatabaseError DatabaseLockedError EngineError ExpressionError "
-    "InvalidRowsError ModelError ModelProblem NoSuchBranchError OverloadedError QueryTimeoutError RejectsFullError "
-    "ResultTooLargeError RowProblem TooManyCommitsError TooManyRejectedError TooManyStreamsError UnknownTableError "
-    "VersionGoneError",
-    "expression": "Expression ExpressionParser",
-    "receipt": "Receipt",
-    "schema": "Column Reference Table TableSchema",
-    "source": "Source",
-    "stream": "RowStream",
-    "version": "Branch",
-}
-"""The public names of each module, which is loaded when one of them is first used."""
-
-__getattr__, __dir__ = lazy_exports(__name__, _NAMES_OF)
+__getattr__, __dir__ = lazy_exports(globals())

@@ -16,55 +16,29 @@ from app_framework.deprecation import renamed_exports
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.distribution.contribution import Contribution, DataCubeId, Refusal
-    from app_framework.distribution.data_cube import DataCube
-    from app_framework.distribution.definition import DataCubeDefinition, QueryCubeDefinition
-    from app_framework.distribution.distribution import Distribution
-    from app_framework.distribution.errors import DataNodeUnavailableError, NotDistributedError
-    from app_framework.distribution.federated_model import FederatedModel
-    from app_framework.distribution.limits import DistributionLimits
-    from app_framework.distribution.masks import MaskReport
-    from app_framework.distribution.model_publisher import Concealment, outline_of
-    from app_framework.distribution.published_model import PublishedModel
-    from app_framework.distribution.query_cube import DataNode, QueryCube
-    from app_framework.distribution.view import Topology
+    from app_framework.distribution.contribution import (
+        Contribution as Contribution,
+        DataCubeId as DataCubeId,
+        Refusal as Refusal,
+    )
+    from app_framework.distribution.data_cube import DataCube as DataCube
+    from app_framework.distribution.definition import (
+        DataCubeDefinition as DataCubeDefinition,
+        QueryCubeDefinition as QueryCubeDefinition,
+    )
+    from app_framework.distribution.distribution import Distribution as Distribution
+    from app_framework.distribution.errors import (
+        DataNodeUnavailableError as DataNodeUnavailableError,
+        NotDistributedError as NotDistributedError,
+    )
+    from app_framework.distribution.federated_model import FederatedModel as FederatedModel
+    from app_framework.distribution.limits import DistributionLimits as DistributionLimits
+    from app_framework.distribution.masks import MaskReport as MaskReport
+    from app_framework.distribution.model_publisher import Concealment as Concealment, outline_of as outline_of
+    from app_framework.distribution.published_model import PublishedModel as PublishedModel
+    from app_framework.distribution.query_cube import DataNode as DataNode, QueryCube as QueryCube
+    from app_framework.distribution.view import Topology as Topology
 
-__all__ = [
-    "Concealment",
-    "Contribution",
-    "DataCube",
-    "DataCubeDefinition",
-    "DataCubeId",
-    "DataNode",
-    "DataNodeUnavailableError",
-    "Distribution",
-    "DistributionLimits",
-    "FederatedModel",
-    "MaskReport",
-    "NotDistributedError",
-    "PublishedModel",
-    "QueryCube",
-    "QueryCubeDefinition",
-    "Refusal",
-    "Topology",
-    "outline_of",
-]
 
-_NAMES_OF = {
-    "contribution": "Contribution DataCubeId Refusal",
-    "data_cube": "DataCube",
-    "definition": "DataCubeDefinition QueryCubeDefinition",
-    "distribution": "Distribution",
-    "errors": "DataNodeUnavailableError NotDistributedError",
-    "federated_model": "FederatedModel",
-    "limits": "DistributionLimits",
-    "masks": "MaskReport",
-    "model_publisher": "Concealment outline_of",
-    "published_model": "PublishedModel",
-    "query_cube": "DataNode QueryCube",
-    "view": "Topology",
-}
-"""The public names of each module, which is loaded when one of them is first used."""
-
-_get, __dir__ = lazy_exports(__name__, _NAMES_OF)
+_get, __dir__ = lazy_exports(globals())
 __getattr__ = renamed_exports(_get, {"Outline": "PublishedModel", "World": "FederatedModel"})

@@ -49,17 +49,7 @@ if TYPE_CHECKING:
     from app_framework.olap.manager import Manager
     from app_framework.olap.modeler import ModelChange
 
-__getattr__, __dir__ = lazy_exports(
-    __name__,
-    {
-        "..cluster.node": "ClusterNode",
-        "..database.database": "Database",
-        "..olap.manager": "Manager",
-        ".definition": "DataCubeDefinition QueryCubeDefinition",
-        ".distribution": "Distribution",
-        ".health": "DistributionEndpoint DistributionHealth",
-    },
-)
+__getattr__, __dir__ = lazy_exports(globals())
 """These types are imported only on nodes that have distributed cubes."""
 
 _logger = logging.getLogger(__name__)

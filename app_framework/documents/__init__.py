@@ -11,61 +11,28 @@ from typing import TYPE_CHECKING
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.documents.change_vector import ChangeVector
-    from app_framework.documents.cluster_transactions import ClusterTransactions
-    from app_framework.documents.compare_exchange import CompareExchange
-    from app_framework.documents.database import DocumentDatabase
-    from app_framework.documents.database_file import Change
-    from app_framework.documents.databases import DocumentDatabases
-    from app_framework.documents.document import change_of, document_text
+    from app_framework.documents.change_vector import ChangeVector as ChangeVector
+    from app_framework.documents.cluster_transactions import ClusterTransactions as ClusterTransactions
+    from app_framework.documents.compare_exchange import CompareExchange as CompareExchange
+    from app_framework.documents.database import DocumentDatabase as DocumentDatabase
+    from app_framework.documents.database_file import Change as Change
+    from app_framework.documents.databases import DocumentDatabases as DocumentDatabases
+    from app_framework.documents.document import change_of as change_of, document_text as document_text
     from app_framework.documents.errors import (
-        ConcurrencyError,
-        DatabaseUnavailableError,
-        DocumentConflictError,
-        DocumentExistsError,
-        UnknownDatabaseError,
-        UnknownDocumentError,
+        ConcurrencyError as ConcurrencyError,
+        DatabaseUnavailableError as DatabaseUnavailableError,
+        DocumentConflictError as DocumentConflictError,
+        DocumentExistsError as DocumentExistsError,
+        UnknownDatabaseError as UnknownDatabaseError,
+        UnknownDocumentError as UnknownDocumentError,
     )
-    from app_framework.documents.ongoing_task import OngoingTask, OngoingTasks, TaskSource
-    from app_framework.documents.settings import ConflictResolver
-    from app_framework.documents.subscriptions import Subscriptions
+    from app_framework.documents.ongoing_task import (
+        OngoingTask as OngoingTask,
+        OngoingTasks as OngoingTasks,
+        TaskSource as TaskSource,
+    )
+    from app_framework.documents.settings import ConflictResolver as ConflictResolver
+    from app_framework.documents.subscriptions import Subscriptions as Subscriptions
 
-__all__ = [
-    "Change",
-    "ChangeVector",
-    "ClusterTransactions",
-    "CompareExchange",
-    "ConcurrencyError",
-    "ConflictResolver",
-    "DatabaseUnavailableError",
-    "DocumentConflictError",
-    "DocumentDatabase",
-    "DocumentDatabases",
-    "DocumentExistsError",
-    "OngoingTask",
-    "OngoingTasks",
-    "Subscriptions",
-    "TaskSource",
-    "UnknownDatabaseError",
-    "UnknownDocumentError",
-    "change_of",
-    "document_text",
-]
 
-_NAMES_OF = {
-    "change_vector": "ChangeVector",
-    "cluster_transactions": "ClusterTransactions",
-    "compare_exchange": "CompareExchange",
-    "database": "DocumentDatabase",
-    "database_file": "Change",
-    "databases": "DocumentDatabases",
-    "document": "change_of document_text",
-    "errors": "ConcurrencyError DatabaseUnavailableError DocumentConflictError DocumentExistsError "
-    "UnknownDatabaseError UnknownDocumentError",
-    "ongoing_task": "OngoingTask OngoingTasks TaskSource",
-    "settings": "ConflictResolver",
-    "subscriptions": "Subscriptions",
-}
-"""The public names of each module, which is loaded when one of them is first used."""
-
-__getattr__, __dir__ = lazy_exports(__name__, _NAMES_OF)
+__getattr__, __dir__ = lazy_exports(globals())

@@ -58,22 +58,7 @@ if TYPE_CHECKING:
     from app_framework.documents.subscriptions import Subscriptions
     from app_framework.documents.table_tasks import TableTasks
 
-__getattr__, __dir__ = lazy_exports(
-    __name__,
-    {
-        "..client.documents.store": "DocumentStore",
-        "..cluster.node": "ClusterNode",
-        "..database.database": "Database",
-        ".cluster_transactions": "ClusterTransactions",
-        ".database_tasks": "DatabaseTasks",
-        ".databases": "DocumentDatabases",
-        ".errors": "DatabaseFileError DatabaseSettingsError",
-        ".ongoing_task": "OngoingTasks TaskSource",
-        ".settings": "ConflictResolver",
-        ".subscriptions": "Subscriptions",
-        ".table_tasks": "TableTasks",
-    },
-)
+__getattr__, __dir__ = lazy_exports(globals())
 
 _logger = logging.getLogger(__name__)
 

@@ -31,8 +31,7 @@ from itertools import islice
 from pathlib import Path
 
 from app_framework.disk import with_free_space
-from app_framework.documents.attachments import SCHEMA as ATTACHMENTS
-from app_framework.documents.attachments import Attachment, attachments_of, with_attachments
+from app_framework.documents.attachments import SCHEMA as ATTACHMENTS, Attachment, attachments_of, with_attachments
 from app_framework.documents.change_vector import EMPTY, ChangeVector, VectorSeries, entry_text
 from app_framework.documents.errors import (
     ConcurrencyError,

@@ -46,8 +46,7 @@ from app_framework.documents.task_definition import (
 )
 from app_framework.documents.task_errors import DeliveryError, TaskChangeError, UnknownTaskError
 from app_framework.documents.task_record import PREFIX, TaskRecord, choose_node
-from app_framework.documents.undelivered import PREFIX as UNDELIVERED
-from app_framework.documents.undelivered import RefusedDocument, Undelivered
+from app_framework.documents.undelivered import PREFIX as UNDELIVERED, RefusedDocument, Undelivered
 from app_framework.documents.webhook_task import WebhookSender
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, near_matches
 

@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.engines.engine import CellEngine, EngineSettings
+    from app_framework.engines.engine import CellEngine as CellEngine, EngineSettings as EngineSettings
 
-__all__ = ["CellEngine", "EngineSettings"]
 
-__getattr__, __dir__ = lazy_exports(__name__, {"engine": "CellEngine EngineSettings"})
+__getattr__, __dir__ = lazy_exports(globals())

@@ -16,15 +16,7 @@ if TYPE_CHECKING:
     from app_framework.engines.health import EngineHealth
     from app_framework.engines.tables import EngineTables
 
-__getattr__, __dir__ = lazy_exports(
-    __name__,
-    {
-        "..database.database": "Database",
-        ".engine": "CellEngine",
-        ".health": "EngineHealth",
-        ".tables": "EngineTables",
-    },
-)
+__getattr__, __dir__ = lazy_exports(globals())
 
 
 def engine_names(environment: Environment) -> Iterable[str]:

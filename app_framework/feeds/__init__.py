@@ -11,19 +11,10 @@ from typing import TYPE_CHECKING
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.feeds.directory import DirectoryFeed
-    from app_framework.feeds.feed import Feed, FeedState
-    from app_framework.feeds.folder import Folder
-    from app_framework.feeds.subject import FeedOverloadedError, SubjectFeed
+    from app_framework.feeds.directory import DirectoryFeed as DirectoryFeed
+    from app_framework.feeds.feed import Feed as Feed, FeedState as FeedState
+    from app_framework.feeds.folder import Folder as Folder
+    from app_framework.feeds.subject import FeedOverloadedError as FeedOverloadedError, SubjectFeed as SubjectFeed
 
-__all__ = ["DirectoryFeed", "Feed", "FeedOverloadedError", "FeedState", "Folder", "SubjectFeed"]
 
-_NAMES_OF = {
-    "directory": "DirectoryFeed",
-    "feed": "Feed FeedState",
-    "folder": "Folder",
-    "subject": "FeedOverloadedError SubjectFeed",
-}
-"""The public names of each module, which is loaded when one of them is first used."""
-
-__getattr__, __dir__ = lazy_exports(__name__, _NAMES_OF)
+__getattr__, __dir__ = lazy_exports(globals())

@@ -32,12 +32,7 @@ if TYPE_CHECKING:
     from app_framework.feeds.subject import SubjectFeed
     from app_framework.olap.row_formats import RowFormat
 
-__getattr__, __dir__ = lazy_exports(
-    __name__,
-    {
-        ".health": "FeedsHealth",
-    },
-)  # only needed if feeds are configured
+__getattr__, __dir__ = lazy_exports(globals())
 
 
 class Feeds(Lifecycle):

@@ -9,8 +9,7 @@ from app_framework.database.files.source_file import is_remote
 from app_framework.database.schema import Table
 from app_framework.errors import UserError
 from app_framework.inference.application import InferredApplication
-from app_framework.yaml_text import Path as KeyPath
-from app_framework.yaml_text import comment, configuration
+from app_framework.yaml_text import Path as KeyPath, comment, configuration
 
 FILE = "application.yml"
 SCHEMA = "Data"

@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.login.session import Session, SessionKey
+    from app_framework.login.session import Session as Session, SessionKey as SessionKey
 
-__all__ = ["Session", "SessionKey"]
 
-__getattr__, __dir__ = lazy_exports(__name__, {"session": "Session SessionKey"})
+__getattr__, __dir__ = lazy_exports(globals())

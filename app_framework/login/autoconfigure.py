@@ -34,14 +34,7 @@ if TYPE_CHECKING:
     from app_framework.login.company import CompanyAuthenticator, CompanyLogin
     from app_framework.login.session import Session
 
-__getattr__, __dir__ = lazy_exports(
-    __name__,
-    {
-        "..cluster.node": "ClusterNode",
-        ".browser_sessions": "BrowserSessions",
-        ".company": "CompanyAuthenticator CompanyLogin",
-    },
-)
+__getattr__, __dir__ = lazy_exports(globals())
 """These types are imported only on nodes that have logins or a cluster."""
 
 _logger = logging.getLogger(__name__)

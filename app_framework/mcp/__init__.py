@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.mcp.tools import CubeTools
+    from app_framework.mcp.tools import CubeTools as CubeTools
 
-__all__ = ["CubeTools"]
 
-__getattr__, __dir__ = lazy_exports(__name__, {"tools": "CubeTools"})
+__getattr__, __dir__ = lazy_exports(globals())

@@ -14,92 +14,54 @@ from typing import TYPE_CHECKING
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.messaging.bus import Bus, BusEvent, Message, Subscription
-    from app_framework.messaging.connection import NatsConnection, NatsSource
-    from app_framework.messaging.credentials import NatsCredentials, NatsUser
-    from app_framework.messaging.direct import BadTicketError, DirectStreams, TooManyTicketsError
-    from app_framework.messaging.errors import (
-        DeadlineExceededError,
-        DisconnectedError,
-        InvalidSubjectError,
-        MessengerError,
-        NatsServerError,
-        NatsServerTooOldError,
-        NoRespondersError,
-        PayloadTooLargeError,
-        RemoteError,
-        StreamBrokenError,
+    from app_framework.messaging.bus import (
+        Bus as Bus,
+        BusEvent as BusEvent,
+        Message as Message,
+        Subscription as Subscription,
     )
-    from app_framework.messaging.memory import MemoryNetwork
-    from app_framework.messaging.messenger import Messenger
-    from app_framework.messaging.messengers import Messengers, UnknownMessengerError
-    from app_framework.messaging.nats_bus import NatsBus
-    from app_framework.messaging.rpc import HeaderExchange, MessengerLimits, Reply, TooManyRequestsError, Traffic
-    from app_framework.messaging.server import NatsServer, free_port
-    from app_framework.messaging.server_binary import NatsBinaryMissingError, check_version, find_binary, server_version
-    from app_framework.messaging.server_config import NatsServerSettings
-    from app_framework.messaging.service import Call, Service
+    from app_framework.messaging.connection import NatsConnection as NatsConnection, NatsSource as NatsSource
+    from app_framework.messaging.credentials import NatsCredentials as NatsCredentials, NatsUser as NatsUser
+    from app_framework.messaging.direct import (
+        BadTicketError as BadTicketError,
+        DirectStreams as DirectStreams,
+        TooManyTicketsError as TooManyTicketsError,
+    )
+    from app_framework.messaging.errors import (
+        DeadlineExceededError as DeadlineExceededError,
+        DisconnectedError as DisconnectedError,
+        InvalidSubjectError as InvalidSubjectError,
+        MessengerError as MessengerError,
+        NatsServerError as NatsServerError,
+        NatsServerTooOldError as NatsServerTooOldError,
+        NoRespondersError as NoRespondersError,
+        PayloadTooLargeError as PayloadTooLargeError,
+        RemoteError as RemoteError,
+        StreamBrokenError as StreamBrokenError,
+    )
+    from app_framework.messaging.memory import MemoryNetwork as MemoryNetwork
+    from app_framework.messaging.messenger import Messenger as Messenger
+    from app_framework.messaging.messengers import (
+        Messengers as Messengers,
+        UnknownMessengerError as UnknownMessengerError,
+    )
+    from app_framework.messaging.nats_bus import NatsBus as NatsBus
+    from app_framework.messaging.rpc import (
+        HeaderExchange as HeaderExchange,
+        MessengerLimits as MessengerLimits,
+        Reply as Reply,
+        TooManyRequestsError as TooManyRequestsError,
+        Traffic as Traffic,
+    )
+    from app_framework.messaging.server import NatsServer as NatsServer, free_port as free_port
+    from app_framework.messaging.server_binary import (
+        NatsBinaryMissingError as NatsBinaryMissingError,
+        check_version as check_version,
+        find_binary as find_binary,
+        server_version as server_version,
+    )
+    from app_framework.messaging.server_config import NatsServerSettings as NatsServerSettings
+    from app_framework.messaging.service import Call as Call, Service as Service
 
-__all__ = [
-    "BadTicketError",
-    "Bus",
-    "BusEvent",
-    "Call",
-    "DeadlineExceededError",
-    "DirectStreams",
-    "DisconnectedError",
-    "HeaderExchange",
-    "InvalidSubjectError",
-    "MemoryNetwork",
-    "Message",
-    "Messenger",
-    "MessengerError",
-    "MessengerLimits",
-    "Messengers",
-    "NatsBinaryMissingError",
-    "NatsBus",
-    "NatsConnection",
-    "NatsCredentials",
-    "NatsServer",
-    "NatsServerError",
-    "NatsServerSettings",
-    "NatsServerTooOldError",
-    "NatsSource",
-    "NatsUser",
-    "NoRespondersError",
-    "PayloadTooLargeError",
-    "RemoteError",
-    "Reply",
-    "Service",
-    "StreamBrokenError",
-    "Subscription",
-    "TooManyRequestsError",
-    "TooManyTicketsError",
-    "Traffic",
-    "UnknownMessengerError",
-    "check_version",
-    "find_binary",
-    "free_port",
-    "server_version",
-]
 
-_NAMES_OF = {
-    "bus": "Bus BusEvent Message Subscription",
-    "connection": "NatsConnection NatsSource",
-    "credentials": "NatsCredentials NatsUser",
-    "direct": "BadTicketError DirectStreams TooManyTicketsError",
-    "errors": "DeadlineExceededError DisconnectedError InvalidSubjectError MessengerError NatsServerError "
-    "NatsServerTooOldError NoRespondersError PayloadTooLargeError RemoteError StreamBrokenError",
-    "memory": "MemoryNetwork",
-    "messenger": "Messenger",
-    "messengers": "Messengers UnknownMessengerError",
-    "nats_bus": "NatsBus",
-    "rpc": "HeaderExchange MessengerLimits Reply TooManyRequestsError Traffic",
-    "server": "NatsServer free_port",
-    "server_binary": "NatsBinaryMissingError check_version find_binary server_version",
-    "server_config": "NatsServerSettings",
-    "service": "Call Service",
-}
-"""The public names of each module, which is loaded when one of them is first used."""
-
-__getattr__, __dir__ = lazy_exports(__name__, _NAMES_OF)
+__getattr__, __dir__ = lazy_exports(globals())

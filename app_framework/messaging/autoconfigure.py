@@ -46,7 +46,7 @@ from app_framework.security.tls import TlsFiles
 if TYPE_CHECKING:
     from app_framework.messaging.nats_bus import NatsBus
 
-__getattr__, __dir__ = lazy_exports(__name__, {".nats_bus": "NatsBus"})
+__getattr__, __dir__ = lazy_exports(globals())
 
 _logger = logging.getLogger(__name__)
 

@@ -17,33 +17,16 @@ from typing import TYPE_CHECKING
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.sql.database import DatabaseSettings, SqlDatabase
-    from app_framework.sql.errors import MigrationError, MissingMigrationsError, NoFreeConnectionError, TransactionError
-    from app_framework.sql.followed_changes import follow, unfollow
-    from app_framework.sql.migrations import Migrations
-    from app_framework.sql.transactions import transaction, transactional
+    from app_framework.sql.database import DatabaseSettings as DatabaseSettings, SqlDatabase as SqlDatabase
+    from app_framework.sql.errors import (
+        MigrationError as MigrationError,
+        MissingMigrationsError as MissingMigrationsError,
+        NoFreeConnectionError as NoFreeConnectionError,
+        TransactionError as TransactionError,
+    )
+    from app_framework.sql.followed_changes import follow as follow, unfollow as unfollow
+    from app_framework.sql.migrations import Migrations as Migrations
+    from app_framework.sql.transactions import transaction as transaction, transactional as transactional
 
-__all__ = [
-    "DatabaseSettings",
-    "MigrationError",
-    "Migrations",
-    "MissingMigrationsError",
-    "NoFreeConnectionError",
-    "SqlDatabase",
-    "TransactionError",
-    "follow",
-    "transaction",
-    "transactional",
-    "unfollow",
-]
 
-__getattr__, __dir__ = lazy_exports(
-    __name__,
-    {
-        "database": "DatabaseSettings SqlDatabase",
-        "errors": "MigrationError MissingMigrationsError NoFreeConnectionError TransactionError",
-        "followed_changes": "follow unfollow",
-        "migrations": "Migrations",
-        "transactions": "transaction transactional",
-    },
-)
+__getattr__, __dir__ = lazy_exports(globals())

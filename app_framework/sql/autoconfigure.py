@@ -42,19 +42,7 @@ if TYPE_CHECKING:
     from app_framework.sql.tables import SqlTableQueries, SqlTables
     from app_framework.sql.transactions import RequestTransaction
 
-__getattr__, __dir__ = lazy_exports(
-    __name__,
-    {
-        "..database.database": "Database",
-        ".database": "AsyncEngine AsyncSession Engine Session SqlDatabase async_sessionmaker sessionmaker",
-        ".errors": "MigrationError MissingMigrationsError",
-        ".health": "SQLAlchemyError SqlHealth SqlTablesEndpoint SqlTablesHealth",
-        ".migrations.runner": "MetaData Migrations",
-        ".session_classes": "AsyncModelSession ModelSession",
-        ".tables": "SqlTableQueries SqlTables",
-        ".transactions": "RequestTransaction",
-    },
-)
+__getattr__, __dir__ = lazy_exports(globals())
 
 
 def has_address(context: ConditionContext) -> Outcome:

@@ -26,8 +26,7 @@ from app_framework.sql.postgresql_address import split_parameters
 from app_framework.sql.session import SharedSession
 from app_framework.sql.session_classes import AsyncModelSession, ModelSession
 from app_framework.sql.session_makers import AsyncSessionMaker, SessionMaker
-from app_framework.sql.sqlite import READ_ONLY, SqliteFile
-from app_framework.sql.sqlite import WRITES_FIRST as WRITES_FIRST
+from app_framework.sql.sqlite import READ_ONLY, WRITES_FIRST as WRITES_FIRST, SqliteFile
 from app_framework.sql.transactions import DATABASE, Transaction, note_commit
 from app_framework.sql.waiting import spare_thread
 

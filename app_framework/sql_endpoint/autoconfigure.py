@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from app_framework.sql_endpoint.health import SqlEndpointHealth
     from app_framework.sql_endpoint.server import SqlServer
 
-__getattr__, __dir__ = lazy_exports(__name__, {".health": "SqlEndpointHealth", ".server": "SqlServer"})
+__getattr__, __dir__ = lazy_exports(globals())
 
 _logger = logging.getLogger(__name__)
 

@@ -13,8 +13,7 @@ import pyarrow as pa
 from app_framework.sql_endpoint.catalog import CatalogCursor
 from app_framework.sql_endpoint.limits.values import bounded_sql, read_rows
 from app_framework.sql_endpoint.result_types import ColumnOids
-from app_framework.sql_endpoint.syntax_tree import Node, number, select, text
-from app_framework.sql_endpoint.syntax_tree import cast as cast_to
+from app_framework.sql_endpoint.syntax_tree import Node, cast as cast_to, number, select, text
 
 _LITERALS = ("CONSTANT", "TYPE", "STAR")
 

@@ -16,8 +16,7 @@ from zoneinfo import ZoneInfo
 from app_framework.database.datatype import DataType
 from app_framework.sql_endpoint.constants import Constants, reads_columns
 from app_framework.sql_endpoint.cube_names import CubeNames
-from app_framework.sql_endpoint.syntax_tree import Node, arguments_of, name_of, text_of
-from app_framework.sql_endpoint.syntax_tree import cast as cast_to
+from app_framework.sql_endpoint.syntax_tree import Node, arguments_of, cast as cast_to, name_of, text_of
 
 Filter = Any
 """A filter as in the JSON of a query."""

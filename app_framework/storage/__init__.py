@@ -11,9 +11,8 @@ from typing import TYPE_CHECKING
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.storage.file_mark import FileMark
-    from app_framework.storage.folder_age import FolderAge
+    from app_framework.storage.file_mark import FileMark as FileMark
+    from app_framework.storage.folder_age import FolderAge as FolderAge
 
-__all__ = ["FileMark", "FolderAge"]
 
-__getattr__, __dir__ = lazy_exports(__name__, {"file_mark": "FileMark", "folder_age": "FolderAge"})
+__getattr__, __dir__ = lazy_exports(globals())

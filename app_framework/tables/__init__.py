@@ -11,9 +11,8 @@ from typing import TYPE_CHECKING
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.tables.keyed_tables import KeyedTables
-    from app_framework.tables.record import TableSettings
+    from app_framework.tables.keyed_tables import KeyedTables as KeyedTables
+    from app_framework.tables.record import TableSettings as TableSettings
 
-__all__ = ["KeyedTables", "TableSettings"]
 
-__getattr__, __dir__ = lazy_exports(__name__, {"keyed_tables": "KeyedTables", "record": "TableSettings"})
+__getattr__, __dir__ = lazy_exports(globals())

@@ -32,15 +32,7 @@ if TYPE_CHECKING:
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.tables.keyed_tables import KeyedTables
 
-__getattr__, __dir__ = lazy_exports(
-    __name__,
-    {
-        "..cluster.node": "ClusterNode",
-        "..database.database": "Database",
-        "..documents.databases": "DocumentDatabases",
-        ".keyed_tables": "KeyedTables",
-    },
-)
+__getattr__, __dir__ = lazy_exports(globals())
 
 
 class KeyedTableService(StorageService):

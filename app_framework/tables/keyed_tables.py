@@ -52,8 +52,7 @@ from app_framework.tables.operations import OPERATIONS, PURGE, REQUEST_MARK, Ent
 from app_framework.tables.owned_tables import OwnedTables
 from app_framework.tables.partition import SILENCE_S, FeedPosition, PartitionChanges
 from app_framework.tables.record import PREFIX, TableRecord, TableSettings
-from app_framework.tables.registry import DEFAULT as DEFAULT
-from app_framework.tables.registry import FAILED_S, TableRegistry
+from app_framework.tables.registry import DEFAULT as DEFAULT, FAILED_S, TableRegistry
 from app_framework.tables.replicas import Outcome
 from app_framework.tables.requests import TableRequest, pack, unpack
 from app_framework.tables.streams import send, serve

@@ -12,63 +12,36 @@ from typing import TYPE_CHECKING
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.testing.client import AsyncClient, Client
-    from app_framework.testing.cube_tester import CubeTester
+    from app_framework.testing.client import AsyncClient as AsyncClient, Client as Client
+    from app_framework.testing.cube_tester import CubeTester as CubeTester
     from app_framework.testing.distribution_helper import (
-        DistributionTestHelper,
-        JoinRefusedError,
-        NotOnRealNodesError,
-        UnknownNodeError,
-        UnsettledError,
+        DistributionTestHelper as DistributionTestHelper,
+        JoinRefusedError as JoinRefusedError,
+        NotOnRealNodesError as NotOnRealNodesError,
+        UnknownNodeError as UnknownNodeError,
+        UnsettledError as UnsettledError,
     )
-    from app_framework.testing.distribution_nodes import Asked, DataNode, Plan, QueryNode, RunningQuestion
-    from app_framework.testing.golden import GoldenFiles, GoldenMismatchError
-    from app_framework.testing.results import CubeResult, ResultMismatchError, RowsResult
-    from app_framework.testing.runner import ContextRunner
-    from app_framework.testing.simulated_node import NodeIsDownError
-    from app_framework.testing.sql import fresh_database, postgres, rolled_back
-    from app_framework.testing.verification import WrongAnswerError, verify
+    from app_framework.testing.distribution_nodes import (
+        Asked as Asked,
+        DataNode as DataNode,
+        Plan as Plan,
+        QueryNode as QueryNode,
+        RunningQuestion as RunningQuestion,
+    )
+    from app_framework.testing.golden import GoldenFiles as GoldenFiles, GoldenMismatchError as GoldenMismatchError
+    from app_framework.testing.results import (
+        CubeResult as CubeResult,
+        ResultMismatchError as ResultMismatchError,
+        RowsResult as RowsResult,
+    )
+    from app_framework.testing.runner import ContextRunner as ContextRunner
+    from app_framework.testing.simulated_node import NodeIsDownError as NodeIsDownError
+    from app_framework.testing.sql import (
+        fresh_database as fresh_database,
+        postgres as postgres,
+        rolled_back as rolled_back,
+    )
+    from app_framework.testing.verification import WrongAnswerError as WrongAnswerError, verify as verify
 
-_NAMES_OF = {
-    "client": "AsyncClient Client",
-    "cube_tester": "CubeTester",
-    "distribution_helper": "DistributionTestHelper JoinRefusedError NotOnRealNodesError UnknownNodeError "
-    "UnsettledError",
-    "distribution_nodes": "Asked DataNode Plan QueryNode RunningQuestion",
-    "golden": "GoldenFiles GoldenMismatchError",
-    "results": "CubeResult ResultMismatchError RowsResult",
-    "runner": "ContextRunner",
-    "simulated_node": "NodeIsDownError",
-    "sql": "fresh_database postgres rolled_back",
-    "verification": "WrongAnswerError verify",
-}
 
-__all__ = [
-    "Asked",
-    "AsyncClient",
-    "Client",
-    "ContextRunner",
-    "CubeResult",
-    "CubeTester",
-    "DataNode",
-    "DistributionTestHelper",
-    "GoldenFiles",
-    "GoldenMismatchError",
-    "JoinRefusedError",
-    "NodeIsDownError",
-    "NotOnRealNodesError",
-    "Plan",
-    "QueryNode",
-    "ResultMismatchError",
-    "RowsResult",
-    "RunningQuestion",
-    "UnknownNodeError",
-    "UnsettledError",
-    "WrongAnswerError",
-    "fresh_database",
-    "postgres",
-    "rolled_back",
-    "verify",
-]
-
-__getattr__, __dir__ = lazy_exports(__name__, _NAMES_OF)
+__getattr__, __dir__ = lazy_exports(globals())

@@ -16,8 +16,7 @@ from app_framework.distribution.data_cube import DataCube
 from app_framework.distribution.definition import QueryCubeDefinition
 from app_framework.distribution.masks import MaskReport
 from app_framework.distribution.model_publisher import Concealment
-from app_framework.distribution.query_cube import DataNode as KnownDataCube
-from app_framework.distribution.query_cube import QueryCube
+from app_framework.distribution.query_cube import DataNode as KnownDataCube, QueryCube
 from app_framework.messaging.memory import TranscriptEntry
 from app_framework.olap.cube import Cube
 from app_framework.olap.definition import CubeDefinition

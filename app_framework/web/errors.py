@@ -27,8 +27,7 @@ FrameworkError
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
-from dataclasses import field as dataclass_field
+from dataclasses import dataclass, field as dataclass_field
 
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 

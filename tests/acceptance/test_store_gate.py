@@ -22,8 +22,7 @@ from app_framework.cluster.jetstream_store import JetStreamConsensusStore
 from app_framework.cluster.store import Entry
 from app_framework.testing.virtual_time import until
 from tests.cluster.linearizability import NEVER, Operation, Read, Value, Write, explained
-from tests.cluster.stores import NatsCluster, formed
-from tests.cluster.stores import settled as repeated
+from tests.cluster.stores import NatsCluster, formed, settled as repeated
 
 # nats-py leaves a connection to a paused server, which it gives up half made, to the garbage collector.
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")

@@ -8,11 +8,13 @@ from functools import partial
 import pytest
 
 from app_framework.olap.partial import PartialAnswer
-from benchmarks import __main__ as program
-from benchmarks import distribution
-from benchmarks import distribution_merging as merging
-from benchmarks import distribution_streams as streams
-from benchmarks import distribution_trials as trials
+from benchmarks import (
+    __main__ as program,
+    distribution,
+    distribution_merging as merging,
+    distribution_streams as streams,
+    distribution_trials as trials,
+)
 from benchmarks.comparison import measure
 from benchmarks.distribution_merging import merges
 from benchmarks.distribution_streams import large_partials

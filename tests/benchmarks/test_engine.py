@@ -11,8 +11,7 @@ from pathlib import Path
 import duckdb
 import pytest
 
-from benchmarks import __main__ as program
-from benchmarks import covered, peers, readers
+from benchmarks import __main__ as program, covered, peers, readers
 from benchmarks.answers import large_answers
 from benchmarks.comparison import Case, Line, Samples, Target, measure
 from benchmarks.concurrency import dashboard, many_clients

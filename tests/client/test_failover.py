@@ -8,8 +8,7 @@ from pathlib import Path
 
 import httpx
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.client import AnswerLostError, ProblemError, UnreachableError
 from app_framework.client.documents.http_access import HttpAccess

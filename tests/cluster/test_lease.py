@@ -7,8 +7,7 @@ from contextlib import suppress
 from random import Random
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.cluster.errors import NoQuorumError, UnknownOutcomeError
 from app_framework.cluster.lease import Lease

@@ -8,8 +8,7 @@ from contextlib import aclosing
 from pathlib import Path
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from app_framework.cluster import local_store
 from app_framework.cluster.errors import (

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from app_framework.cluster.errors import ClusterDataError, NodeNameInUseError, NodeRefusedError, UnknownNodeError
 from app_framework.cluster.registry import Command, Member, Registry, eligible

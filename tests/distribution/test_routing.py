@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from app_framework.distribution.routing import DistributingLevel, Holder, RoutedDataCube, Routing, RoutingTable
 from app_framework.olap.query import AtPath, Between, Filter, In, NotIn, StartsWith

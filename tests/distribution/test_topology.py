@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.distribution import Concealment, Contribution, DataCubeId, PublishedModel, Refusal, Topology
 from app_framework.testing import GoldenFiles

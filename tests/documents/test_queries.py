@@ -13,8 +13,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import pytest
-from hypothesis import example, given, settings
-from hypothesis import strategies as st
+from hypothesis import example, given, settings, strategies as st
 
 from app_framework.documents import query_answer, query_plan
 from app_framework.documents.database_file import Change, DatabaseFile, new_log_id

@@ -14,8 +14,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 import httpx
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.login.autoconfigure import CompanyLoginAutoConfiguration
 from app_framework.login.claims import GOOGLE, ClaimMapping

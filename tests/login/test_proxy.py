@@ -24,8 +24,7 @@ from app_framework.login.autoconfigure import CompanyLoginAutoConfiguration, Log
 from app_framework.messaging.server import free_port
 from app_framework.testing import ContextRunner
 from tests.acceptance.cluster import until
-from tests.chromium import chromium as chromium
-from tests.chromium import needs_chromium, window
+from tests.chromium import chromium as chromium, needs_chromium, window
 from tests.login.fake_provider import FakeProvider, fake_provider
 from tests.login.test_openid_connect import GROUPS, new_browser
 from tests.studio.pivot_page import Pivot

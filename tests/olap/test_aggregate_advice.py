@@ -15,8 +15,7 @@ from app_framework.olap.aggregates.advisor import Choice, QueryLog, candidates, 
 from app_framework.olap.health import AggregatesEndpoint
 from app_framework.testing.virtual_time import until
 from tests.olap.test_aggregates import SALES, TABLES, sale, scan
-from tests.olap.test_olap_autoconfigure import RUNNER
-from tests.olap.test_olap_autoconfigure import SALES as YAML
+from tests.olap.test_olap_autoconfigure import RUNNER, SALES as YAML
 
 A, B, C, AB, ABC = map(frozenset, ("A", "B", "C", "AB", "ABC"))
 SMALL = AggregateLimits(rows_min=0, share_max=0.5, rows_max=100, questions=5, floor_rows=1)

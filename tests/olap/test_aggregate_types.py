@@ -10,8 +10,7 @@ from datetime import UTC, date, datetime, timedelta
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Condition, Database, Delete, Insert, ModelError, Table
 from app_framework.olap import CellSet, Cube, CubeDefinition, CubeQuery

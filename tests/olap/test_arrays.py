@@ -12,8 +12,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 import yaml
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, Insert, InvalidRowsError, ModelError, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration

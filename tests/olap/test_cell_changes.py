@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import math
 
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from app_framework.olap import CellColumn, CellSet
 from app_framework.olap.continuous import NOISE, changes_between, settled

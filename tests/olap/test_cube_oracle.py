@@ -8,8 +8,7 @@ from datetime import date
 from decimal import Decimal
 from typing import Any, cast
 
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.verify.questions import QuestionGenerator, Topics

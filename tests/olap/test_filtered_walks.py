@@ -7,8 +7,7 @@ from datetime import date
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, Insert, ModelError, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery

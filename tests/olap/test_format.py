@@ -7,8 +7,7 @@ from datetime import date, datetime, time
 from decimal import Decimal
 
 import pytest
-from hypothesis import example, given
-from hypothesis import strategies as st
+from hypothesis import example, given, strategies as st
 
 from app_framework.database import Database, ModelError, Source, Table
 from app_framework.database.datatype import DataType

@@ -14,8 +14,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pytest
 import yaml
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, Insert, ModelError, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration

@@ -9,8 +9,7 @@ from datetime import UTC, date, datetime, timedelta
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, DatabaseLimits, Insert, InvalidRowsError, ModelError, Table
 from app_framework.database.changes import Condition, Delete

@@ -10,8 +10,7 @@ from typing import Any
 
 import pytest
 import yaml
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, DatabaseLimits, Insert, InvalidRowsError, ModelError, Table
 from app_framework.database.changes import Condition, Delete

@@ -12,14 +12,12 @@ from typing import Any
 
 import pytest
 import yaml
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, Insert, ModelError, Table
 from app_framework.database.changes import Condition, Delete
 from app_framework.database.engine_pool import EnginePool
-from app_framework.distribution.definition import QueryCubeDefinition
-from app_framework.distribution.definition import problems_of as problems_of_cubes
+from app_framework.distribution.definition import QueryCubeDefinition, problems_of as problems_of_cubes
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, QueryError, build_cubes, read_model
 from app_framework.testing import DistributionTestHelper
 from tests.examples import examples

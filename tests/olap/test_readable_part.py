@@ -9,8 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError
@@ -24,14 +23,12 @@ from tests.olap.test_cube_oracle import (
     CUBE,
     FACTS,
     FILTERS,
+    LEVELS as JOINED_LEVELS,
     REGIONS,
     SHOPS,
     database,
     oracle_cube,
     questions,
-)
-from tests.olap.test_cube_oracle import (
-    LEVELS as JOINED_LEVELS,
 )
 from tests.olap.test_measure_pairs import AGGREGATIONS, COLUMNS, DIMENSIONS, LEVELS, TARGETS, WORDS, draw, sales, same
 

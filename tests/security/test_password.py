@@ -7,8 +7,7 @@ from base64 import urlsafe_b64encode
 from unicodedata import normalize
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.security import InvalidHashError, InvalidPasswordError, PasswordHash
 from app_framework.security.password import MEMORY_BYTES_MAX, QUICK, STRONG, Cost, is_hash

@@ -6,8 +6,7 @@ import hashlib
 import hmac
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from app_framework.boot import ConfigProperties, SecretStr, auto_configuration, bean
 from app_framework.security import ClusterSecret, SecretTooShortError

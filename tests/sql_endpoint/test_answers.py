@@ -12,8 +12,7 @@ import pytest
 
 from app_framework.database import Database, Insert, Table
 from app_framework.mcp import CubeTools
-from app_framework.olap import Catalog as CubeCatalog
-from app_framework.olap import Cube, CubeDefinition, CubeQuery, Manager, QueryError
+from app_framework.olap import Catalog as CubeCatalog, Cube, CubeDefinition, CubeQuery, Manager, QueryError
 from app_framework.sql_endpoint import SqlError
 from app_framework.sql_endpoint.catalog import SqlCatalog
 from app_framework.sql_endpoint.cube_statements import CubeStatements

@@ -16,8 +16,7 @@ import pytest
 
 from app_framework.database import Database, Insert, Table
 from app_framework.database.engine_pool import EnginePool
-from app_framework.olap import Catalog as CubeCatalog
-from app_framework.olap import Cube, CubeDefinition, Manager, QueryError, TooLargeError
+from app_framework.olap import Catalog as CubeCatalog, Cube, CubeDefinition, Manager, QueryError, TooLargeError
 from app_framework.sql_endpoint import SqlError
 from app_framework.sql_endpoint.catalog import SqlCatalog
 from app_framework.sql_endpoint.cube_statements import CubeStatements

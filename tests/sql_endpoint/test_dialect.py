@@ -2,8 +2,7 @@ from decimal import Decimal
 
 import duckdb
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.sql_endpoint.dialect import parse, sql_of
 from app_framework.sql_endpoint.errors import SqlError

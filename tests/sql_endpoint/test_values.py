@@ -11,8 +11,7 @@ from typing import Any
 
 import pyarrow as pa
 import pytest
-from hypothesis import example, given
-from hypothesis import strategies as st
+from hypothesis import example, given, strategies as st
 from psycopg.adapt import PyFormat, Transformer
 
 from app_framework.sql_endpoint import SqlError

@@ -7,8 +7,7 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser, Page
 
-from tests.chromium import chromium as chromium
-from tests.chromium import window
+from tests.chromium import chromium as chromium, window
 
 
 @pytest.fixture(scope="module")

@@ -9,8 +9,7 @@ from pathlib import Path
 import pytest
 
 import sample_app
-from app_framework.olap import AGGREGATIONS as OF_CUBES
-from app_framework.olap import Cube
+from app_framework.olap import AGGREGATIONS as OF_CUBES, Cube
 from app_framework.testing import CubeTester, WrongAnswerError, verify
 from app_framework.verify import verification
 from app_framework.verify.aggregations import AGGREGATIONS

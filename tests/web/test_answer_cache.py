@@ -6,8 +6,7 @@ import asyncio
 import tracemalloc
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 from starlette.responses import Response
 
 from app_framework.testing.virtual_time import run_virtually

@@ -7,8 +7,7 @@ import io
 from typing import Any
 
 import pyarrow as pa
-from hypothesis import HealthCheck, given, settings
-from hypothesis import strategies as st
+from hypothesis import HealthCheck, given, settings, strategies as st
 
 from app_framework.testing import Client
 from app_framework.web import encoding

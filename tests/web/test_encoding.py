@@ -12,8 +12,7 @@ from pathlib import PurePosixPath
 from uuid import UUID
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from app_framework.boot.management.availability import LivenessState
 from app_framework.web.encoding import dump_answer, dumps, stream_answer

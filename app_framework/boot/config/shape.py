@@ -6,8 +6,7 @@ Keys of model fields become kebab-case (``joinTimeout`` is ``join-timeout``). Ke
 from __future__ import annotations
 
 import types
-from collections.abc import Iterable, Mapping, Sequence
-from collections.abc import Set as AbstractSet
+from collections.abc import Iterable, Mapping, Sequence, Set as AbstractSet
 from dataclasses import dataclass, field, fields, is_dataclass, replace
 from decimal import Decimal
 from enum import Enum

@@ -12,60 +12,28 @@ from typing import TYPE_CHECKING
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.olap.partial.arrangement import ApplicationPart
-    from app_framework.olap.partial.cell_merger import CellMerger
-    from app_framework.olap.partial.distinct import KnownDictionaries
-    from app_framework.olap.partial.executor import PartialExecutor
+    from app_framework.olap.partial.arrangement import ApplicationPart as ApplicationPart
+    from app_framework.olap.partial.cell_merger import CellMerger as CellMerger
+    from app_framework.olap.partial.distinct import KnownDictionaries as KnownDictionaries
+    from app_framework.olap.partial.executor import PartialExecutor as PartialExecutor
     from app_framework.olap.partial.plan_splitter import (
-        ApplicationModel,
-        Replication,
-        Split,
-        distributable,
-        project,
-        resolve_defaults,
-        split,
+        ApplicationModel as ApplicationModel,
+        Replication as Replication,
+        Split as Split,
+        distributable as distributable,
+        project as project,
+        resolve_defaults as resolve_defaults,
+        split as split,
     )
     from app_framework.olap.partial.query import (
-        PartialAnswer,
-        PartialAnswerError,
-        PartialCell,
-        PartialCuboid,
-        PartialQuery,
-        PartialQueryError,
-        Restriction,
+        PartialAnswer as PartialAnswer,
+        PartialAnswerError as PartialAnswerError,
+        PartialCell as PartialCell,
+        PartialCuboid as PartialCuboid,
+        PartialQuery as PartialQuery,
+        PartialQueryError as PartialQueryError,
+        Restriction as Restriction,
     )
 
-__all__ = [
-    "ApplicationPart",
-    "CellMerger",
-    "ApplicationModel",
-    "KnownDictionaries",
-    "PartialAnswer",
-    "PartialAnswerError",
-    "PartialExecutor",
-    "PartialCell",
-    "PartialCuboid",
-    "PartialQuery",
-    "PartialQueryError",
-    "Replication",
-    "Restriction",
-    "Split",
-    "distributable",
-    "project",
-    "resolve_defaults",
-    "split",
-]
 
-__getattr__, __dir__ = lazy_exports(
-    __name__,
-    {
-        "arrangement": "ApplicationPart",
-        "cell_merger": "CellMerger",
-        "distinct": "KnownDictionaries",
-        "executor": "PartialExecutor",
-        "plan_splitter": "ApplicationModel Replication Split distributable project resolve_defaults split",
-        "query": (
-            "PartialAnswer PartialAnswerError PartialCell PartialCuboid PartialQuery PartialQueryError Restriction"
-        ),
-    },
-)
+__getattr__, __dir__ = lazy_exports(globals())

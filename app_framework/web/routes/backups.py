@@ -27,8 +27,7 @@ from app_framework.web.autowired import Autowired
 from app_framework.web.database_forwarder import FORWARDED_BY, DatabaseForwarder
 from app_framework.web.encoding import dumps
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.openapi import BINARY as FILE
-from app_framework.web.openapi import answers
+from app_framework.web.openapi import BINARY as FILE, answers
 from app_framework.web.problems import problem_of
 from app_framework.web.replica_routes import ReplicaRoute, find_forwarder
 from app_framework.web.request_body import BodyReader, JsonBody, RequestBody

@@ -26,8 +26,7 @@ from app_framework.errors import near_matches
 from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.disconnect import PulledResponse
 from app_framework.web.http_headers import client_has
-from app_framework.web.openapi import BINARY as FILE
-from app_framework.web.openapi import answers
+from app_framework.web.openapi import BINARY as FILE, answers
 from app_framework.web.replica_routes import ReplicaRoute
 from app_framework.web.request_middleware import RequestContext
 from app_framework.web.routes.document_requests import (

@@ -30,8 +30,7 @@ from app_framework.web.autowired import Autowired
 from app_framework.web.database_forwarder import DatabaseForwarder
 from app_framework.web.encoding import read_json
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.openapi import BINARY as FILE
-from app_framework.web.openapi import about, answers
+from app_framework.web.openapi import BINARY as FILE, about, answers
 from app_framework.web.replica_routes import DatabaseRoute, ReplicaRoute, find_forwarder
 from app_framework.web.request_body import JsonBody, RequestBody
 from app_framework.web.routes.document_attachments import BINARY, parts_of

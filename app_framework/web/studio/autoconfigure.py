@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.web.studio.views import SharedViews
 
-__getattr__, __dir__ = lazy_exports(__name__, {".views": "SharedViews"})
+__getattr__, __dir__ = lazy_exports(globals())
 
 CLUSTER = "app_framework.cluster.service:ClusterService"
 DOCUMENTS = "app_framework.documents.databases:DocumentDatabases"

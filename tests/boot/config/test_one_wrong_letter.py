@@ -6,8 +6,7 @@ import re
 import tempfile
 from pathlib import Path
 
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.boot.config.environment import Environment
 from app_framework.boot.config.errors import ConfigProblem

@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.boot.config.external import find_path, variable_place
 from app_framework.boot.config.properties import ConfigProperties, Field, kebab

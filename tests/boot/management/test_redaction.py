@@ -7,8 +7,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from app_framework.boot import ConfigProperties, SecretStr
 from app_framework.boot.management.redaction import Redactor, known_secrets

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.olap import CubeQuery
 from tests.examples import examples
-from tests.olap import test_calculations_oracle as calculations
-from tests.olap import test_cube_oracle as plain
+from tests.olap import test_calculations_oracle as calculations, test_cube_oracle as plain
 from tests.olap.partial.splitting import split_cube
 
 

@@ -12,8 +12,7 @@ from fastapi.security import OAuth2PasswordBearer
 from pydantic import create_model
 from starlette.routing import Mount
 
-from tests.web.application.test_own_users import EVERYTHING, guarded, of, show_token
-from tests.web.application.test_own_users import serving as secured
+from tests.web.application.test_own_users import EVERYTHING, guarded, of, serving as secured, show_token
 from tests.web.application.test_ownership import mine, serving
 
 
