@@ -16,7 +16,7 @@ import pyarrow as pa
 
 from app_framework.database import Database, Insert
 from app_framework.olap import Cube, CubeQuery
-from app_framework.olap.aggregate_limits import AggregateLimits
+from app_framework.olap.aggregates.limits import AggregateLimits
 from benchmarks.facts import Ground
 from benchmarks.trials import Bound, Figure, Tell
 

@@ -21,7 +21,7 @@ from app_framework.olap.partial import (
     Split,
     split,
 )
-from app_framework.olap.plan import plan_query
+from app_framework.olap.planner.plan import plan_query
 from benchmarks.comparison import Case, Side, Target
 from benchmarks.distribution import compare
 from benchmarks.facts import CUSTOMERS, Ground

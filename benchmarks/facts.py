@@ -23,7 +23,7 @@ from app_framework.boot import Environment
 from app_framework.database import Database
 from app_framework.database.properties import DatabaseProperties
 from app_framework.olap import Cube, build_cubes, read_model
-from app_framework.olap.aggregate_limits import AggregateLimits
+from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.properties import OlapProperties
 from benchmarks.processes import ROOT, Served, af, served
 from benchmarks.start import READY

@@ -258,7 +258,7 @@ class DistributionAutoConfiguration:
     def check_distribution(self, environment: Environment) -> None:
         """Report the mistakes in data cubes and query cubes that can be found without tables."""
         from app_framework.distribution.definition import problems_of
-        from app_framework.olap.model_reader import read_model
+        from app_framework.olap.model.reader import read_model
         from app_framework.olap.properties import OlapProperties
 
         schemas = environment.bind(OlapProperties).schemas

@@ -17,7 +17,7 @@ from app_framework.distribution.published_model import (
     PublishedMeasure,
     PublishedModel,
 )
-from app_framework.olap.aggregation import AGGREGATIONS
+from app_framework.olap.model.aggregation import AGGREGATIONS
 
 TypedName = tuple[str, ...]
 """The name of a level or measure, and which of its types is meant."""

@@ -20,7 +20,7 @@ from app_framework.distribution.json_documents import Text, Whole, read_json, wr
 from app_framework.distribution.liveness import ContributionVersion
 from app_framework.distribution.published_model import PublishedHierarchy, PublishedModel, check_model
 from app_framework.errors import did_you_mean, near_matches
-from app_framework.olap.aggregation import AGGREGATIONS, Aggregations
+from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.query import MemberError, member_json, parse_member
 
 if TYPE_CHECKING:

@@ -18,8 +18,8 @@ from app_framework.distribution.contribution import Contribution, ContributionDo
 from app_framework.distribution.errors import InvalidContributionError, StaleDeltaError, TooManyMembersError
 from app_framework.distribution.json_documents import Text, Whole, read_json, write_json
 from app_framework.distribution.liveness import ContributionVersion
-from app_framework.olap.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.errors import TooLargeError
+from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.partial.executor import PartialExecutor
 from app_framework.olap.partial.paths import Paths, PathsDelta, WrongPathsError
 from app_framework.olap.partial.query import PartialAnswer, PartialCuboid, PartialQuery, Table
@@ -27,7 +27,7 @@ from app_framework.olap.partial.query import PartialAnswer, PartialCuboid, Parti
 if TYPE_CHECKING:
     from app_framework.database import Database
     from app_framework.distribution.limits import DistributionLimits
-    from app_framework.olap.model import CubeModel
+    from app_framework.olap.model.cube_model import CubeModel
 
 ALL, CAME, LEFT = "all", "came", "left"
 _LENGTH = struct.Struct("<I")

@@ -23,7 +23,6 @@ from app_framework.messaging.errors import (
     NoRespondersError,
     RemoteError,
 )
-from app_framework.olap.arrow import ArrowRows
 from app_framework.olap.errors import (
     INVALID_QUERY,
     UNKNOWN_BRANCH,
@@ -33,6 +32,7 @@ from app_framework.olap.errors import (
     QueryError,
     QueryProblem,
 )
+from app_framework.olap.execution.arrow import ArrowRows
 from app_framework.olap.partial.paths import Paths, WrongPathsError
 from app_framework.olap.partial.query import PartialAnswer, PartialAnswerError, PartialCuboid, PartialQuery
 
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from app_framework.distribution.row_reading import RowsQuery
     from app_framework.distribution.subjects import SubjectNames
     from app_framework.messaging import Messenger
-    from app_framework.olap.aggregation import Aggregations
+    from app_framework.olap.model.aggregation import Aggregations
 
 BUSY_CODES = ("OVERLOADED", "TIMEOUT")
 """Errors of a data cube that is reachable and cannot answer now. Another one may."""

@@ -30,9 +30,9 @@ if TYPE_CHECKING:
     from app_framework.distribution.subjects import SubjectNames
     from app_framework.messaging import Call, Messenger, Service
     from app_framework.messaging.spans import Span
+    from app_framework.olap.access.hidden_fields import Concealed
     from app_framework.olap.aggregates import AggregateStore
-    from app_framework.olap.concealment import Concealed
-    from app_framework.olap.model import CubeModel
+    from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.partial import PartialAnswer, PartialExecutor
 
 
@@ -65,7 +65,7 @@ class DataCubeService:
         has_rules: bool = False,
     ) -> None:
         self._has_rules = has_rules
-        from app_framework.olap.concealment import drillable
+        from app_framework.olap.access.hidden_fields import drillable
         from app_framework.olap.partial import PartialExecutor
 
         self._id = publisher.contribution.id
@@ -130,7 +130,7 @@ class DataCubeService:
 
     async def _read_rows(self, call: Call, span: Span) -> list[bytes]:
         from app_framework.distribution.row_reading import DataCubeRowReader, RowsQuery
-        from app_framework.olap.arrow import row_pieces
+        from app_framework.olap.execution.arrow import row_pieces
 
         self._check(call)
         query = RowsQuery.parse(call.data)

@@ -193,7 +193,7 @@ def _measure_problems(definition: QueryCubeDefinition) -> list[ModelProblem]:
     if formulas := [measure for measure in read if measure.kind == "formula"]:
         from app_framework.database import Database
         from app_framework.database.expression import Name
-        from app_framework.olap.expressions import ExpressionReader
+        from app_framework.olap.model.expressions import ExpressionReader
 
         with Database.open(inline=True) as database:  # its engine knows the grammar
             reader = ExpressionReader(database)

@@ -26,8 +26,8 @@ from app_framework.distribution.required_data_cubes import cubes_of, node_left, 
 from app_framework.distribution.subjects import SubjectNames
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, near_matches
 from app_framework.features import ClusterFeatures
-from app_framework.olap.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.manager import CubeSource, Queryable
+from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 
 if TYPE_CHECKING:
     from app_framework.cluster.store import ConsensusStore

@@ -26,10 +26,12 @@ from app_framework.distribution.published_model import (
     own_dimensions,
     own_measures,
 )
-from app_framework.olap.aggregation import AGGREGATIONS, Aggregations
-from app_framework.olap.building import ModelBuilder
-from app_framework.olap.defined_measures import DefinedMeasures
-from app_framework.olap.definition import (
+from app_framework.olap.access.restricted_model import readable_model
+from app_framework.olap.builder.cube_builder import ModelBuilder
+from app_framework.olap.builder.query_measures import DefinedMeasures
+from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
+from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel, Measure, describe_model, fingerprint
+from app_framework.olap.model.definition import (
     AggregatesDefinition,
     ConfigurationPath,
     CubeDefinition,
@@ -39,8 +41,6 @@ from app_framework.olap.definition import (
     MeasureDefinition,
     OrderDefinition,
 )
-from app_framework.olap.model import AggregateMeasure, CubeModel, Measure, describe_model, fingerprint
-from app_framework.olap.readable_model import readable_model
 from app_framework.security.cube_rules import CubeRule
 
 

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from app_framework.olap.errors import QueryError, QueryProblem
-from app_framework.olap.model import CubeModel, NameReader
+from app_framework.olap.model.cube_model import CubeModel, NameReader
 
 Masks = Mapping[str, frozenset[object]]
 

@@ -24,7 +24,8 @@ from app_framework.distribution.published_model import (
     PublishedOrder,
 )
 from app_framework.errors import near_matches
-from app_framework.olap.calculation import (
+from app_framework.olap.access.hidden_fields import Concealed, alike, drillable, revealing
+from app_framework.olap.model.calculation import (
     Ancestor,
     At,
     Cumulative,
@@ -33,13 +34,21 @@ from app_framework.olap.calculation import (
     Rank,
     Shift,
 )
-from app_framework.olap.concealment import Concealed, alike, drillable, revealing
-from app_framework.olap.dimension import AnyOf, AnyPath, Condition, Dimension, Hierarchy, Level, Predicate, place_of
-from app_framework.olap.model import AggregateMeasure, CalculatedMeasure, CubeModel, Measure
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, Measure
+from app_framework.olap.model.dimension import (
+    AnyOf,
+    AnyPath,
+    Condition,
+    Dimension,
+    Hierarchy,
+    Level,
+    Predicate,
+    place_of,
+)
 from app_framework.olap.query import member_json
 
 if TYPE_CHECKING:
-    from app_framework.olap.definition import (
+    from app_framework.olap.model.definition import (
         ConfigurationPath,
         CubeDefinition,
         HierarchyDefinition,

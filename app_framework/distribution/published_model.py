@@ -22,10 +22,10 @@ from app_framework.database.errors import ModelProblem
 from app_framework.deprecation import deprecated
 from app_framework.distribution.errors import InvalidContributionError
 from app_framework.distribution.json_documents import Text, TypeName, read_json
-from app_framework.olap.aggregation import AGGREGATIONS, FORMULA, Aggregation, Aggregations
-from app_framework.olap.definition import ConfigurationPath, DimensionDefinition, MeasureDefinition
-from app_framework.olap.language import FORMS, LOOKUP, PYTHON
-from app_framework.olap.model_reader import DimensionReader, MeasureReader
+from app_framework.olap.model.aggregation import AGGREGATIONS, FORMULA, Aggregation, Aggregations
+from app_framework.olap.model.definition import ConfigurationPath, DimensionDefinition, MeasureDefinition
+from app_framework.olap.model.language import FORMS, LOOKUP, PYTHON
+from app_framework.olap.model.reader import DimensionReader, MeasureReader
 from app_framework.olap.query import MemberError, parse_member
 
 Json = object

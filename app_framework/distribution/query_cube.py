@@ -40,12 +40,12 @@ from app_framework.distribution.subjects import SubjectNames
 from app_framework.distribution.view import View, missing_of, missing_record, why_undiscovered
 from app_framework.errors import ServiceUnavailableError
 from app_framework.features import ClusterFeatures, former_meanings
-from app_framework.olap.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.errors import UNKNOWN_VERSION, QueryError, QueryProblem
+from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.partial.cell_merger import CellMerger
 from app_framework.olap.partial.plan_splitter import Split, resolve_defaults, split
 from app_framework.olap.query import CubeQuery
-from app_framework.olap.readable_cube import without_definitions, without_statement
+from app_framework.olap.restricted_cube import without_definitions, without_statement
 from app_framework.security.cube_rules import CubeRules, ReadablePart
 
 if TYPE_CHECKING:
@@ -58,10 +58,10 @@ if TYPE_CHECKING:
     from app_framework.distribution.view import Topology
     from app_framework.messaging import Messenger
     from app_framework.olap.cellset import CellSet
-    from app_framework.olap.cellstream import CellStream
-    from app_framework.olap.definition import CubeDefinition
-    from app_framework.olap.drillthrough import Drillthrough, RowSet
-    from app_framework.olap.plan import QueryPlan
+    from app_framework.olap.execution.cellstream import CellStream
+    from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
+    from app_framework.olap.model.definition import CubeDefinition
+    from app_framework.olap.planner.plan import QueryPlan
 
 T = TypeVar("T")
 QueryCubeState = Literal["closed", "started", "stopped"]
@@ -413,7 +413,7 @@ class QueryCube:
 
     async def query_stream(self, query: CubeQuery) -> CellStream:
         """Answer like `query`, in batches of Arrow. The caller closes the stream."""
-        from app_framework.olap.arrow import cell_stream
+        from app_framework.olap.execution.arrow import cell_stream
 
         return cell_stream(await self.query_arrow(query))
 

@@ -26,12 +26,12 @@ from app_framework.olap.errors import (
 from app_framework.olap.partial.paths import Paths, WrongPathsError, members_of
 from app_framework.olap.partial.plan_splitter import resolve_defaults
 from app_framework.olap.partial.query import PartialCuboid, PartialQuery
-from app_framework.olap.plan import QueryPlan, plan_cell, plan_members, plan_query
+from app_framework.olap.planner.plan import QueryPlan, plan_cell, plan_members, plan_query
 
 if TYPE_CHECKING:
     from app_framework.distribution.contribution import Contribution
     from app_framework.distribution.data_cube_registry import DataCubeRegistry
-    from app_framework.olap.drillthrough import Drillthrough
+    from app_framework.olap.execution.drillthrough import Drillthrough
     from app_framework.olap.query import CubeQuery
 
 

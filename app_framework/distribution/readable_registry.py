@@ -16,10 +16,10 @@ from app_framework.database.errors import ModelError
 from app_framework.distribution.errors import DataNodeUnavailableError, RulesUnfitError
 from app_framework.distribution.view import check_discovered
 from app_framework.errors import ServiceUnavailableError
-from app_framework.olap.defined_measures import DefinedMeasures
-from app_framework.olap.dimension import Condition, levels_of
+from app_framework.olap.access.restricted_model import readable_model
+from app_framework.olap.builder.query_measures import DefinedMeasures
+from app_framework.olap.model.dimension import Condition, levels_of
 from app_framework.olap.partial.plan_splitter import restrictions
-from app_framework.olap.readable_model import readable_model
 from app_framework.security.cube_rules import ALL_ROWS, ReadablePart
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from app_framework.distribution.federated_model import FederatedModel
     from app_framework.distribution.row_reading import RowsQuery
     from app_framework.distribution.view import View
-    from app_framework.olap.arrow import ArrowRows
+    from app_framework.olap.execution.arrow import ArrowRows
     from app_framework.olap.partial import PartialAnswer, PartialQuery
     from app_framework.olap.partial.query import Restriction
 

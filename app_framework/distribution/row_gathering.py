@@ -18,21 +18,21 @@ from app_framework.distribution.scatter_gather import (
     requested_versions,
 )
 from app_framework.distribution.shared_model import fitted
-from app_framework.olap.arrow import ArrowRows
-from app_framework.olap.drillthrough import Drillthrough, RowSet
 from app_framework.olap.errors import (
     INVALID_QUERY,
     QueryError,
     QueryProblem,
     TooLargeError,
 )
+from app_framework.olap.execution.arrow import ArrowRows
+from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
 from app_framework.olap.partial.plan_splitter import split
-from app_framework.olap.sql import Statement
+from app_framework.olap.planner.statement import Statement
 
 if TYPE_CHECKING:
     from app_framework.distribution.data_cube_registry import DataCubeRegistry
     from app_framework.distribution.view import View
-    from app_framework.olap.plan import QueryPlan
+    from app_framework.olap.planner.plan import QueryPlan
 
 NodeRows = tuple[str, int, ArrowRows]
 """The node, the version and the rows of a data cube."""

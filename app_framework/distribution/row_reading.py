@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 from app_framework.database.branches import MASTER
 from app_framework.database.errors import NoSuchBranchError, VersionGoneError
 from app_framework.distribution.json_documents import Text, Whole, read_json, write_json
-from app_framework.olap.concealment import Concealed, drillable
-from app_framework.olap.drillthrough import Drillthrough, RowPlan, RowSet, delivered, open_rows, plan_rows
+from app_framework.olap.access.hidden_fields import Concealed, drillable
+from app_framework.olap.access.restricted_model import drillable_part
 from app_framework.olap.errors import UNKNOWN_BRANCH, UNKNOWN_VERSION, QueryError, QueryProblem
-from app_framework.olap.model import CubeModel
+from app_framework.olap.execution.drillthrough import Drillthrough, RowPlan, RowSet, delivered, open_rows, plan_rows
+from app_framework.olap.model.cube_model import CubeModel
 from app_framework.olap.partial.executor import bind
 from app_framework.olap.partial.query import PartialCuboid, Restriction
-from app_framework.olap.readable_model import drillable_part
 
 if TYPE_CHECKING:
     from app_framework.database import Database

@@ -22,8 +22,8 @@ from app_framework.distribution.routing import (
 )
 from app_framework.distribution.shared_model import fitted
 from app_framework.distribution.view import View, missing_of
-from app_framework.olap.dimension import Hierarchy, levels_of
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.model.dimension import Hierarchy, levels_of
 from app_framework.olap.partial.arrangement import ApplicationPart
 from app_framework.olap.partial.distinct import KnownDictionaries
 from app_framework.olap.partial.plan_splitter import ApplicationModel, Replication, Split, project

@@ -16,7 +16,7 @@ from app_framework.engines.engine import CellEngine
 from app_framework.engines.errors import EngineUnavailableError, UntranslatableError
 from app_framework.engines.translation import EngineQuery, EngineTable
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
-from app_framework.olap.outside_rows import OutsideRows
+from app_framework.olap.execution.external_engine import OutsideRows
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from app_framework.database import RowStream
     from app_framework.database.duckdb import Cursor
     from app_framework.database.rows import ArrowBatch, Row
-    from app_framework.olap.drillthrough import CellRowInput
-    from app_framework.olap.stages import AggregateRows
+    from app_framework.olap.execution.drillthrough import CellRowInput
+    from app_framework.olap.planner.stages import AggregateRows
 
 
 TEXTS_KEPT = 500

@@ -18,14 +18,14 @@ from app_framework.engines.errors import EngineAwayError, EngineUnavailableError
 from app_framework.engines.rows import EngineRows
 from app_framework.engines.translation import ENCODED
 from app_framework.errors import near_matches
-from app_framework.olap.outside_rows import OutsideTables
-from app_framework.olap.plan import plan_members, plan_query
+from app_framework.olap.execution.external_engine import OutsideTables
+from app_framework.olap.planner.plan import plan_members, plan_query
+from app_framework.olap.planner.statement import write_sql
 from app_framework.olap.query import CubeQuery
-from app_framework.olap.sql import write_sql
 
 if TYPE_CHECKING:
     from app_framework.database.schema import Table
-    from app_framework.olap.model import CubeModel
+    from app_framework.olap.model.cube_model import CubeModel
 
 _log = logging.getLogger(__name__)
 

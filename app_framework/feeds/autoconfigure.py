@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from app_framework.feeds.feed import Feed, FeedState
     from app_framework.feeds.health import FeedsHealth
     from app_framework.feeds.subject import SubjectFeed
-    from app_framework.olap.row_formats import RowFormat
+    from app_framework.olap.execution.row_formats import RowFormat
 
 __getattr__, __dir__ = lazy_exports(globals())
 

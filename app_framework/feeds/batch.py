@@ -12,8 +12,8 @@ from app_framework.database.changes import BadRow, IncomingRow, Insert, OnError
 from app_framework.database.columns import is_arrow
 from app_framework.database.schema import TableSchema
 from app_framework.errors import FrameworkError, UserError
-from app_framework.olap.row_formats import RowFormat, RowFormatError, read_rows
-from app_framework.olap.unpacking import UnpackedLimit
+from app_framework.olap.execution.row_formats import RowFormat, RowFormatError, read_rows
+from app_framework.olap.execution.unpacked_size import UnpackedLimit
 
 UNREADABLE_NUMBER = "has a number whose exponent is too long"
 """The reason for refusing rows with a number such as 1e99999999999999999999."""

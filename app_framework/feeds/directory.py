@@ -27,7 +27,7 @@ from app_framework.errors import FrameworkError, UserError, plain_words
 from app_framework.feeds.batch import UNREADABLE_NUMBER
 from app_framework.feeds.feed import FeedState
 from app_framework.feeds.folder import Folder, ScannedFile
-from app_framework.olap.row_formats import RowFormat, RowFormatError, is_row_format, read_rows
+from app_framework.olap.execution.row_formats import RowFormat, RowFormatError, is_row_format, read_rows
 
 _logger = logging.getLogger(__name__)
 

@@ -10,7 +10,7 @@ from pydantic import model_validator
 from app_framework.boot import ConfigPath, ConfigProperties, DataSize, Duration, Field
 from app_framework.database.files.formats import FileFormat
 from app_framework.database.properties import FileProperties
-from app_framework.olap.row_formats import ROW_FORMATS
+from app_framework.olap.execution.row_formats import ROW_FORMATS
 
 _OF_DIRECTORIES = ("pattern", "order", "afterwards", "interval", "max_files", *FileProperties.model_fields)
 _OF_SUBJECTS = ("messenger", "queue_group", "max_rows", "max_delay", "max_messages", "max_bytes")

@@ -22,7 +22,7 @@ from app_framework.feeds.batch import CommittedMessage, MessageResult, PendingMe
 from app_framework.feeds.feed import FeedState
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
-from app_framework.olap.row_formats import RowFormat
+from app_framework.olap.execution.row_formats import RowFormat
 
 _logger = logging.getLogger(__name__)
 

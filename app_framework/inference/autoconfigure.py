@@ -6,7 +6,7 @@ from app_framework.boot import bean, configuration
 from app_framework.database.database import Database
 from app_framework.database.properties import DatabaseProperties
 from app_framework.inference.application import InferredApplication, infer_application
-from app_framework.olap.definition import CubeDefinition
+from app_framework.olap.model.definition import CubeDefinition
 
 
 @configuration

@@ -14,7 +14,7 @@ from app_framework.inference.column_words import AMOUNTS, caption, has_word, sin
 from app_framework.inference.hierarchies import Hierarchy, find_hierarchies
 from app_framework.inference.profile import ColumnProfile, Reader, TableProfile
 from app_framework.inference.roles import ColumnRole, Use, find_roles
-from app_framework.olap.definition import CubeDefinition
+from app_framework.olap.model.definition import CubeDefinition
 
 NAME_CHARS_MAX = 60
 ID_MEMBERS_MAX = 100_000

@@ -18,26 +18,9 @@ if TYPE_CHECKING:
         OverloadedError as OverloadedError,
         QueryTimeoutError as QueryTimeoutError,
     )
-    from app_framework.olap.aggregate_limits import AggregateLimits as AggregateLimits
-    from app_framework.olap.aggregation import (
-        AGGREGATIONS as AGGREGATIONS,
-        Aggregation as Aggregation,
-        Aggregations as Aggregations,
-        Argument as Argument,
-        PartialState as PartialState,
-        StatePart as StatePart,
-    )
+    from app_framework.olap.aggregates.limits import AggregateLimits as AggregateLimits
     from app_framework.olap.cellset import CellColumn as CellColumn, CellSet as CellSet
-    from app_framework.olap.cellstream import CellStream as CellStream
     from app_framework.olap.cube import Cube as Cube
-    from app_framework.olap.definition import CatalogDefinition as CatalogDefinition, CubeDefinition as CubeDefinition
-    from app_framework.olap.deletion import delete_where as delete_where
-    from app_framework.olap.dimension import Dimension as Dimension, Hierarchy as Hierarchy, Level as Level
-    from app_framework.olap.drillthrough import (
-        Drillthrough as Drillthrough,
-        RowSet as RowSet,
-        RowSetColumn as RowSetColumn,
-    )
     from app_framework.olap.errors import (
         MeasureFunctionError as MeasureFunctionError,
         MeasureOverflowError as MeasureOverflowError,
@@ -52,21 +35,41 @@ if TYPE_CHECKING:
         UnknownMeasureError as UnknownMeasureError,
         UnknownVersionError as UnknownVersionError,
     )
+    from app_framework.olap.execution.cellstream import CellStream as CellStream
+    from app_framework.olap.execution.deletion import delete_where as delete_where
+    from app_framework.olap.execution.drillthrough import (
+        Drillthrough as Drillthrough,
+        RowSet as RowSet,
+        RowSetColumn as RowSetColumn,
+    )
     from app_framework.olap.manager import (
         Catalog as Catalog,
         FixedModelError as FixedModelError,
         Manager as Manager,
         Queryable as Queryable,
     )
-    from app_framework.olap.model import CubeModel as CubeModel, Measure as Measure
-    from app_framework.olap.model_reader import read_model as read_model
+    from app_framework.olap.model.aggregation import (
+        AGGREGATIONS as AGGREGATIONS,
+        Aggregation as Aggregation,
+        Aggregations as Aggregations,
+        Argument as Argument,
+        PartialState as PartialState,
+        StatePart as StatePart,
+    )
+    from app_framework.olap.model.cube_model import CubeModel as CubeModel, Measure as Measure
+    from app_framework.olap.model.definition import (
+        CatalogDefinition as CatalogDefinition,
+        CubeDefinition as CubeDefinition,
+    )
+    from app_framework.olap.model.dimension import Dimension as Dimension, Hierarchy as Hierarchy, Level as Level
+    from app_framework.olap.model.reader import read_model as read_model
     from app_framework.olap.modeler import (
         ModelChange as ModelChange,
         Modeler as Modeler,
         build_catalogs as build_catalogs,
         build_cubes as build_cubes,
     )
-    from app_framework.olap.plan import QueryPlan as QueryPlan
+    from app_framework.olap.planner.plan import QueryPlan as QueryPlan
     from app_framework.olap.query import CubeQuery as CubeQuery, Order as Order, Top as Top
 
 

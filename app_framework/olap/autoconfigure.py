@@ -33,11 +33,11 @@ from app_framework.database.errors import ModelError, ModelProblem, path_text
 from app_framework.database.properties import DatabaseProperties
 from app_framework.errors import UserError
 from app_framework.features import ClusterFeatures
-from app_framework.olap.definition import CubeDefinition
+from app_framework.olap.execution.external_engine import OutsideTables
 from app_framework.olap.health import AggregatesEndpoint, CubesHealth
 from app_framework.olap.manager import CubeSource, Manager
+from app_framework.olap.model.definition import CubeDefinition
 from app_framework.olap.modeler import ModelChange, Modeler
-from app_framework.olap.outside_rows import OutsideTables
 from app_framework.olap.properties import OlapProperties
 from app_framework.security.cube_rules import CubeRules
 
@@ -151,8 +151,8 @@ class OlapAutoConfiguration:
 
     def __init__(self) -> None:
         # This runs while a thread loads the data. Importing the modules later would delay the start after the loading.
-        import app_framework.olap.building
-        import app_framework.olap.model_reader  # noqa: F401
+        import app_framework.olap.builder.cube_builder
+        import app_framework.olap.model.reader  # noqa: F401
 
     @bean(on_missing_component(Manager))
     def manager(
@@ -167,7 +167,7 @@ class OlapAutoConfiguration:
         context: ApplicationContext,
     ) -> Manager:
         """The manager. Cubes from user code (components of type `CubeDefinition`) are added to those from YAML."""
-        from app_framework.olap.model_reader import read_model
+        from app_framework.olap.model.reader import read_model
         from app_framework.olap.protected_tables import table_origins
 
         bounds = properties.olap
@@ -227,7 +227,7 @@ class OlapAutoConfiguration:
     @configuration_check
     def check_model(self, environment: Environment) -> None:
         """Check the cubes as far as this is possible without tables."""
-        from app_framework.olap.model_reader import read_model
+        from app_framework.olap.model.reader import read_model
 
         properties = environment.bind(OlapProperties)
         problems = read_model(properties.schemas, properties.catalogs).problems

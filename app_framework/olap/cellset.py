@@ -13,7 +13,7 @@ from zoneinfo import ZoneInfo
 
 from app_framework.database.datatype import DataType
 from app_framework.database.rows import Row
-from app_framework.olap.expressions import Format, read_format
+from app_framework.olap.model.expressions import Format, read_format
 
 NOT_AVAILABLE = "N/A"
 ROLLED_UP = "(all)"

@@ -12,10 +12,10 @@ from dataclasses import dataclass, field
 from decimal import localcontext
 from typing import Any
 
-from app_framework.olap.aggregation import ADDITIVE
 from app_framework.olap.cellset import CellSet
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.manager import Manager
+from app_framework.olap.model.aggregation import ADDITIVE
 from app_framework.olap.query import DEFINED_MAX
 
 ESTIMATED = frozenset({"avg", "formula"})

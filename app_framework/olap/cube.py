@@ -33,22 +33,22 @@ if TYPE_CHECKING:
     from app_framework.database.history import DataView
     from app_framework.database.pool import PendingResult
     from app_framework.database.rows import Row
-    from app_framework.olap.aggregate_limits import AggregateLimits
     from app_framework.olap.aggregates import Advice, AggregateStore
-    from app_framework.olap.aggregation import Aggregations
-    from app_framework.olap.bitmaps import DistinctBitmaps
+    from app_framework.olap.aggregates.limits import AggregateLimits
+    from app_framework.olap.builder.query_measures import DefinedMeasures
     from app_framework.olap.cellset import CellSet
-    from app_framework.olap.cellstream import CellStream
-    from app_framework.olap.defined_measures import DefinedMeasures
-    from app_framework.olap.definition import CubeDefinition
-    from app_framework.olap.drillthrough import Drillthrough, RowPlan, RowSet
-    from app_framework.olap.functions import FunctionRun
-    from app_framework.olap.model import CubeModel
-    from app_framework.olap.outside_rows import OutsideRows
-    from app_framework.olap.plan import QueryPlan
+    from app_framework.olap.execution.cellstream import CellStream
+    from app_framework.olap.execution.drillthrough import Drillthrough, RowPlan, RowSet
+    from app_framework.olap.execution.external_engine import OutsideRows
+    from app_framework.olap.function_run import FunctionRun
+    from app_framework.olap.model.aggregation import Aggregations
+    from app_framework.olap.model.cube_model import CubeModel
+    from app_framework.olap.model.definition import CubeDefinition
+    from app_framework.olap.planner.bitmaps import DistinctBitmaps
+    from app_framework.olap.planner.plan import QueryPlan
+    from app_framework.olap.planner.stages import AggregateRows
+    from app_framework.olap.planner.statement import Statement
     from app_framework.olap.query import CubeQuery
-    from app_framework.olap.sql import Statement
-    from app_framework.olap.stages import AggregateRows
     from app_framework.security.cube_rules import ReadablePart
 
 T = TypeVar("T")
@@ -163,7 +163,7 @@ class Cube:
 
     @cached_property
     def _model_fingerprint(self) -> str:
-        from app_framework.olap.model import fingerprint
+        from app_framework.olap.model.cube_model import fingerprint
 
         return fingerprint(self.model)
 
@@ -210,15 +210,15 @@ class Cube:
     @cached_property
     def _defined(self) -> DefinedMeasures:
         """The measures that queries define."""
-        from app_framework.olap.aggregation import AGGREGATIONS
-        from app_framework.olap.defined_measures import DefinedMeasures
+        from app_framework.olap.builder.query_measures import DefinedMeasures
+        from app_framework.olap.model.aggregation import AGGREGATIONS
 
         return DefinedMeasures(self.model, self.database, self._aggregations or AGGREGATIONS)
 
     @cached_property
     def _bitmaps(self) -> DistinctBitmaps:
         """The choice of distinct counts that are computed with bitmaps."""
-        from app_framework.olap.bitmaps import BITMAPS_FROM, DistinctBitmaps
+        from app_framework.olap.planner.bitmaps import BITMAPS_FROM, DistinctBitmaps
 
         rows_min = BITMAPS_FROM if self._bitmaps_from is None else self._bitmaps_from
         return DistinctBitmaps(rows_min, self.database.limits)
@@ -229,7 +229,7 @@ class Cube:
 
     def is_of(self, model: CubeModel) -> bool:
         """Return whether the cube has this model, including which aggregates it keeps."""
-        from app_framework.olap.model import fingerprint
+        from app_framework.olap.model.cube_model import fingerprint
 
         return self._model_fingerprint == fingerprint(model) and self.model.keeping == model.keeping
 
@@ -269,7 +269,7 @@ class Cube:
 
     async def query_arrow(self, query: CubeQuery) -> CellSet:
         """Answer a query with rows that stay in Arrow until they are read. See `query`."""
-        from app_framework.olap.arrow import ArrowCellSet
+        from app_framework.olap.execution.arrow import ArrowCellSet
 
         started = time.perf_counter()
         plan = self.plan(query)
@@ -289,13 +289,13 @@ class Cube:
 
     async def query_stream(self, query: CubeQuery) -> CellStream:
         """Answer a query in batches of Arrow, the first as soon as it is available. The caller closes the stream."""
-        from app_framework.olap.cellstream import CellStream, read_batches
-        from app_framework.olap.drillthrough import delivered
+        from app_framework.olap.execution.cellstream import CellStream, read_batches
+        from app_framework.olap.execution.drillthrough import delivered
 
         started = time.perf_counter()
         plan = self.plan(query)
         if plan.has_functions:
-            from app_framework.olap.arrow import cell_stream
+            from app_framework.olap.execution.arrow import cell_stream
 
             return cell_stream(await self.query_arrow(query))
 
@@ -359,9 +359,9 @@ class Cube:
             QueryError: the level, branch or version does not exist, or `prefix` is given for a level that is not text.
         """
         from app_framework.olap.cellset import with_utc
-        from app_framework.olap.plan import plan_members
+        from app_framework.olap.planner.plan import plan_members
+        from app_framework.olap.planner.statement import write_sql
         from app_framework.olap.query import CubeQuery
-        from app_framework.olap.sql import write_sql
 
         if not 0 <= limit <= MEMBERS_MAX:
             problem = QueryProblem(INVALID_QUERY, "limit", f"`limit` is a whole number from 0 to {MEMBERS_MAX:,}.")
@@ -388,7 +388,7 @@ class Cube:
             TooLargeError: the cell counts more rows than an answer may hold, and no limit is given.
             QueryTimeoutError, OverloadedError: it takes too long, or the node is busy.
         """
-        from app_framework.olap.drillthrough import delivered
+        from app_framework.olap.execution.drillthrough import delivered
 
         return await delivered(self._opened(drillthrough))
 
@@ -420,7 +420,7 @@ class Cube:
 
     def tables(self, query: CubeQuery) -> frozenset[str]:
         """Return the tables whose rows may affect the answer to a query."""
-        from app_framework.olap.sql import tables_read
+        from app_framework.olap.planner.statement import tables_read
 
         return tables_read(self.plan(query))
 
@@ -434,7 +434,7 @@ class Cube:
             since: the version of the known answer.
             changed: the tables that have changed since then.
         """
-        from app_framework.olap.sql import may_be_untouched, write_touched
+        from app_framework.olap.planner.statement import may_be_untouched, write_touched
 
         plan = self.plan(query)
         # The changed rows are compared in UTC.
@@ -464,7 +464,7 @@ class Cube:
         Raises:
             QueryError: the query has mistakes.
         """
-        from app_framework.olap.plan import plan_query
+        from app_framework.olap.planner.plan import plan_query
 
         model, mistakes = self._defined.model_for(query) if query.define else (self.model, ())
         problems = (*known, *mistakes, *self._state_problems(query))
@@ -476,13 +476,13 @@ class Cube:
         Raises:
             ModelError: the part does not fit the model.
         """
-        from app_framework.olap.readable_cube import ReadableCube
+        from app_framework.olap.restricted_cube import ReadableCube
 
         return ReadableCube(self, part)
 
     def discovery(self) -> dict[str, object]:
         """Describe dimensions, hierarchies, levels and measures."""
-        from app_framework.olap.model import describe_model
+        from app_framework.olap.model.cube_model import describe_model
 
         return {**describe_model(self.model), "model": self.fingerprint, "kind": "cube"}
 
@@ -500,7 +500,7 @@ class Cube:
         return cells
 
     def _opened(self, drillthrough: Drillthrough) -> PendingResult[RowSet]:
-        from app_framework.olap.drillthrough import open_rows
+        from app_framework.olap.execution.drillthrough import open_rows
 
         plan, outside = self._row_plan(drillthrough), self.outside
 
@@ -519,7 +519,7 @@ class Cube:
         )
 
     def _row_plan(self, drillthrough: Drillthrough, known: Sequence[QueryProblem] = ()) -> RowPlan:
-        from app_framework.olap.drillthrough import plan_rows
+        from app_framework.olap.execution.drillthrough import plan_rows
 
         return plan_rows(self.model, drillthrough, (*known, *self._state_problems(drillthrough.query)))
 
@@ -535,8 +535,8 @@ class Cube:
             fetch: runs a statement with its values, and returns its rows up to a maximum.
             bounded: whether the statement itself stops one row after the largest answer.
         """
-        from app_framework.olap.bitmaps import hindered_by
-        from app_framework.olap.sql import write_sql
+        from app_framework.olap.planner.bitmaps import hindered_by
+        from app_framework.olap.planner.statement import write_sql
 
         of_rows, bitmaps, counted = plan, True, False
 
@@ -646,7 +646,7 @@ def diagnose(
     """
     if error.kind != "value":
         return error
-    from app_framework.olap.cells import TOO_MANY_MEMBERS
+    from app_framework.olap.planner.cells import TOO_MANY_MEMBERS
 
     if TOO_MANY_MEMBERS in error.reason:
         return QueryError.of([QueryProblem(INVALID_QUERY, "all-members", f"{TOO_MANY_MEMBERS}; filter them.")])
@@ -660,7 +660,7 @@ def diagnose(
 
 
 def _failure(cursor: Cursor, plan: QueryPlan, aggregating: Aggregating) -> EngineError | None:
-    from app_framework.olap.sql import write_sql
+    from app_framework.olap.planner.statement import write_sql
 
     try:
         with running_functions(cursor, plan, ROWS_MAX) as run, aggregating(cursor) as aggregate:
@@ -685,7 +685,7 @@ def running_functions(cursor: Cursor, plan: QueryPlan, cells_max: int) -> Iterat
     if plan.calculations is None:
         yield None
         return
-    from app_framework.olap.functions import FunctionRun
+    from app_framework.olap.function_run import FunctionRun
 
     run = FunctionRun(cursor, plan.calculations, cells_max)
     try:

@@ -23,9 +23,9 @@ from app_framework.recent import RecentValues
 if TYPE_CHECKING:
     from app_framework.database.commit_listener import CommitListener
     from app_framework.olap.cellset import CellSet
-    from app_framework.olap.cellstream import CellStream
-    from app_framework.olap.definition import CubeDefinition
-    from app_framework.olap.drillthrough import Drillthrough, RowSet
+    from app_framework.olap.execution.cellstream import CellStream
+    from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
+    from app_framework.olap.model.definition import CubeDefinition
     from app_framework.olap.modeler import ModelChange, Modeler
     from app_framework.olap.query import CubeQuery
     from app_framework.security.cube_rules import CubeRules, ReadablePart
@@ -145,7 +145,7 @@ class Manager:
         key = self._rules.key(principal)
         seen = self._seen.get(key)
         if seen is None:
-            from app_framework.olap.readable_manager import ReadableManager
+            from app_framework.olap.restricted_manager import ReadableManager
 
             rules = self._rules
             seen = self._seen.keep(key, ReadableManager(self, lambda cube: rules.part(cube, principal)))
@@ -170,7 +170,7 @@ class Manager:
         Raises:
             UnknownCubeError: there is no cube of that name.
         """
-        from app_framework.olap.readable_manager import explain_rules
+        from app_framework.olap.restricted_manager import explain_rules
         from app_framework.security.cube_rules import CubeRules
 
         return explain_rules(self.cube(cube), self.seen_by(principal), self._rules or CubeRules(), principal)
@@ -193,7 +193,7 @@ class Manager:
             UnknownCubeError: there is no such cube.
             QueryError: the document has mistakes, including names that the cube does not know.
         """
-        from app_framework.olap.defined_measures import is_long
+        from app_framework.olap.builder.query_measures import is_long
         from app_framework.olap.query import read_query
 
         queried = self.cube(cube)
@@ -206,14 +206,14 @@ class Manager:
         """Return a cube that can plan a query without blocking the event loop."""
         found = self.cube(cube)
         if query.define:
-            from app_framework.olap.defined_measures import read_ahead
+            from app_framework.olap.builder.query_measures import read_ahead
 
             await read_ahead(query.define, lambda: found.check(query))
         return found
 
     def read_drillthrough(self, cube: str, document: object) -> Drillthrough:
         """Return the drillthrough in a decoded JSON document. See `read`."""
-        from app_framework.olap.drillthrough import read_drillthrough
+        from app_framework.olap.execution.drillthrough import read_drillthrough
 
         queried = self.cube(cube)
         drillthrough, problems = read_drillthrough(document)
@@ -316,7 +316,7 @@ class Manager:
         Raises:
             ModelError: the sections have problems, in their shape or in names; nothing was changed.
         """
-        from app_framework.olap.model_reader import read_model
+        from app_framework.olap.model.reader import read_model
 
         model = read_model(schemas, catalogs or {})
         return await self._exchange(lambda modeler: modeler.apply(model))

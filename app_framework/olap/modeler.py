@@ -12,17 +12,17 @@ from app_framework.database import Database
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.errors import near_matches
 from app_framework.features import ClusterFeatures
-from app_framework.olap.aggregate_limits import AggregateLimits
-from app_framework.olap.aggregation import AGGREGATIONS, Aggregations
+from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.cube import ROWS_MAX, Cube
-from app_framework.olap.definition import CatalogDefinition, CubeDefinition, ModelDefinition
-from app_framework.olap.dimension import why_cut
 from app_framework.olap.errors import UnknownCubeError
 from app_framework.olap.manager import Catalog, CubeSource, Queryable
+from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
+from app_framework.olap.model.definition import CatalogDefinition, CubeDefinition, ModelDefinition
+from app_framework.olap.model.dimension import why_cut
 
 if TYPE_CHECKING:
-    from app_framework.olap.model import CubeModel
-    from app_framework.olap.outside_rows import OutsideTables
+    from app_framework.olap.execution.external_engine import OutsideTables
+    from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.protected_tables import Origins
     from app_framework.security.cube_rules import CubeRules
 
@@ -183,7 +183,7 @@ class Modeler:
         """Return the function that finds the mistakes in the cube rules for new models."""
         if not self._rules:
             return lambda models: ()
-        from app_framework.olap.readable_model import rule_problems
+        from app_framework.olap.access.restricted_model import rule_problems
 
         return partial(rule_problems, self._rules, others=_names(others), origins=self.origins)
 
@@ -245,7 +245,7 @@ def build_cubes(
         if problems := [*known, *nowhere]:
             raise ModelError(problems)
         return []
-    from app_framework.olap.building import ModelBuilder
+    from app_framework.olap.builder.cube_builder import ModelBuilder
 
     old = frozenset(constraint for cube in replaced for constraint in cube.model.promises)
     while True:

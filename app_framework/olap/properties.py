@@ -8,12 +8,12 @@ from typing import Annotated
 from pydantic import WithJsonSchema
 
 from app_framework.boot import ConfigProperties, DataSize, Deprecated, Duration, Field
-from app_framework.olap.aggregate_limits import AggregateLimits
-from app_framework.olap.aggregation import AGGREGATIONS, FORMULA
-from app_framework.olap.calendar import PARTS
+from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.cube import ROWS_MAX
-from app_framework.olap.language import FORMS, LOOKUP, PYTHON
 from app_framework.olap.manager import BATCH_MAX
+from app_framework.olap.model.aggregation import AGGREGATIONS, FORMULA
+from app_framework.olap.model.calendar import PARTS
+from app_framework.olap.model.language import FORMS, LOOKUP, PYTHON
 
 _AGGREGATE_LIMITS = AggregateLimits()
 _NO_EFFECT = Deprecated(reason="it has no effect")
@@ -172,7 +172,7 @@ class OlapLimitsProperties(ConfigProperties):
 class OlapProperties(ConfigProperties, prefix=""):
     """Cubes: schemas declare them, catalogs group them.
 
-    `app_framework.olap.model_reader` reads the contents of schemas and catalogs, and collects their mistakes.
+    `app_framework.olap.model.reader` reads the contents of schemas and catalogs, and collects their mistakes.
     """
 
     schemas: Annotated[dict[str, object], WithJsonSchema(_mapping(_SCHEMA))] = Field(

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
 from app_framework.database.files.formats import SOURCES
-from app_framework.olap.calculation import Lookup
-from app_framework.olap.model import AggregateMeasure, CalculatedMeasure, CubeModel, Measure
+from app_framework.olap.model.calculation import Lookup
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, Measure
 
 if TYPE_CHECKING:
     from app_framework.database.properties import DatabaseProperties

@@ -10,7 +10,7 @@ from typing import Any
 import pyarrow as pa
 
 from app_framework.errors import did_you_mean, near_matches
-from app_framework.olap.arrow import arrow_type
+from app_framework.olap.execution.arrow import arrow_type
 from app_framework.sql_endpoint.errors import UNKNOWN_COLUMN, SqlError
 from app_framework.sql_endpoint.tables import CubeColumn, CubeTable
 from app_framework.web.studio.perspective_layout import named_levels

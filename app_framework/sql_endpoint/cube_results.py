@@ -16,8 +16,8 @@ import pyarrow as pa
 
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap import CubeQuery, Drillthrough, Manager
-from app_framework.olap.arrow import arrow_type, to_table
-from app_framework.olap.cells import indented
+from app_framework.olap.execution.arrow import arrow_type, to_table
+from app_framework.olap.planner.cells import indented
 from app_framework.sql_endpoint.catalog import CatalogCursor
 from app_framework.sql_endpoint.column_names import MARKERS
 from app_framework.sql_endpoint.constants import Constants, select_of, table

@@ -11,9 +11,9 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from app_framework.olap import Manager, RowSet
-from app_framework.olap.arrow import ArrowRows
-from app_framework.olap.drillthrough import RowSetColumn
-from app_framework.olap.sql import Statement as CubeStatement
+from app_framework.olap.execution.arrow import ArrowRows
+from app_framework.olap.execution.drillthrough import RowSetColumn
+from app_framework.olap.planner.statement import Statement as CubeStatement
 from app_framework.sql_endpoint.catalog import SqlCatalog
 from app_framework.sql_endpoint.cube_statements import CubeStatements
 from app_framework.web.access import access_of, principal_of

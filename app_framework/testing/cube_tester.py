@@ -24,8 +24,8 @@ from app_framework.database.values import ValueRefusedError, column_reader
 from app_framework.database.version import Branch
 from app_framework.errors import near_matches
 from app_framework.olap.cube import Cube
-from app_framework.olap.definition import CubeDefinition
 from app_framework.olap.errors import UnknownCubeError
+from app_framework.olap.model.definition import CubeDefinition
 from app_framework.olap.modeler import build_cubes
 from app_framework.testing.results import Asking
 from app_framework.testing.rows import Rows, column_types, row_list
@@ -170,7 +170,7 @@ class CubeTester(Asking):
 
     def delete(self, table: str, where: Mapping[str, object] | None = None, *, branch: str = MASTER) -> Commit:
         """Delete the rows of a table that match all filters in one commit. Without filters, all rows are deleted."""
-        from app_framework.olap.deletion import delete_where
+        from app_framework.olap.execution.deletion import delete_where
 
         return self.commit([delete_where(self.database.tables[table], where or {})], branch=branch)
 

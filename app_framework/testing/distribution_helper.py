@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     from app_framework.distribution.masks import MaskReport
     from app_framework.distribution.query_cube import DataNode as KnownDataCube
     from app_framework.olap.cube import Cube
-    from app_framework.olap.definition import CubeDefinition
+    from app_framework.olap.model.definition import CubeDefinition
 
 T = TypeVar("T")
 Node = DataNode | QueryNode
@@ -280,7 +280,7 @@ class DistributionTestHelper(NetworkFaults):
         wait: bool = True,
     ) -> Commit:
         """Delete the rows of a data node's table that match all filters. `commit` describes the parameters."""
-        from app_framework.olap.deletion import delete_where
+        from app_framework.olap.execution.deletion import delete_where
 
         tables = self._data[self._known(node)].database.tables
         return self._commit(node, delete_where(tables[table], where or {}), branch, wait=wait)

@@ -19,7 +19,7 @@ from app_framework.distribution.model_publisher import Concealment
 from app_framework.distribution.query_cube import DataNode as KnownDataCube, QueryCube
 from app_framework.messaging.memory import TranscriptEntry
 from app_framework.olap.cube import Cube
-from app_framework.olap.definition import CubeDefinition
+from app_framework.olap.model.definition import CubeDefinition
 from app_framework.olap.query import CubeQuery
 from app_framework.testing.results import Asking, CubeResult
 from app_framework.testing.rows import Rows

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from app_framework.database.branches import MASTER
 from app_framework.database.schema import Table, TableSchema
 from app_framework.database.sql import quote
-from app_framework.olap.definition import CubeDefinition
+from app_framework.olap.model.definition import CubeDefinition
 from app_framework.testing.cube_tester import CubeTester, fill, open_inline
 
 if TYPE_CHECKING:
@@ -76,7 +76,7 @@ def _whole(node: DataNode) -> CubeDefinition:
     definition, database = node.setting.definition, node.database
     if not definition.auto:
         return definition
-    from app_framework.olap.building import derive_cube
+    from app_framework.olap.builder.cube_builder import derive_cube
 
     return derive_cube(definition, database.tables[definition.base], database.references)
 

@@ -35,7 +35,7 @@ from app_framework.distribution.masks import MaskReport
 from app_framework.distribution.query_cube import DataNode as KnownDataCube
 from app_framework.errors import FrameworkError
 from app_framework.olap.cellset import CellColumn, CellSet
-from app_framework.olap.drillthrough import Drillthrough
+from app_framework.olap.execution.drillthrough import Drillthrough
 from app_framework.olap.query import CubeQuery
 from app_framework.testing.distribution_helper import CLUSTER, DistributionTestHelper, Node, NotOnRealNodesError
 from app_framework.testing.distribution_nodes import (
@@ -51,7 +51,7 @@ from app_framework.testing.rows import Rows, row_list
 
 if TYPE_CHECKING:
     from app_framework.distribution.definition import QueryCubeDefinition
-    from app_framework.olap.definition import CubeDefinition
+    from app_framework.olap.model.definition import CubeDefinition
 
 FOUNDER = "founder"
 """The node that creates the cluster and is its only voter. Decisions remain possible when any other node dies."""

@@ -17,7 +17,7 @@ from typing import Any, TypedDict, TypeVar, Unpack
 from app_framework.database.branches import MASTER
 from app_framework.errors import did_you_mean, near_matches
 from app_framework.olap.cellset import CellColumn, CellSet, same_value
-from app_framework.olap.drillthrough import Drillthrough, RowSet
+from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
 from app_framework.olap.manager import Queryable
 from app_framework.olap.query import CubeQuery, Order, Top, Totals, Unavailable
 

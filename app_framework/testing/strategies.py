@@ -20,8 +20,8 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
 from app_framework.errors import FrameworkError
-from app_framework.olap.aggregation import AGGREGATIONS, Aggregation
 from app_framework.olap.errors import QueryError
+from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregation
 from app_framework.olap.query import CubeQuery
 
 if TYPE_CHECKING:

@@ -13,8 +13,8 @@ from app_framework.database.errors import ModelError
 from app_framework.database.properties import DatabaseProperties
 from app_framework.database.schema import Reference, Table
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
-from app_framework.olap.definition import CubeDefinition
-from app_framework.olap.model_reader import read_model
+from app_framework.olap.model.definition import CubeDefinition
+from app_framework.olap.model.reader import read_model
 from app_framework.olap.properties import OlapProperties
 from app_framework.testing.runner import ContextRunner
 

@@ -15,7 +15,7 @@ from app_framework.verify.names import ROWS, named
 from app_framework.verify.statement import NaiveStatement
 
 if TYPE_CHECKING:
-    from app_framework.olap.definition import MeasureDefinition
+    from app_framework.olap.model.definition import MeasureDefinition
     from app_framework.verify.naive_model import NaiveLevel
     from app_framework.verify.raw_rows import RawRows
 

@@ -24,7 +24,7 @@ from app_framework.verify.conditions import NaiveCondition, without_end
 from app_framework.verify.naive_model import NaiveLevel
 
 if TYPE_CHECKING:
-    from app_framework.olap.definition import MeasureDefinition
+    from app_framework.olap.model.definition import MeasureDefinition
     from app_framework.verify.statement import NaiveStatement
 
 

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 from app_framework.olap.cube import Cube
-from app_framework.olap.drillthrough import Drillthrough
+from app_framework.olap.execution.drillthrough import Drillthrough
 from app_framework.olap.query import CubeQuery
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from app_framework.database.errors import ExpressionError
 from app_framework.database.expression import ExpressionParser, Name
 from app_framework.database.sql import quote
-from app_framework.olap.definition import CubeDefinition, LevelDefinition, MeasureDefinition
+from app_framework.olap.model.definition import CubeDefinition, LevelDefinition, MeasureDefinition
 from app_framework.verify.aggregations import AGGREGATIONS, NotVerifiedError
 from app_framework.verify.columns import Columns, NaiveColumn, local
 from app_framework.verify.names import named, plainly, without_brackets

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from app_framework.database.datatype import DataType, UnknownTypeError
 from app_framework.database.expression import UnresolvedNameError
 from app_framework.database.sql import quote
-from app_framework.olap.definition import CubeDefinition, DimensionDefinition, MeasureDefinition
-from app_framework.olap.drillthrough import Drillthrough
 from app_framework.olap.errors import QueryError
+from app_framework.olap.execution.drillthrough import Drillthrough
+from app_framework.olap.model.definition import CubeDefinition, DimensionDefinition, MeasureDefinition
 from app_framework.olap.query import CubeQuery
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.columns import NaiveColumn

@@ -25,8 +25,8 @@ from app_framework.verify.query_cubes import DrilledColumns, definition_of
 if TYPE_CHECKING:
     from app_framework.database.rows import ArrowBatch, ArrowStream, Row
     from app_framework.distribution import QueryCube
-    from app_framework.olap.definition import CubeDefinition
     from app_framework.olap.manager import Queryable
+    from app_framework.olap.model.definition import CubeDefinition
 
 THREADS = 2
 

@@ -22,7 +22,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, cast
 
-from app_framework.olap.definition import CubeDefinition, MeasureDefinition
+from app_framework.olap.model.definition import CubeDefinition, MeasureDefinition
 from app_framework.verify.aggregations import AGGREGATIONS, NotVerifiedError
 from app_framework.verify.calendar import NaivePeriod, start_of
 from app_framework.verify.cell import Cell, LevelMember

@@ -18,7 +18,7 @@ from app_framework.verify.naive_model import NaiveLevel
 from app_framework.verify.names import named
 
 if TYPE_CHECKING:
-    from app_framework.olap.definition import MeasureDefinition
+    from app_framework.olap.model.definition import MeasureDefinition
     from app_framework.verify.statement import NaiveStatement
 
 Word = Callable[["NaiveStatement", "MeasureDefinition", Cell], str]

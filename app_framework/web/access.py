@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from app_framework.errors import NoSuchNameError
     from app_framework.olap import CubeQuery
-    from app_framework.olap.drillthrough import Drillthrough
+    from app_framework.olap.execution.drillthrough import Drillthrough
     from app_framework.security.audit import Audit
     from app_framework.web.request_middleware import RequestContext
 

@@ -65,7 +65,7 @@ if TYPE_CHECKING:
     from app_framework.database.table_feed import TableFeed
     from app_framework.distribution import Distribution
     from app_framework.documents.databases import DocumentDatabases
-    from app_framework.olap.following import FollowLimits
+    from app_framework.olap.continuous.service import FollowLimits
     from app_framework.web.cors import CorsPolicy
     from app_framework.web.database_forwarder import DatabaseForwarder
     from app_framework.web.guard import ForwardedHeaders
@@ -546,7 +546,7 @@ def _manager_type() -> type[Any]:
 
 
 def _follow_limits(environment: Environment) -> FollowLimits:
-    from app_framework.olap.following import FollowLimits
+    from app_framework.olap.continuous.service import FollowLimits
     from app_framework.olap.properties import OlapProperties
 
     bounds = environment.bind(OlapProperties).olap.follow

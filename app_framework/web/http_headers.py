@@ -18,7 +18,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from app_framework.database.files.formats import FORMATS, FileFormat
-from app_framework.olap.row_formats import RowFormatError
+from app_framework.olap.execution.row_formats import RowFormatError
 from app_framework.web.errors import InvalidBodyError, NotAcceptableError, UnsupportedMediaTypeError
 
 _TAG = re.compile(r'(?:W/)?("[^"]*")')

@@ -18,7 +18,7 @@ from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from app_framework.errors import FrameworkError, UserError, near_matches
 from app_framework.olap import CubeQuery, Manager, QueryError
-from app_framework.olap.following import AnswerMessage, ContinuousQueries, FailureMessage, Follow
+from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage, Follow
 from app_framework.security.audit import AuditedRead
 from app_framework.web.access import access_of
 from app_framework.web.autowired import REQUEST_CONTEXT

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from starlette.websockets import WebSocket
 
     from app_framework.olap import Manager
-    from app_framework.olap.following import ContinuousQueries, FollowLimits
+    from app_framework.olap.continuous.service import ContinuousQueries, FollowLimits
     from app_framework.web.stream_socket import Encoder, StreamSocket
 
 STOP_S = 2.0
@@ -56,7 +56,7 @@ class CubeStreams(Lifecycle):
     def queries(self) -> ContinuousQueries:
         """The continuous queries of all clients."""
         if self._queries is None:
-            from app_framework.olap.following import ContinuousQueries
+            from app_framework.olap.continuous.service import ContinuousQueries
 
             self._queries = ContinuousQueries(self.manager(), self.limits())
         return self._queries

@@ -112,8 +112,8 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "pyarrow": (
         "backup.storage",
         "database.files.remote",
-        "olap.arrow",
-        "olap.unpacking",
+        "olap.execution.arrow",
+        "olap.execution.unpacked_size",
         "olap.partial",
         "client.frames",
         "sql_endpoint",

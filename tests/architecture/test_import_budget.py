@@ -44,8 +44,8 @@ A_START_MAY_NOT_LOAD = {
     *(
         f"{PACKAGE}.olap.{name}"
         for name in (
-            *("arrow", "cells", "cellset", "cellstream", "deletion", "drillthrough", "cuboids", "plan", "sql"),
-            "windows",
+            *("cellset", "execution.arrow", "execution.cellstream", "execution.deletion", "execution.drillthrough"),
+            *("planner.cells", "planner.cuboids", "planner.plan", "planner.statement", "planner.windows"),
         )
     ),
     *(

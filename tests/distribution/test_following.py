@@ -8,7 +8,7 @@ from pathlib import Path
 from app_framework.database import Database, Insert
 from app_framework.distribution import Distribution
 from app_framework.olap import CubeQuery, Manager
-from app_framework.olap.following import AnswerMessage, ContinuousQueries, FailureMessage
+from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage
 from app_framework.testing.virtual_time import until
 from tests.distribution.test_yaml import CUBES, RUNNER
 

@@ -13,7 +13,7 @@ import pytest
 
 from app_framework.olap import CellSet, QueryError
 from app_framework.testing import DistributionTestHelper, QueryNode
-from tests.olap.test_former_meanings import Cluster
+from tests.olap.planner.test_former_meanings import Cluster
 
 DIMENSIONS: dict[str, Any] = {"Month": ["month"], "Item": ["item"]}
 SALES: list[dict[str, object]] = [

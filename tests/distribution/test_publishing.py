@@ -16,7 +16,7 @@ from app_framework.distribution.errors import StaleDeltaError, TooManyMembersErr
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.model_publisher import outline_of
 from app_framework.olap import Cube, CubeDefinition
-from app_framework.olap.deletion import delete_where
+from app_framework.olap.execution.deletion import delete_where
 from app_framework.olap.partial import PartialExecutor
 from tests.examples import sample
 

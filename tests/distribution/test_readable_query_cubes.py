@@ -20,8 +20,17 @@ from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import DistributionTestHelper
 from app_framework.testing.distribution_nodes import QueryNode
 from tests.examples import sample
-from tests.olap.test_measure_pairs import AGGREGATIONS, COLUMNS, DIMENSIONS, OF_ONE_NODE, WORDS, draw, sales, same
-from tests.olap.test_readable_part import RULES
+from tests.olap.access.test_readable_part import RULES
+from tests.olap.planner.test_measure_pairs import (
+    AGGREGATIONS,
+    COLUMNS,
+    DIMENSIONS,
+    OF_ONE_NODE,
+    WORDS,
+    draw,
+    sales,
+    same,
+)
 
 TABLES = [Table(name, columns=columns) for name, columns in COLUMNS.items()]
 MEASURES = {name: written for name, (written, _) in AGGREGATIONS.items()} | {

@@ -14,8 +14,8 @@ from app_framework.database import Database, Insert
 from app_framework.distribution import Distribution
 from app_framework.distribution.health import DistributionHealth
 from app_framework.olap import CubeDefinition, CubeQuery, Manager
+from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage
 from app_framework.olap.errors import UnknownLevelError, UnknownMeasureError
-from app_framework.olap.following import AnswerMessage, ContinuousQueries, FailureMessage
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 from app_framework.testing.cube_tester import definition_of
 from app_framework.testing.virtual_time import until

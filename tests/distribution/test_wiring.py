@@ -30,7 +30,7 @@ from app_framework.messaging.memory import MemoryNetwork
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.messengers import Messengers
 from app_framework.olap import CubeDefinition, CubeQuery, Manager
-from app_framework.olap.deletion import delete_where
+from app_framework.olap.execution.deletion import delete_where
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web.autoconfigure import _source_finder

@@ -11,7 +11,7 @@ import pytest
 from app_framework.database import Database, Table
 from app_framework.distribution import FederatedModel, PublishedModel, outline_of
 from app_framework.olap import Cube, CubeDefinition, CubeModel, CubeQuery, QueryError, QueryProblem
-from app_framework.olap.plan import plan_query
+from app_framework.olap.planner.plan import plan_query
 from app_framework.testing import GoldenFiles
 from tests.distribution.published import SALES, a_cube
 

@@ -17,7 +17,7 @@ from hypothesis import given, settings
 from app_framework.distribution import Concealment, FederatedModel, PublishedModel, outline_of
 from app_framework.distribution.errors import InvalidContributionError
 from app_framework.olap import AGGREGATIONS, Cube, CubeQuery
-from app_framework.olap.model import CubeModel
+from app_framework.olap.model.cube_model import CubeModel
 from app_framework.olap.partial import (
     ApplicationPart,
     CellMerger,
@@ -26,7 +26,7 @@ from app_framework.olap.partial import (
     PartialQuery,
     split,
 )
-from app_framework.olap.plan import plan_query
+from app_framework.olap.planner.plan import plan_query
 from tests.examples import examples
 from tests.olap import test_calculations_oracle as calculations, test_cube_oracle as plain, test_own_aggregations as own
 from tests.olap.partial.test_split_equals_whole import QUESTIONS, splits

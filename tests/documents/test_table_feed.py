@@ -18,7 +18,7 @@ from app_framework.documents.table_feed import DocumentSource, DocumentTableFeed
 from app_framework.documents.versions import Version
 from app_framework.olap import CubeQuery
 from app_framework.olap.cube import Cube
-from app_framework.olap.definition import CubeDefinition
+from app_framework.olap.model.definition import CubeDefinition
 
 COLUMNS = {"id": "varchar", "city": "varchar", "amount": "decimal(12,2)"}
 

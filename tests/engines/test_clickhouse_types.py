@@ -17,8 +17,8 @@ from app_framework.engines.autoconfigure import EnginesAutoConfiguration
 from app_framework.engines.comparison import are_equal
 from app_framework.engines.errors import RowsReadError
 from app_framework.olap import CubeQuery, Drillthrough, Manager, MeasureOverflowError, QueryError
-from app_framework.olap.aggregation import AGGREGATIONS
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
+from app_framework.olap.model.aggregation import AGGREGATIONS
 from app_framework.testing import ContextRunner
 from app_framework.verify.conditions import in_json
 

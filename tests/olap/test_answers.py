@@ -15,8 +15,9 @@ import pytest
 
 from app_framework.database import Database, DatabaseLimits, OverloadedError, QueryTimeoutError, Source, Table
 from app_framework.database.errors import EngineError
-from app_framework.olap import Cube, CubeDefinition, CubeQuery, MeasureOverflowError, QueryError, TooLargeError, arrow
+from app_framework.olap import Cube, CubeDefinition, CubeQuery, MeasureOverflowError, QueryError, TooLargeError
 from app_framework.olap.cube import diagnose
+from app_framework.olap.execution import arrow
 
 
 def opened(

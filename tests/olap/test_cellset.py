@@ -11,7 +11,8 @@ from decimal import Decimal
 import pyarrow as pa
 import pytest
 
-from app_framework.olap import CellColumn, CellSet, Cube, CubeQuery, arrow
+from app_framework.olap import CellColumn, CellSet, Cube, CubeQuery
+from app_framework.olap.execution import arrow
 
 COLUMNS = [
     CellColumn("origin", "level", "string"),

@@ -12,7 +12,7 @@ from hypothesis import example, given, strategies as st
 from app_framework.database import Database, ModelError, Source, Table
 from app_framework.database.datatype import DataType
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
-from app_framework.olap.expressions import FormatError, NumberFormat, read_format
+from app_framework.olap.model.expressions import FormatError, NumberFormat, read_format
 
 
 @pytest.mark.parametrize(

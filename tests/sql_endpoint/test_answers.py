@@ -18,7 +18,17 @@ from app_framework.sql_endpoint.catalog import SqlCatalog
 from app_framework.sql_endpoint.cube_statements import CubeStatements
 from app_framework.web.access import AccessCheck
 from tests.examples import sample
-from tests.olap.test_measure_pairs import AGGREGATIONS, COLUMNS, DIMENSIONS, TARGETS, WORDS, Question, draw, sales, same
+from tests.olap.planner.test_measure_pairs import (
+    AGGREGATIONS,
+    COLUMNS,
+    DIMENSIONS,
+    TARGETS,
+    WORDS,
+    Question,
+    draw,
+    sales,
+    same,
+)
 
 MEASURES: dict[str, object] = {name: written for name, (written, _) in AGGREGATIONS.items()} | {
     f"{word} of {of}": build(of)[0] for word, build in WORDS.items() for of in ("units", "users")

@@ -13,7 +13,7 @@ import pytest
 from psycopg import errors
 
 from app_framework.boot import ApplicationContext
-from app_framework.olap.defined_measures import DefinedMeasures
+from app_framework.olap.builder.query_measures import DefinedMeasures
 from app_framework.sql_endpoint import cube_statements
 from app_framework.sql_endpoint.dialect import parse
 from app_framework.testing import ContextRunner

@@ -10,12 +10,17 @@ from typing import Any
 
 import pytest
 
-from app_framework.olap import counted_values, cuboids, last_members, windows
 from app_framework.olap.aggregates import aggregate
-from app_framework.olap.calendar import Period
-from app_framework.olap.cells import ConditionWriter
-from app_framework.olap.cuboids import Cuboid
-from app_framework.olap.dimension import JoinTree
+from app_framework.olap.model.calendar import Period
+from app_framework.olap.model.dimension import JoinTree
+from app_framework.olap.planner import (
+    closing_values as last_members,
+    cuboids,
+    window_distinct as counted_values,
+    windows,
+)
+from app_framework.olap.planner.cells import ConditionWriter
+from app_framework.olap.planner.cuboids import Cuboid
 
 
 @dataclass(frozen=True)

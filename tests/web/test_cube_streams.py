@@ -21,7 +21,7 @@ from app_framework.boot import ApplicationContext, Metrics
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap import Manager
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
-from app_framework.olap.following import AnswerMessage, FollowLimits
+from app_framework.olap.continuous.service import AnswerMessage, FollowLimits
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until

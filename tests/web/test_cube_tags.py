@@ -10,7 +10,7 @@ import pytest
 from app_framework.boot import ApplicationContext
 from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition
-from app_framework.olap.model import fingerprint
+from app_framework.olap.model.cube_model import fingerprint
 from app_framework.testing import Client
 from tests.web.test_cubes import ARROW, QUERY, client, context
 

@@ -2,6 +2,8 @@
 
 cube.aggregates.build(cube.aggregates.shape(["origin", "month"])).result()
 cube.query_sync(CubeQuery(measures=["flights"], levels=["month"]))     # reads the aggregate
+
+Start reading at `store.py`.
 """
 
 from __future__ import annotations

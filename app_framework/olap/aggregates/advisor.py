@@ -16,10 +16,10 @@ from math import prod
 from typing import TYPE_CHECKING
 
 from app_framework.database.sql import quote
-from app_framework.olap.aggregate_limits import AggregateLimits
 from app_framework.olap.aggregates.aggregate import Aggregate, AggregateRequirement, member_level
-from app_framework.olap.cells import BaseRows
-from app_framework.olap.model import AggregateMeasure, CubeModel
+from app_framework.olap.aggregates.limits import AggregateLimits
+from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
+from app_framework.olap.planner.cells import BaseRows
 
 if TYPE_CHECKING:
     from app_framework.database.duckdb import Cursor

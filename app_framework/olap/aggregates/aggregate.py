@@ -20,13 +20,13 @@ from types import MappingProxyType
 
 from app_framework.database.history import LastChanges, rows_lost, rows_since
 from app_framework.database.sql import names, quote
-from app_framework.olap.aggregation import ROWS, Argument, PartialState, StatePart
-from app_framework.olap.cells import BaseRows, RowSource, key_expressions, sort_key, sort_key_columns
-from app_framework.olap.cuboids import Cuboid, Key
-from app_framework.olap.dimension import Condition, JoinTree, Level, Path, levels_of
-from app_framework.olap.model import AggregateMeasure
-from app_framework.olap.plan import QueryPlan
-from app_framework.olap.readable_model import write_rule
+from app_framework.olap.access.restricted_model import write_rule
+from app_framework.olap.model.aggregation import ROWS, Argument, PartialState, StatePart
+from app_framework.olap.model.cube_model import AggregateMeasure
+from app_framework.olap.model.dimension import Condition, JoinTree, Level, Path, levels_of
+from app_framework.olap.planner.cells import BaseRows, RowSource, key_expressions, sort_key, sort_key_columns
+from app_framework.olap.planner.cuboids import Cuboid, Key
+from app_framework.olap.planner.plan import QueryPlan
 
 LEVELS_SHOWN = 8
 ADDED = quote("#added")

@@ -17,7 +17,6 @@ from app_framework.database import Database, OverloadedError
 from app_framework.database.errors import EngineError, ResultTooLargeError
 from app_framework.database.history import DataView
 from app_framework.errors import ServiceUnavailableError
-from app_framework.olap.aggregate_limits import AggregateLimits
 from app_framework.olap.aggregates.advisor import Advice, Adviser
 from app_framework.olap.aggregates.aggregate import (
     Aggregate,
@@ -34,11 +33,12 @@ from app_framework.olap.aggregates.aggregate import (
     step_to,
     write_step,
 )
-from app_framework.olap.cuboids import Cuboid
-from app_framework.olap.dimension import Condition
+from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.errors import TooLargeError
-from app_framework.olap.model import AggregateMeasure, CubeModel
-from app_framework.olap.plan import QueryPlan, plan_members
+from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
+from app_framework.olap.model.dimension import Condition
+from app_framework.olap.planner.cuboids import Cuboid
+from app_framework.olap.planner.plan import QueryPlan, plan_members
 
 if TYPE_CHECKING:
     from app_framework.database.duckdb import Cursor

@@ -3,6 +3,8 @@
 split_plan = split(plan_query(model, query))
 answer = await PartialExecutor(cube.model, database).answer(PartialQuery(split_plan.asked))
 cells = await CellMerger(model, empty_database).cells(split_plan, [ApplicationPart(...)], query)
+
+Start reading at `plan_splitter.py`.
 """
 
 from __future__ import annotations

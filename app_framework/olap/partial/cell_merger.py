@@ -20,19 +20,19 @@ import pyarrow as pa
 
 from app_framework.database.errors import EngineError
 from app_framework.database.sql import quote
-from app_framework.olap.aggregation import received
-from app_framework.olap.cells import ConditionWriter, RowSource
 from app_framework.olap.cellset import CellSet, read_rows
 from app_framework.olap.cube import ROWS_MAX, diagnose, milliseconds_since, running_functions
-from app_framework.olap.dimension import Condition, Hierarchy, Level, Path, Predicate, levels_of, place_of
-from app_framework.olap.model import CubeModel
+from app_framework.olap.model.aggregation import received
+from app_framework.olap.model.cube_model import CubeModel
+from app_framework.olap.model.dimension import Condition, Hierarchy, Level, Path, Predicate, levels_of, place_of
 from app_framework.olap.partial.arrangement import ApplicationPart, Arrangement, OfferedPaths, arrange
 from app_framework.olap.partial.distinct import KnownDictionaries
 from app_framework.olap.partial.plan_splitter import Split
-from app_framework.olap.plan import QueryPlan
+from app_framework.olap.planner.cells import ConditionWriter, RowSource
+from app_framework.olap.planner.plan import QueryPlan
+from app_framework.olap.planner.requirements import CalculationPlan, asked_groupings
+from app_framework.olap.planner.statement import Statement, write_sql
 from app_framework.olap.query import CubeQuery, In
-from app_framework.olap.requirements import CalculationPlan, asked_groupings
-from app_framework.olap.sql import Statement, write_sql
 
 if TYPE_CHECKING:
     from app_framework.database import Database
@@ -88,7 +88,7 @@ class CellMerger:
 
     async def cells_arrow(self, split: Split, gathered: Sequence[ApplicationPart], query: CubeQuery) -> CellSet:
         """Return the answer to a query with rows that stay in Arrow until they are read."""
-        from app_framework.olap.arrow import ArrowCellSet
+        from app_framework.olap.execution.arrow import ArrowCellSet
 
         started = time.perf_counter()
 

@@ -22,7 +22,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from app_framework.olap.aggregation import (
+from app_framework.olap.model.aggregation import (
     COUNTED_BITS,
     COUNTED_VALUES,
     MERGED_BITS,

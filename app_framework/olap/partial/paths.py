@@ -16,8 +16,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from app_framework.database.datatype import DataType
-from app_framework.olap.arrow import arrow_type
-from app_framework.olap.cells import sort_key
+from app_framework.olap.execution.arrow import arrow_type
+from app_framework.olap.planner.cells import sort_key
 
 CAME, LEFT = 1, -1
 

@@ -24,8 +24,8 @@ from app_framework.database.files.formats import FORMATS
 from app_framework.database.files.settings import FileSettings
 from app_framework.errors import near_matches
 from app_framework.olap import delete_where
-from app_framework.olap.row_formats import RowFormatError, is_row_format, read_rows
-from app_framework.olap.unpacking import UnpackedLimit
+from app_framework.olap.execution.row_formats import RowFormatError, is_row_format, read_rows
+from app_framework.olap.execution.unpacked_size import UnpackedLimit
 from app_framework.web.access import access_of, note_write
 from app_framework.web.autowired import Autowired
 from app_framework.web.disconnect import while_connected

@@ -18,9 +18,10 @@ from starlette.websockets import WebSocket
 
 from app_framework.database.branches import MASTER
 from app_framework.errors import ServiceUnavailableError, UserError, near_matches
-from app_framework.olap import CellSet, CellStream, CubeQuery, Manager, QueryError, RowSet, arrow
+from app_framework.olap import CellSet, CellStream, CubeQuery, Manager, QueryError, RowSet
 from app_framework.olap.change_explanation import ChangeQuestion, explain_change
 from app_framework.olap.errors import INVALID_REQUEST, QueryProblem, TooManyQuestionsError
+from app_framework.olap.execution import arrow
 from app_framework.security import Principal, Role
 from app_framework.security.audit import AuditedRead
 from app_framework.web import query_address

@@ -16,7 +16,7 @@ from typing import Any
 import pyarrow as pa
 
 from app_framework.olap import CellSet, Cube, CubeDefinition, CubeModel, CubeQuery
-from app_framework.olap.dimension import Hierarchy
+from app_framework.olap.model.dimension import Hierarchy
 from app_framework.olap.partial import (
     ApplicationModel,
     ApplicationPart,
@@ -30,7 +30,7 @@ from app_framework.olap.partial import (
     resolve_defaults,
     split,
 )
-from app_framework.olap.plan import plan_query
+from app_framework.olap.planner.plan import plan_query
 from tests.olap.shared_databases import SharedDatabases
 
 Row = Mapping[str, Any]

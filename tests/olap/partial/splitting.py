@@ -11,7 +11,7 @@ from typing import Any
 
 from app_framework.database import Database
 from app_framework.olap import CellSet, Cube, CubeDefinition, CubeQuery
-from app_framework.olap.dimension import Level
+from app_framework.olap.model.dimension import Level
 from app_framework.olap.partial import (
     ApplicationPart,
     CellMerger,

@@ -9,9 +9,9 @@ import pytest
 
 from app_framework.database import Database
 from app_framework.olap import Cube, CubeQuery
-from app_framework.olap.cells import BaseRows
 from app_framework.olap.partial import ApplicationPart, CellMerger, PartialExecutor, PartialQuery, Split, split
 from app_framework.olap.partial.executor import bind, write_frame
+from app_framework.olap.planner.cells import BaseRows
 from app_framework.testing import GoldenFiles
 
 QUESTIONS: dict[str, dict[str, object]] = {

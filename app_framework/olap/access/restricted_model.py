@@ -1,0 +1,342 @@
+"""The part of a cube that somebody may read: some rows, without some levels and measures.
+
+The rule becomes a part of the model. All SQL of a cube takes its tables from the join tree of its model, so every
+read follows the rule, and a cube answers as if its database never had the other rows.
+"""
+
+# ruff: noqa: S608 - names and values are quoted
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from copy import copy
+from dataclasses import replace
+from datetime import date, datetime, time
+from decimal import Decimal
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import ModelError, ModelProblem
+from app_framework.database.sql import literal, quote
+from app_framework.errors import near_matches
+from app_framework.olap.access.hidden_fields import Concealed, drillable, revealing, without_columns
+from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel, FormulaMeasure, NameReader, unknown_level
+from app_framework.olap.model.dimension import AnyOf, Condition, Join, JoinTree, Level, Path, Predicate, levels_of
+from app_framework.olap.planner.cells import BaseRows, ConditionWriter, RowSource
+from app_framework.olap.protected_tables import Origins, unruled_cubes
+from app_framework.olap.query import FilterShapeError, In, MemberError, member_text, parse_member, read_filter
+from app_framework.security.cube_rules import CubeRules, ReadablePart, UserValues
+
+if TYPE_CHECKING:
+    from app_framework.database.datatype import DataType
+    from app_framework.database.schema import Column
+    from app_framework.olap.model.definition import ConfigurationPath, DimensionDefinition
+
+
+def rule_problems(
+    rules: CubeRules, models: Sequence[CubeModel], others: Collection[str] = (), origins: Origins | None = None
+) -> list[ModelProblem]:
+    """Return the mistakes in the cube rules of a node.
+
+    Args:
+        rules: the rules.
+        models: the models of its cubes.
+        others: the names of its cubes over several nodes, whose models change with their data cubes.
+        origins: the origins of its tables.
+    """
+    problems: list[ModelProblem] = []
+    by_name = {model.name: model for model in models}
+    unruled = [model for model in models if model.name not in rules.by_cube]
+    for cube, own in rules.by_cube.items():
+        hidden: set[str] = set()
+        for rule in own:
+            if cube in by_name:
+                try:
+                    hidden |= _names_of(by_name[cube]) - _names_of(
+                        readable_model(by_name[cube], rule.widest, rule.path)
+                    )
+                except ModelError as error:
+                    problems += error.problems
+            elif cube not in others:
+                text, near = f"there is no cube {cube!r}.", near_matches(cube, by_name)
+                problems.append(ModelProblem((*rule.path, "cube"), "UNKNOWN_CUBE", text, near, word=cube))
+        if cube in by_name and rules.restricts(cube):
+            problems += unruled_cubes(by_name[cube], hidden, unruled, origins or {})
+    return problems
+
+
+def _names_of(model: CubeModel) -> set[str]:
+    return {*model.measures, *(level.full_name for level in model.levels)}
+
+
+def readable_model(
+    model: CubeModel, part: ReadablePart, path: ConfigurationPath = (), *, checks_hidden: bool = True
+) -> CubeModel:
+    """Return the model of a cube with only the readable part.
+
+    Args:
+        model: the model of the whole cube.
+        part: the readable part.
+        path: the place of its rule in the configuration.
+        checks_hidden: whether mistakes in the hidden names are errors. Else, unknown ones are left out.
+
+    Raises:
+        ModelError: the part names something that the cube does not have, or hides something that can be computed from
+            what stays visible. Its problems begin with `path`.
+    """
+    reader = _PartReader(model, path)
+    rule = reader.rule(part.rows)
+    in_rows = len(reader.problems)
+    concealed = reader.concealed(sorted(part.hide))
+    if problems := reader.problems if checks_hidden else reader.problems[:in_rows]:
+        raise ModelError(problems)
+    visible = concealed.visible(model) if part.hide else model
+    columns = _named_columns(model, concealed) if part.hide else model.joins
+    assert model.definition is not None, "every model that was built has its definition"
+    # Queries that define measures read the definition again.
+    definition = replace(
+        model.definition,
+        dimensions=tuple(_declared(model.definition.dimensions, visible)),
+        measures=tuple(measure for measure in model.definition.measures if measure.name in visible.measures),
+    )
+    return replace(visible, joins=ReadableRows(model.joins, rule, columns), definition=definition)
+
+
+def _declared(dimensions: Iterable[DimensionDefinition], visible: CubeModel) -> Iterator[DimensionDefinition]:
+    """Yield the declarations of dimensions with only the hierarchies and levels of a model."""
+    shown = {each.full_name for each in visible.hierarchies} | {each.full_name for each in visible.levels}
+    for dimension in dimensions:
+        kept = [
+            replace(
+                each,
+                levels=tuple(level for level in each.levels if f"{dimension.name}.{each.name}.{level.name}" in shown),
+            )
+            for each in dimension.hierarchies
+            if f"{dimension.name}.{each.name}" in shown
+        ]
+        if kept:
+            yield replace(dimension, hierarchies=tuple(kept))
+
+
+def drillable_part(model: CubeModel, concealed: Concealed, hide: Collection[str]) -> CubeModel:
+    """Return the model whose columns a drillthrough of another node may show.
+
+    Args:
+        model: the model of the whole cube.
+        concealed: the parts that no other node may see.
+        hide: the names that the user must not see. Those that the cube does not have are left out.
+    """
+    if not hide:
+        return drillable(model, concealed)
+    hidden = _PartReader(model, ()).concealed(sorted(hide))
+    both = replace(
+        concealed,
+        hierarchies=concealed.hierarchies | hidden.hierarchies,
+        measures=concealed.measures | hidden.measures,
+        levels=concealed.levels | hidden.levels,
+    )
+    return replace(drillable(model, both), joins=_named_columns(model, both))
+
+
+def _named_columns(model: CubeModel, concealed: Concealed) -> JoinTree:
+    """Return a tree with only the columns that visible levels and measures read, to look up names."""
+    left = drillable(model, concealed)
+    read = {name for level in left.levels for name in level.expression.names}
+    read |= {name for each in left.measures.values() if isinstance(each, AggregateMeasure) for name in each.columns}
+    columns = {(path, name) for path, join in left.joins.joins.items() for name in join.table.columns}
+    return without_columns(left.joins, columns - read)
+
+
+class _PartReader:
+    """Looks up the names of a readable part and collects the problems."""
+
+    def __init__(self, model: CubeModel, path: ConfigurationPath) -> None:
+        self.problems: list[ModelProblem] = []
+        self._model = model
+        self._path = path
+
+    def rule(self, rows: Sequence[Mapping[str, object]]) -> Condition | None:
+        """Return the condition that readable rows pass, None if all are readable."""
+        if any(not where for where in rows):
+            return None
+        names = NameReader(self._model, self._refuse)
+        alternatives = []
+        for where in rows:
+            conditions = [self._condition(names, name, body) for name, body in where.items()]
+            alternatives.append(tuple(condition for condition in conditions if condition is not None))
+        return AnyOf(tuple(alternatives))
+
+    def _condition(self, names: NameReader, name: str, body: object) -> Condition | None:
+        try:
+            condition: Condition | None
+            if isinstance(body, UserValues):
+                level = names.level(f"where.{name}", name)
+                condition = None if level is None else Predicate(level, In(tuple(_members(body, level))))
+            else:
+                condition = names.condition(f"where.{name}", name, read_filter(body))
+        except FilterShapeError as error:
+            self._refuse("INVALID_SHAPE", f"where.{name}", str(error), ())
+            return None
+        if condition is not None and any(level.measured for level in levels_of(condition)):
+            text = f"level {name!r} has the values of a measure, which depend on the rows that somebody may read."
+            self._refuse("MEASURED_LEVEL", f"where.{name}", text, ())
+        return condition
+
+    def concealed(self, names: Iterable[str]) -> Concealed:
+        """Return the hidden parts, with the measures that would reveal them."""
+        model = self._model
+        hierarchies: set[str] = set()
+        levels: set[str] = set()
+        measures: set[str] = set()
+        for name in names:
+            named = model.find_hierarchies(name)
+            found = {each.full_name for each in named}
+            same = {level.sql for level in (*model.find_levels(name), *(one for each in named for one in each.levels))}
+            # A level with another name but the same members is hidden, too.
+            alike = {level.full_name for level in model.levels if level.sql in same}
+            hierarchies |= found
+            levels |= alike
+            measures |= {name} & model.measures.keys()
+            if not (found or alike or name in model.measures):
+                self._unknown(name)
+        concealed = Concealed(frozenset(hierarchies), levels=frozenset(levels))
+        while True:
+            reasons = revealing(model, concealed.hierarchies | concealed.levels, measures)
+            concealed = replace(concealed, measures=frozenset([*measures, *reasons]))
+            more = {level.full_name for level in model.levels if _is_of_hidden(level, concealed)} - concealed.levels
+            if not more:
+                break
+            concealed = replace(concealed, levels=concealed.levels | more)
+        for name in sorted(measures):
+            self._refuse_computable(name, concealed)
+        return concealed
+
+    def _unknown(self, name: str) -> None:
+        model = self._model
+        if name in model.unavailable:  # in a query cube, while data cubes define it differently
+            return
+        names = [*model.measures, *model.level_names, *(hierarchy.name for hierarchy in model.hierarchies)]
+        near = near_matches(name, names)
+        text = f"cube {model.name!r} has no measure, level or hierarchy {name!r}."
+        self._refuse("UNKNOWN_NAME", "hide", text if near else f"{text} {unknown_level(model, name)[0]}", near)
+
+    def _refuse_computable(self, name: str, concealed: Concealed) -> None:
+        """Refuse to hide a measure that queries can compute from what stays visible."""
+        model, measure = self._model, self._model.measures[name]
+        if isinstance(measure, FormulaMeasure) and not measure.names & concealed.measures:
+            sources = " and ".join(map(repr, sorted(measure.names)))
+            text = f"{name!r} can be computed from {sources}, which stay visible. Hide one of them as well."
+            self._refuse("COMPUTABLE", "hide", text, ())
+        elif isinstance(measure, AggregateMeasure):
+            tree = _named_columns(model, concealed)
+            if all(column in tree.joins[path].table.columns for path, column in measure.columns):
+                sources = " and ".join(repr(column) for _, column in sorted(measure.columns))
+                text = (
+                    f"{name!r} can be computed from the column {sources}, which visible levels or measures read."
+                    " Hide them as well."
+                    if sources
+                    else f"{name!r} counts rows, which every query can do."
+                )
+                self._refuse("COMPUTABLE", "hide", text, ())
+
+    def _refuse(self, code: str, field: str, text: str, near: tuple[str, ...]) -> None:
+        self.problems.append(ModelProblem((*self._path, *field.split(".", 1)), code, text, near))
+
+
+def _members(values: UserValues, level: Level) -> Iterator[object]:
+    """Yield the values of an attribute that are members of a level. No row has the others."""
+    for value in values.values:
+        with suppress(MemberError):
+            yield parse_member(value, level.type)
+
+
+def _is_of_hidden(level: Level, concealed: Concealed) -> bool:
+    """Return whether the members of a level are values of a hidden measure, or of one for each hidden member."""
+    measured = level.measured
+    return measured is not None and (measured.of in concealed.measures or any(map(concealed.hides, measured.per)))
+
+
+class ReadableRows(JoinTree):
+    """The tables of a cube, with only the readable rows of the base table and only the readable names of columns.
+
+    Args:
+        whole: the tables with all rows and columns.
+        rule: the condition that readable rows pass, None for all rows.
+        names: the tables with the columns that queries may name.
+    """
+
+    def __init__(self, whole: JoinTree, rule: Condition | None, names: JoinTree) -> None:
+        self.joins = whole.joins
+        self.base = names.base
+        self.rule = rule
+        self.rule_sql = "" if rule is None else write_rule(rule, BaseRows(whole))
+        self._names = names
+        self._whole = whole
+        self.sources = self._readable()
+
+    def at(self, sources: Mapping[str, str]) -> JoinTree:
+        """Return the tree over other rows of its tables, such as those of an older version."""
+        tree = copy(self)
+        tree._whole = self._whole.at(sources)
+        tree.sources = tree._readable()
+        return tree
+
+    def _readable(self) -> Mapping[str, str]:
+        """Return the sources of the tables, with that of the base table restricted to the readable rows."""
+        if self.rule is None:
+            return self._whole.sources
+        base = self._whole.joins[()]
+        rows = BaseRows(self._whole)
+        source = rows.source(path for level in levels_of(self.rule) for path in level.joins).replace("\n", " ")
+        readable = f"(SELECT {quote(base.alias)}.* FROM {source} WHERE {self.rule_sql})"
+        return {**self._whole.sources, base.table.name: readable}
+
+    def from_referenced(self, root: Path, joins: Iterable[Join]) -> str:
+        """Return the SQL after FROM for the rows of the table at `root` that a readable row refers to.
+
+        Without a rule, these are all its rows.
+        """
+        if self.rule is None:
+            return super().from_referenced(root, joins)
+        return self.from_clause(self.needed({root, *(join.path for join in joins)}))
+
+    @property
+    def base_tables(self) -> frozenset[str]:
+        """The names of the tables that decide which rows the base table has."""
+        if self.rule is None:
+            return super().base_tables
+        paths = {path for level in levels_of(self.rule) for path in level.joins}
+        return super().base_tables | {join.table.name for join in self.needed(paths)}
+
+    def column(self, parts: tuple[str, ...]) -> tuple[Join, Column]:
+        """Return the column with a dotted name, and its table. Hidden columns are unknown."""
+        join, column = self._names.column(parts)
+        return self.joins[join.path], column
+
+
+def write_rule(rule: Condition, facts: RowSource) -> str:
+    """Return the condition of a rule as SQL without parameters, which the source of a table cannot have."""
+    return _LiteralWriter(facts).write(rule)
+
+
+class _LiteralWriter(ConditionWriter):
+    """Writes conditions with their values as SQL literals."""
+
+    def _bind(self, value: object) -> str:
+        if isinstance(value, bool | int | Decimal):
+            return str(value)
+        if isinstance(value, float):
+            return f"CAST({literal(repr(value))} AS DOUBLE)"
+        if isinstance(value, datetime):
+            kind = "TIMESTAMPTZ" if value.tzinfo else "TIMESTAMP"
+            return f"CAST({literal(value.isoformat())} AS {kind})"
+        if isinstance(value, date | time):
+            return f"CAST({literal(value.isoformat())} AS {'DATE' if isinstance(value, date) else 'TIME'})"
+        return literal(str(value))
+
+    def _array(self, kind: DataType, members: Sequence[object]) -> str:
+        # The engine reads one literal several times as fast as a list of them.
+        texts = json.dumps([None if member is None else member_text(member) for member in members], ensure_ascii=False)
+        element = "VARCHAR" if kind.family == "text" else kind.sql
+        return f"unnest(CAST(from_json({literal(texts)}, '[\"VARCHAR\"]') AS {element}[]))"

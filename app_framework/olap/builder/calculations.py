@@ -1,0 +1,475 @@
+"""Building of calculations from the definitions of measures: looks up names, and checks types and options."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import cast
+
+from app_framework.database import Database
+from app_framework.database.datatype import BIGINT, DOUBLE, DataType
+from app_framework.errors import near_matches
+from app_framework.olap.model.aggregation import ADDITIVE, Aggregation, Aggregations
+from app_framework.olap.model.calculation import (
+    Ancestor,
+    AnyCalculation,
+    At,
+    Calculation,
+    Closing,
+    Cumulative,
+    DateShift,
+    ExtremeMember,
+    Filtered,
+    Per,
+    Rank,
+    Shift,
+    Siblings,
+)
+from app_framework.olap.model.calendar import ABOVE, TIMES, Period, TimeWindow
+from app_framework.olap.model.cube_model import (
+    AggregateMeasure,
+    CalculatedMeasure,
+    CubeModel,
+    FormulaMeasure,
+    Measure,
+    NameReader,
+    built_on,
+)
+from app_framework.olap.model.definition import ConfigurationPath, CubeDefinition, MeasureDefinition
+from app_framework.olap.model.dimension import AnyOf, Condition, Hierarchy, Level, is_date
+from app_framework.olap.model.expressions import ExpressionReader
+from app_framework.olap.query import FilterShapeError, In, read_filter
+
+OVER_CELLS = ("sum", "avg", "min", "max", "count")
+"""The aggregations that windows over cells support."""
+
+Built = tuple[Calculation, DataType]
+
+
+class CalculationBuilder:
+    """Builds the calculated measures of one cube.
+
+    Args:
+        cube: its definition. The problem of a level that could not be built is already reported.
+        outline: the model without measures, for looking up levels and hierarchies.
+        measures: the measures that have been built so far, to which others are added later.
+        database: has the tables of lookups.
+    """
+
+    def __init__(
+        self,
+        cube: CubeDefinition,
+        outline: CubeModel,
+        measures: Mapping[str, Measure],
+        aggregations: Aggregations,
+        reader: ExpressionReader,
+        database: Database,
+    ) -> None:
+        self._outline = outline
+        self._measures = measures
+        self._aggregations = aggregations
+        self._reader = reader
+        self._database = database
+        self._broken = _level_names(cube) - set(outline.level_names)
+        self._kinds: Mapping[str, Callable[[MeasureDefinition, Measure], Built | None]] = {
+            "rank": self._rank,
+            "siblings": self._siblings,
+            "total": self._ancestor,
+            "share": self._ancestor,
+            "parent_value": self._ancestor,
+            "parent_share": self._ancestor,
+            "shift": self._shift,
+            "cumulative": self._cumulative,
+            "closing": self._closing,
+            "date_shift": self._date_shift,
+            "filter": self._filter,
+            "at": self._at,
+            "per": self._per,
+            "max_member": self._extreme,
+            "min_member": self._extreme,
+        }
+
+    def build(self, definition: MeasureDefinition, of: Measure) -> CalculatedMeasure | None:
+        """Return a measure calculated from another one, None if it has a problem."""
+        return _measure(definition, self._kinds[definition.kind](definition, of))
+
+    def lookup(self, definition: MeasureDefinition) -> CalculatedMeasure | None:
+        """Return a lookup, which uses no other measure, None if it has a problem."""
+        from app_framework.olap.builder.lookups import LookupBuilder
+
+        lookups = LookupBuilder(self._database, self._reader)
+        return _measure(definition, lookups.build(definition, lambda measure, name: self._level(measure, "by", name)))
+
+    def applied(self, definition: MeasureDefinition) -> CalculatedMeasure | None:
+        """Return a measure that a Python function computes, None if it has a problem."""
+        from app_framework.olap.builder.python_measures import build_function
+
+        return _measure(definition, build_function(definition, self._reader))
+
+    def _rank(self, definition: MeasureDefinition, of: Measure) -> Built | None:
+        hierarchy = self._hierarchy(definition) if "hierarchy" in definition.options else None
+        if self._refuses_array(definition, of) or (hierarchy is None and "hierarchy" in definition.options):
+            return None
+        ascending = bool(definition.options.get("ascending", False))
+        return Rank(of.name, hierarchy, ascending, self._ignored(definition)), BIGINT
+
+    def _siblings(self, definition: MeasureDefinition, of: Measure) -> Built | None:
+        hierarchy, aggregated = self._hierarchy(definition), self._aggregated(definition, of, OVER_CELLS)
+        if hierarchy is None or aggregated is None:
+            return None
+        aggregation, kind = aggregated
+        window = TimeWindow.read(definition.options.get("window"))
+        times = [level for level in hierarchy.levels if level.type.family in TIMES] or hierarchy.levels
+        if window and times and self._refuses_times(definition, "window", times[-1], window.periods):
+            return None
+        exclude_self = bool(definition.options.get("exclude_self", False))
+        return Siblings(of.name, hierarchy, aggregation, exclude_self, window), kind
+
+    def _ancestor(self, definition: MeasureDefinition, of: Measure) -> Built | None:
+        parent, share = definition.kind.startswith("parent"), definition.kind.endswith("share")
+        named = definition.options.get("hierarchy")
+        # Without a name, all hierarchies are rolled up whose members may be added up.
+        found = [each for each in self._outline.hierarchies if not each.slicing]
+        if isinstance(named, str):
+            found = [each for each in [self._hierarchy(definition)] if each is not None]
+        elif isinstance(named, list | tuple):
+            several = [self._hierarchy(definition, str(name), (i,)) for i, name in enumerate(named)]
+            found = [each for each in several if each is not None] if None not in several else []
+        if named is not None and not found:
+            return None
+        for hierarchy in found:
+            if hierarchy.slicing:
+                text = f"hierarchy {hierarchy.full_name} is slicing: its members are never added up."
+                self._refuse(definition, "hierarchy", "SLICING_HIERARCHY", text)
+                return None
+        if share and not of.type.numeric:
+            text = f"{definition.kind} needs numbers; {of.name} is {of.type.name}."
+            self._refuse(definition, definition.kind, "TYPE_MISMATCH", text)
+            return None
+        ignored, in_order = self._ignored(definition), parent and not isinstance(named, str)
+        ancestor = Ancestor(of.name, tuple(dict.fromkeys(found)), parent, share, ignored, in_order=in_order)
+        return ancestor, DOUBLE if share else of.type
+
+    def _shift(self, definition: MeasureDefinition, of: Measure) -> Built | None:
+        options = definition.options
+        offset, strict = cast("int", options.get("offset", 1)), bool(options.get("strict", False))
+        if "hierarchy" in options:
+            hierarchy = self._hierarchy(definition)
+            if excess := next((key for key in ("level", "partition") if key in options), ""):
+                text = f"with `hierarchy`, shift moves along the finest level of each cell, so it has no `{excess}`."
+                self._refuse(definition, excess, "INVALID_PARTITION", text)
+                return None
+            if hierarchy is None or not hierarchy.levels:  # its levels have mistakes
+                return None
+            level, ignored = hierarchy.levels[-1], self._ignored(definition)
+            return Shift(of.name, level, offset, strict, ignored=ignored, hierarchy=hierarchy), of.type
+        walk = self._walk(definition)
+        measured = "so its members depend on the query"
+        if walk is None or (strict and self._refuses_measured(definition, walk[0], measured)):
+            return None
+        return Shift(of.name, walk[0], offset, strict, walk[1], self._ignored(definition)), of.type
+
+    def _cumulative(self, definition: MeasureDefinition, of: Measure) -> Built | None:
+        merged = "aggregate" not in definition.options and self._is_merged(of)
+        walk, aggregated = self._walk(definition), None
+        if merged and not of.type.numeric:
+            aggregated = self._aggregations["sum"], of.type
+        else:
+            aggregated = self._aggregated(definition, of, OVER_CELLS)
+        if walk is None or aggregated is None:
+            return None
+        aggregation, kind = aggregated
+        level, kept = walk
+        window = TimeWindow.read(definition.options.get("window"))
+        above = self._above(level) if window else ()
+        if window and self._refuses_times(definition, "window", level, window.periods, above):
+            return None
+        first, last = cast("Sequence[int | None]", (window is None and definition.options.get("window")) or (None, 0))
+        ignored, coarser = self._ignored(definition), self._coarser(level)
+        if kept is not None:  # December has a year, too
+            coarser = tuple(dict.fromkeys((*self._coarser(kept), kept, *coarser)))
+        return Cumulative(
+            of.name, level, aggregation, window or (first, last), kept, above, ignored, coarser, merged
+        ), kind
+
+    def _is_merged(self, of: Measure) -> bool:
+        """Return whether a window over a measure is computed from its rows. Sums and counts are simply added up."""
+        parts = [*built_on([of.name], self._measures)] if of.name in self._measures else []
+        aggregates = [part for part in parts if isinstance(part, AggregateMeasure)]
+        mergeable = all(part.state is not None and not part.by_element for part in aggregates) and all(
+            isinstance(part, AggregateMeasure | FormulaMeasure)
+            or (isinstance(part, CalculatedMeasure) and isinstance(part.calculation, Filtered))
+            for part in parts
+        )
+        formulas = any(isinstance(part, FormulaMeasure) for part in parts)
+        return mergeable and bool(aggregates) and (formulas or any(part.kind not in ADDITIVE for part in aggregates))
+
+    def _closing(self, definition: MeasureDefinition, of: Measure) -> Built | None:
+        level = self._level(definition)
+        if level is None:
+            return None
+        levels = [self._level(definition, "per", str(name), (i,)) for i, name in enumerate(_names(definition, "per"))]
+        per, kind = tuple(each for each in levels if each is not None), of.type
+        if len(per) < len(levels):
+            return None
+        merged = bool(per) and self._is_merged(of)
+        if per:
+            added = of.type if merged else self._aggregations["sum"].result(of.type)
+            if added is None:
+                text = f"closing adds up the values of the members of `per`; {of.name!r} is {of.type.name}."
+                self._refuse(definition, "closing", "TYPE_MISMATCH", text)
+                return None
+            kind = added
+        return Closing(of.name, level, self._coarser(level), self._ignored(definition), per, merged=merged), kind
+
+    def _coarser(self, level: Level) -> tuple[Level, ...]:
+        """Return the levels above one that tell its members apart. A date needs none."""
+        if level.type.family in TIMES:
+            return ()
+        above, part = self._above(level), "" if level.part is None else level.part[0]
+        if part in ABOVE and len(above) == len(ABOVE[part]):
+            return above
+        return self._outline.hierarchy_of(level).levels[: level.ordinal]
+
+    def _date_shift(self, definition: MeasureDefinition, of: Measure) -> Built | None:
+        level, period = self._level(definition), Period.parse(str(definition.options["by"]))
+        if level is None or period is None:
+            return None
+        above = self._above(level)
+        if self._refuses_times(definition, "by", level, [period], above):
+            return None
+        dates = [
+            each for h in self._outline.hierarchies for each in h.levels if is_date(each) and each.date == level.date
+        ]
+        day = max(dates, key=lambda each: each.type.family != "date", default=None)
+        return DateShift(of.name, level, period, above, self._ignored(definition), day), of.type
+
+    def _ignored(self, definition: MeasureDefinition) -> frozenset[str]:
+        """Return the full names of the levels whose filters a measure ignores."""
+        found: set[str] = set()
+        outline = self._outline
+        for i, name in enumerate(cast("Sequence[str]", definition.options.get("ignore", ()))):
+            path = (*definition.path[:-1], "ignore", i)
+            hierarchies = [h for h in outline.hierarchies if name == h.dimension] or [*outline.find_hierarchies(name)]
+            levels = [level for hierarchy in hierarchies for level in hierarchy.levels] or [*outline.find_levels(name)]
+            slicing = [h for h in map(outline.hierarchy_of, levels) if h.slicing]
+            if slicing:
+                text = f"hierarchy {slicing[0].full_name} is slicing: its members are never added up."
+                self._reader.add(path, "SLICING_HIERARCHY", text)
+            elif not hierarchies and not levels and name not in self._broken:
+                names = [*(dimension.name for dimension in outline.dimensions), *outline.level_names]
+                text = f"cube {outline.name!r} has no dimension, hierarchy or level {name!r}."
+                self._reader.add(path, "UNKNOWN_LEVEL", text, near_matches(name, names), word=name)
+            found |= {level.full_name for level in levels}
+        return frozenset(found)
+
+    def _above(self, level: Level) -> tuple[Level, ...]:
+        """Return the levels needed beside this one to know the time of a cell, or none if some are missing.
+
+        A month, for example, needs its year.
+        """
+        if level.part is None or level.part[0] not in ABOVE:
+            return ()
+        part, of_date = level.part
+        above = self._outline.hierarchy_of(level).levels[: level.ordinal]
+        found = {each.part: each for each in above}
+        return tuple(found[name, of_date] for name in ABOVE[part] if (name, of_date) in found)
+
+    def _refuses_times(
+        self,
+        definition: MeasureDefinition,
+        key: str,
+        level: Level,
+        periods: Sequence[Period],
+        above: Sequence[Level] | None = None,
+    ) -> bool:
+        """Report a problem and return True if the members of a level are not times that differ by such periods.
+
+        Parts of a date are times if the levels `above` them are known.
+        """
+        if self._refuses_measured(definition, level, "and has no order in time"):
+            return True
+        part = level.part[0] if level.part is not None else ""
+        if part in ABOVE and above is not None and len(above) == len(ABOVE[part]):
+            wrong = [each for each in periods if not _is_number_of(part, each)]
+            if wrong:
+                text = f"level {level.name!r} has {part}s, and {wrong[0].text} is not a whole number of {part}s."
+                self._refuse(definition, key, "TYPE_MISMATCH", text)
+            return bool(wrong)
+        if level.type.family not in TIMES:
+            text = f"{definition.kind} needs a level of dates or times; {level.name} is {level.type.name}."
+            self._refuse(definition, "level" if "level" in definition.options else key, "TYPE_MISMATCH", text)
+            return True
+        parts = [period for period in periods if period.seconds]
+        if level.type.family == "date" and parts:
+            text = f"level {level.name!r} has days, and {parts[0].text} is not a whole number of days."
+            self._refuse(definition, key, "TYPE_MISMATCH", text)
+            return True
+        return False
+
+    def _refuses_measured(self, definition: MeasureDefinition, level: Level, why: str) -> bool:
+        """Report a problem and return True if the members of a level are values of a measure."""
+        if level.measured is not None:
+            text = f"level {level.name!r} comes from measure {level.measured.of!r} {why}."
+            self._refuse(definition, "level" if "level" in definition.options else "hierarchy", "MEASURED_LEVEL", text)
+        return level.measured is not None
+
+    def _filter(self, definition: MeasureDefinition, of: Measure) -> Built | None:
+        options, path = definition.options, definition.path[:-1]
+        where = self._conditions((*path, "where"), cast("Mapping[object, object]", options.get("where", {})))
+        listed = cast("Sequence[Mapping[object, object]]", options.get("any", ()))
+        alternatives = [self._conditions((*path, "any", i), each) for i, each in enumerate(listed)]
+        known = tuple(each for each in alternatives if each is not None)
+        if where is None or len(known) < len(alternatives):
+            return None
+        return Filtered(of.name, (*where, AnyOf(known)) if known else where), of.type
+
+    def _conditions(self, path: ConfigurationPath, where: Mapping[object, object]) -> tuple[Condition, ...] | None:
+        """Return the conditions of some filters, None if one has a problem."""
+        found = [self._condition((*path, str(name)), str(name), body) for name, body in where.items()]
+        return None if None in found else tuple(each for each in found if each is not None)
+
+    def _condition(self, path: ConfigurationPath, name: str, body: object) -> Condition | None:
+        if name in self._broken:
+            return None
+        try:
+            filter_ = read_filter(body)
+        except FilterShapeError as error:
+            self._reader.add(path, "INVALID_SHAPE", str(error), error.near)
+            return None
+        return self._names(path, name).condition(name, name, filter_)
+
+    def _at(self, definition: MeasureDefinition, of: Measure) -> Built | None:
+        members = cast("Mapping[object, object]", definition.options["members"])
+        places = [self._place(definition, str(name), member) for name, member in members.items()]
+        known = [place for place in places if place is not None]
+        if len(known) < len(places):
+            return None
+        hierarchies = {hierarchy.full_name: hierarchy for hierarchy, _ in known}
+        return At(of.name, tuple(hierarchies.values()), tuple(condition for _, condition in known)), of.type
+
+    def _place(self, definition: MeasureDefinition, name: str, member: object) -> tuple[Hierarchy, Condition] | None:
+        """Return the hierarchy of a level, and the condition that selects one member."""
+        level = self._level(definition, "members", name)
+        if level is None:
+            return None
+        path = (*definition.path[:-1], "members", name)
+        condition = self._names(path).condition("", level.full_name, In((member,)))
+        return None if condition is None else (self._outline.hierarchy_of(level), condition)
+
+    def _per(self, definition: MeasureDefinition, of: Measure) -> Built | None:
+        names = cast("Sequence[str]", definition.options["per"])
+        levels = [self._level(definition, "per", name, (i,)) for i, name in enumerate(names)]
+        known = [a.name for a in self._aggregations.values() if not a.options and a.factors == a.power == 1]
+        aggregated = self._aggregated(definition, of, known)
+        found = {level.full_name: level for level in levels if level is not None}
+        if aggregated is None or None in levels:
+            return None
+        aggregation, kind = aggregated
+        return Per(of.name, tuple(found.values()), aggregation), kind
+
+    def _extreme(self, definition: MeasureDefinition, of: Measure) -> Built | None:
+        level = self._level(definition)
+        if self._refuses_array(definition, of) or level is None:
+            return None
+        return ExtremeMember(of.name, level, definition.kind == "max_member"), level.type
+
+    def _walk(self, definition: MeasureDefinition) -> tuple[Level, Level | None] | None:
+        """Return the level that the calculation moves along, and the level whose members it does not leave."""
+        level = self._level(definition)
+        if level is None or "partition" not in definition.options:
+            return None if level is None else (level, None)
+        partition = self._level(definition, "partition")
+        if partition is None:
+            return None
+        if (partition.dimension, partition.hierarchy) != (level.dimension, level.hierarchy) or (
+            partition.ordinal >= level.ordinal
+        ):
+            text = f"`partition` is a level above {level.name!r} in hierarchy {level.dimension}.{level.hierarchy}."
+            self._refuse(definition, "partition", "INVALID_PARTITION", text)
+            return None
+        return level, partition
+
+    def _aggregated(
+        self, definition: MeasureDefinition, of: Measure, known: Sequence[str]
+    ) -> tuple[Aggregation, DataType] | None:
+        name = str(definition.options.get("aggregate", "sum"))
+        aggregation = self._aggregations.get(name) if name in known else None
+        if aggregation is None:
+            near = near_matches(name, known)
+            text = f"`aggregate` is one of {', '.join(known)}."
+            self._reader.add((*definition.path[:-1], "aggregate"), "UNKNOWN_AGGREGATION", text, near, word=name)
+            return None
+        kind = aggregation.result(of.type)
+        if kind is not None and kind.family == "array" and known is OVER_CELLS:
+            text = f"{definition.kind} combines numbers; {of.name} is {of.type.name}. Use `per` to add up arrays."
+            self._refuse(definition, definition.kind, "TYPE_MISMATCH", text)
+            return None
+        if kind is None:
+            text = f"{name} needs {aggregation.needs}; {of.name} is {of.type.name}."
+            self._refuse(definition, "aggregate", "TYPE_MISMATCH", text)
+            return None
+        return aggregation, kind
+
+    def _refuses_array(self, definition: MeasureDefinition, of: Measure) -> bool:
+        """Report a problem and return True if a measure is an array, whose cells cannot be compared."""
+        if of.type.family != "array":
+            return False
+        text = f"{definition.kind} compares values; {of.name} is {of.type.name}. Take a measure over it."
+        self._refuse(definition, definition.kind, "TYPE_MISMATCH", text)
+        return True
+
+    def _level(
+        self, definition: MeasureDefinition, key: str = "level", name: str = "", at: ConfigurationPath = ()
+    ) -> Level | None:
+        """Return the level named under a key, or the level `name`."""
+        name = name or str(definition.options[key])
+        path = (*definition.path[:-1], key, *(at or ((name,) if key in ("members", "by") else ())))
+        return None if name in self._broken else self._names(path, name).level("", name)
+
+    def _hierarchy(self, definition: MeasureDefinition, name: str = "", at: ConfigurationPath = ()) -> Hierarchy | None:
+        name = name or str(definition.options["hierarchy"])
+        path = (*definition.path[:-1], "hierarchy", *at)
+        return self._names(path, name).hierarchy("", name)
+
+    def _names(self, path: ConfigurationPath, word: str = "") -> NameReader:
+        """Return a reader of names that reports what it refuses as problems of the model."""
+
+        def refuse(code: str, field: str, detail: str, near: tuple[str, ...]) -> None:
+            self._reader.add(path, "INVALID_MEMBER" if code == "INVALID_QUERY" else code, detail, near, word=word)
+
+        return NameReader(self._outline, refuse, self._reader.time_zone)
+
+    def _refuse(self, definition: MeasureDefinition, key: str, code: str, text: str) -> None:
+        self._reader.add((*definition.path[:-1], key), code, text)
+
+
+def _names(definition: MeasureDefinition, key: str) -> Sequence[object]:
+    return cast("Sequence[object]", definition.options.get(key, ()))
+
+
+def _is_number_of(part: str, period: Period) -> bool:
+    """Return whether a period is a whole number of years, quarters, months or days."""
+    if part == "day":
+        return not period.seconds
+    return not period.seconds and not period.days and period.months % {"year": 12, "quarter": 3, "month": 1}[part] == 0
+
+
+def _measure(definition: MeasureDefinition, built: tuple[AnyCalculation, DataType] | None) -> CalculatedMeasure | None:
+    if built is None:
+        return None
+    calculation, kind = built
+    return CalculatedMeasure(
+        definition.name, definition.kind, definition.text, kind, "derived", (), definition.caption,
+        definition.format, definition.description, definition.folder, definition.visible, calculation=calculation,
+    )  # fmt: skip
+
+
+def _level_names(cube: CubeDefinition) -> set[str]:
+    """Return every name of the levels that the cube declares, including those that could not be built."""
+    return {
+        name
+        for dimension in cube.dimensions
+        for hierarchy in dimension.hierarchies
+        for level in hierarchy.levels
+        for name in (level.name, f"{hierarchy.name}.{level.name}", f"{dimension.name}.{hierarchy.name}.{level.name}")
+    }

@@ -1,0 +1,183 @@
+"""Levels that a query defines for itself, as expressions over levels of the cube.
+
+With ``{"decade": {"expression": "year - year % 10"}}``, rows are grouped by decades. The expression reads only the
+members of other levels. So it can be computed over single rows, over the groups of an aggregate, and over the cells
+that several nodes have sent.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from types import MappingProxyType
+from typing import TYPE_CHECKING
+
+from app_framework.database.expression import Name, UnresolvedNameError
+from app_framework.database.sql import quote
+from app_framework.olap.builder.cube_builder import RESERVED
+from app_framework.olap.model.calculation import (
+    Ancestor,
+    AnyCalculation,
+    At,
+    Closing,
+    Cumulative,
+    DateShift,
+    Lookup,
+    Rank,
+    Shift,
+    Siblings,
+)
+from app_framework.olap.model.cube_model import CalculatedMeasure, CubeModel, built_on, unknown_level
+from app_framework.olap.model.dimension import (
+    MEMBERS,
+    Computed,
+    Dimension,
+    Hierarchy,
+    Level,
+    is_date,
+    levels_of,
+    place_of,
+)
+from app_framework.olap.model.expressions import ExpressionReader
+from app_framework.olap.planner.cells import CalendarDays
+
+if TYPE_CHECKING:
+    from app_framework.database import Database
+    from app_framework.olap.model.definition import ConfigurationPath
+
+EXPRESSION = "expression"
+"""The key of a definition that makes it a level."""
+
+
+class LevelComputer:
+    """Reads the levels that queries define.
+
+    Args:
+        model: the model of the cube.
+        database: knows the types of expressions.
+        without: functions that expressions must not contain.
+    """
+
+    def __init__(self, model: CubeModel, database: Database, without: frozenset[str]) -> None:
+        self._model = model
+        self._reader = ExpressionReader(database, without)
+        self.problems = self._reader.problems
+
+    def dimension(self, name: str, body: Mapping[str, object], path: ConfigurationPath) -> Dimension | None:
+        """Return a dimension with one level, None if its definition has a mistake."""
+        text = body.get(EXPRESSION)
+        if not isinstance(text, str) or len(body) > 1:
+            self._reader.add(path, "INVALID_SHAPE", 'a level is written {"expression": "year - year % 10"}.')
+            return None
+        if name == RESERVED or name.startswith("#") or not name.strip():
+            self._reader.add(path, "RESERVED_NAME", f"the name {name!r} cannot be used.", of_key=True)
+            return None
+        level = self._level(name, text, (*path, EXPRESSION))
+        return None if level is None else Dimension(name, (Hierarchy(name, name, (level,)),))
+
+    def _level(self, name: str, text: str, path: ConfigurationPath) -> Level | None:
+        read: dict[str, Level] = {}
+        expression = self._reader.read(text, lambda parts: self._member(".".join(parts), read), path)
+        if expression is None:
+            return None
+        if not read:
+            self._reader.add(path, "COLUMN_REQUIRED", f"level {name!r} reads no other level.")
+            return None
+        members = (f"CAST(NULL AS {level.type.sql}) AS {quote(full)}" for full, level in read.items())
+        found = self._reader.bind(expression, f"FROM (SELECT {', '.join(members)}) AS {quote(MEMBERS)}", path)
+        if found is None:
+            return None
+        sql, kind = found
+        if kind.family in ("array", "other"):
+            self._reader.add(path, "TYPE_MISMATCH", f"a level cannot have members of type {kind.name}.")
+            return None
+        computed = Computed(sql, tuple(read.values()))
+        rule = self._model.joins.rule  # filters by this level test it first
+        joins = frozenset(path for level in (*computed.of, *(levels_of(rule) if rule else ())) for path in level.joins)
+        over_rows = computed.over(lambda level: level.sql)
+        date, of_day = _over_day(computed)
+        own = Level(name, name, name, 0, kind, over_rows, joins, expression, computed=computed)
+        return replace(own, date=date, of_day=of_day)
+
+    def _member(self, name: str, read: dict[str, Level]) -> Name:
+        """Return the column with the members of a level, and add the level to `read`."""
+        found = self._model.find_levels(name)
+        if not found:
+            raise UnresolvedNameError(*unknown_level(self._model, name), name)
+        if len(found) > 1:
+            choices = tuple(level.full_name for level in found)
+            raise UnresolvedNameError(f"level {name!r} is ambiguous: it may be {', '.join(choices)}", choices)
+        (level,) = found
+        if level.derived:
+            raise UnresolvedNameError(f"level {name!r} has no members of its own to compute with")
+        read[level.full_name] = level
+        return Name(level.full_name, (MEMBERS, level.full_name), level.type)
+
+
+def _over_day(computed: Computed) -> tuple[str, str]:
+    """Return the date from which all members can be computed, and the SQL over a day of a calendar; "" without one."""
+    dates = {level.date for level in computed.of}
+    if len(dates) > 1 or "" in dates:
+        return "", ""
+    return min(dates), computed.over(CalendarDays().level)
+
+
+def with_computed(model: CubeModel, dimensions: Sequence[Dimension], filtered: Collection[str]) -> CubeModel:
+    """Return a model with computed levels, and without the measures that would be wrong beside them.
+
+    Measures such as a rank or the value of the month before read other cells of a hierarchy. An expression over its
+    levels has no place there.
+
+    Args:
+        model: the model of the cube.
+        dimensions: the dimensions of the computed levels.
+        filtered: the names of those by which the query filters.
+    """
+    measures, unavailable = dict(model.measures), dict(model.unavailable)
+    for level in (level for dimension in dimensions for each in dimension.hierarchies for level in each.levels):
+        for name, measure in measures.items():
+            if not isinstance(measure, CalculatedMeasure):
+                continue
+            calculation = _beside(measure.calculation, level, is_filtered=level.name in filtered)
+            if calculation is not None:
+                measures[name] = replace(measure, calculation=calculation)
+                continue
+            unavailable[name] = (
+                f"measure {name!r} reads other cells, among which {level.expression.text} has no place; use a level of"
+                " the cube instead."
+            )
+    for name in model.measures:
+        lacking = [used.name for used in built_on([name], measures) if used.name in unavailable]
+        if lacking:
+            unavailable.setdefault(name, unavailable[lacking[0]])
+    left = MappingProxyType({name: measure for name, measure in measures.items() if name not in unavailable})
+    return replace(model, dimensions=(*model.dimensions, *dimensions), measures=left, unavailable=unavailable)
+
+
+def _beside(calculation: AnyCalculation, level: Level, *, is_filtered: bool) -> AnyCalculation | None:
+    """Return a calculation in a query with a computed level, None if it would be wrong."""
+    assert level.computed is not None
+    places = {place_of(each) for each in level.computed.of}
+    if isinstance(calculation, Ancestor | At):
+        rolled = {(each.dimension, each.name) for each in calculation.hierarchies}
+        if not places & rolled:
+            return calculation
+        if isinstance(calculation, At) or not places <= rolled or (calculation.parent and not calculation.in_order):
+            return None
+        own = Hierarchy(level.name, level.dimension, (level,))
+        return replace(calculation, hierarchies=(*calculation.hierarchies, own))
+    if isinstance(calculation, Rank | Siblings):
+        hierarchy = calculation.hierarchy
+        return None if hierarchy and (hierarchy.dimension, hierarchy.name) in places else calculation
+    if isinstance(calculation, Shift | Cumulative | Closing | DateShift):
+        along = calculation.level
+        if place_of(along) not in places and (not level.date or level.date != along.date):
+            return calculation
+        by_rows = isinstance(calculation, Closing | DateShift) or (
+            isinstance(calculation, Cumulative) and calculation.merged
+        )
+        knows_days = level.of_day and level.date == along.date and is_date(along) and by_rows
+        return calculation if knows_days and (not is_filtered or isinstance(calculation, Closing)) else None
+    if isinstance(calculation, Lookup):
+        return None if any(place_of(each) in places for each, _ in calculation.by) else calculation
+    return calculation

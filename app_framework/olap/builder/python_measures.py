@@ -1,0 +1,85 @@
+"""Builds the measures that a Python function computes. `olap/function_run.py` runs them."""
+
+from __future__ import annotations
+
+import importlib
+import itertools
+import marshal
+from collections.abc import Callable, Sequence
+from hashlib import blake2b
+from types import FunctionType
+from typing import cast
+from weakref import WeakKeyDictionary
+
+from app_framework.database.datatype import DataType, UnknownTypeError
+from app_framework.errors import near_matches
+from app_framework.olap.model.calculation import FunctionCall
+from app_framework.olap.model.definition import MeasureDefinition
+from app_framework.olap.model.expressions import ExpressionReader
+
+
+def build_function(definition: MeasureDefinition, reader: ExpressionReader) -> tuple[FunctionCall, DataType] | None:
+    """Return the function of a measure and the type of its results. Problems are added to `reader`."""
+    function = definition.function or _imported(definition, reader)
+    text, kind = str(definition.options["type"]), None
+    try:
+        kind = DataType.parse(text)
+    except UnknownTypeError as error:
+        reader.add((*definition.path[:-1], "type"), "UNKNOWN_TYPE", f"{error}.", error.near, word=error.text)
+    if function is None or kind is None:
+        return None
+    uses = tuple(cast("Sequence[str]", definition.options["of"]))
+    return FunctionCall(definition.argument, uses, _digest(function), function), kind
+
+
+def _imported(definition: MeasureDefinition, reader: ExpressionReader) -> Callable[..., object] | None:
+    """Return the function at an import path. The path comes from the model, never from a client."""
+    module_name, _, names = definition.argument.partition(":")
+    try:
+        found: object = importlib.import_module(module_name)
+    except Exception as error:  # importing a module can raise any error
+        reason = f"it raised {type(error).__name__}: {error}"
+        if isinstance(error, ModuleNotFoundError):
+            reason = f"there is no module {error.name!r}"
+        reader.add(definition.path, "FUNCTION_MISSING", f"module {module_name!r} cannot be imported: {reason}.")
+        return None
+    for name in names.split("."):
+        inner = getattr(found, name, None)
+        if inner is None:
+            near = near_matches(name, [each for each in dir(found) if not each.startswith("_")])
+            text = f"module {module_name!r} has no {names!r}."
+            reader.add(definition.path, "FUNCTION_MISSING", text, near)
+            return None
+        found = inner
+    if not callable(found):
+        text = f"{definition.argument} is {type(found).__name__}, not a function."
+        reader.add(definition.path, "FUNCTION_MISSING", text)
+        return None
+    return found
+
+
+_numbers: WeakKeyDictionary[Callable[..., object], int] = WeakKeyDictionary()
+_next_number = itertools.count(1)
+
+
+def _digest(function: Callable[..., object]) -> str:
+    """Return a text that differs between functions with different results, so that cached answers are not reused.
+
+    It is a hash of the code. Closures, methods, callable objects and functions with defaults also depend on other
+    values, which have no general hash. They are distinguished by a number for each object.
+    """
+    # Later versions of this format depend on the number of references to the constants of the code.
+    code = marshal.dumps(getattr(function, "__code__", None), 2)
+    digest = blake2b(code, digest_size=8).hexdigest()
+    plain = isinstance(function, FunctionType) and not (
+        function.__closure__ or function.__defaults__ or function.__kwdefaults__
+    )
+    return digest if plain else f"{digest} {_number_of(function)}"
+
+
+def _number_of(function: Callable[..., object]) -> int:
+    number = next(_next_number)
+    try:
+        return _numbers.setdefault(function, number)
+    except TypeError:  # an object without a hash or weak references is a new function each time
+        return number

@@ -1,0 +1,172 @@
+"""Measures and levels that a query defines for itself, in the language of the model."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Callable, Collection, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import KW_ONLY, dataclass, field, replace
+from types import MappingProxyType
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import ModelProblem
+from app_framework.errors import ServiceUnavailableError, UserError, near_matches
+from app_framework.olap.builder.computed_levels import EXPRESSION, LevelComputer, with_computed
+from app_framework.olap.builder.cube_builder import ModelBuilder
+from app_framework.olap.errors import INVALID_QUERY, UNKNOWN_LEVEL, UNKNOWN_MEASURE, QueryProblem
+from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
+from app_framework.olap.model.cube_model import AggregateMeasure
+from app_framework.olap.model.language import LOOKUP, PYTHON
+from app_framework.olap.model.reader import MeasureReader
+from app_framework.recent import RecentValues
+
+if TYPE_CHECKING:
+    from app_framework.database import Database
+    from app_framework.olap.model.cube_model import CubeModel
+    from app_framework.olap.model.definition import MeasureDefinition
+    from app_framework.olap.query import CubeQuery
+
+MODELS_MAX = 100
+"""The number of models that are kept, each with the measures of other queries."""
+
+LONG_CHARS = 2_000
+"""The length from which definitions take too long to be read on the event loop."""
+_THREAD = ThreadPoolExecutor(1, thread_name_prefix="long-definitions")
+
+ONLY_IN_MODELS = {PYTHON: "runs Python code", LOOKUP: "reads a table beside the cube"}
+"""The kinds of measures that a query cannot define, with the reason."""
+
+GROWING = frozenset({
+    "lpad", "rpad", "format", "printf", "concat", "concat_ws", "||", "replace", "regexp_replace", "overlay",
+    "list_value", "to_base", "url_encode", "bin", "hex", "regexp_escape", "split", "str_split", "string_split",
+})  # fmt: skip
+"""Functions whose results can be much larger than their arguments, at least when they are nested.
+
+A short text could fill the memory with them.
+"""
+
+
+JOINING = frozenset({"||", "concat", "concat_ws", "split", "str_split", "string_split"})
+"""Functions that join or split texts. A defined level cannot use another one, so its own expression bounds its size."""
+
+
+@dataclass(eq=False, repr=False)
+class DefinedMeasures:
+    """Adds the measures that queries define to the model of one cube."""
+
+    model: CubeModel  # the model of the cube
+    database: Database  # knows the types of columns
+    # the aggregations that measures may use
+    aggregations: Aggregations = field(default_factory=lambda: AGGREGATIONS)
+    _: KW_ONLY
+    # For a query cube, the columns of each application. Without them, its nodes decide whether they have a column.
+    columns: Mapping[str, Collection[str] | None] | None = None
+    _models: RecentValues[str, tuple[CubeModel, tuple[QueryProblem, ...]]] = field(
+        default_factory=lambda: RecentValues(MODELS_MAX), init=False
+    )
+
+    def model_for(self, query: CubeQuery) -> tuple[CubeModel, tuple[QueryProblem, ...]]:
+        """Return the model with the measures of a query, and the mistakes in them. With mistakes, it has none of them.
+
+        Models are cached, because clients repeat their queries.
+        """
+        if not query.define:
+            return self.model, ()
+        levels = {name for name, body in query.definitions.items() if EXPRESSION in body}
+        filtered = sorted(levels & {name for filters in (query.where, *query.any) for name in filters})
+        zone = query.time_zone or ""
+        key = json.dumps([query.to_dict()["define"], filtered, zone], sort_keys=True, default=str)
+        if (known := self._models.get(key)) is not None:
+            return known
+        model, problems = self._extended(query.definitions, filtered, zone)
+        if problems:
+            refused = self.model, tuple(_query_problem(problem, self.model.unavailable) for problem in problems)
+            return self._models.keep(key, refused) if is_long(query.define) else refused
+        return self._models.keep(key, (model, ()))
+
+    def _extended(
+        self, measures: Mapping[str, Mapping[str, object]], filtered: Collection[str], time_zone: str
+    ) -> tuple[CubeModel, list[ModelProblem]]:
+        problems: list[ModelProblem] = []
+        reader = MeasureReader(problems, self.aggregations)
+        levels = {name: body for name, body in measures.items() if EXPRESSION in body}
+        read = [reader.measure(name, body, ("define", name)) for name, body in measures.items() if name not in levels]
+        known = {name.casefold(): name for name in (*self.model.measures, *self.model.level_names)}
+        for name in measures:
+            if same := known.get(name.casefold()):
+                text = f"cube {self.model.name!r} has {same!r} already; call this measure otherwise."
+                problems.append(ModelProblem(("define", name), "DUPLICATE_NAME", text))
+        problems += (problem for each in read if each and (problem := self._refused(each)) is not None)
+        if problems:
+            return self.model, problems
+        builder = ModelBuilder(self.database, self.aggregations, without=GROWING, time_zone=time_zone)
+        model = self.model
+        if levels:
+            computer = LevelComputer(model, self.database, GROWING - JOINING)
+            found = [computer.dimension(name, body, ("define", name)) for name, body in levels.items()]
+            if computer.problems:
+                return model, list(computer.problems)
+            model = with_computed(model, [each for each in found if each is not None], filtered)
+        model = builder.extended(model, [each for each in read if each is not None])
+        if self.columns is None or builder.problems:
+            return model, list(map(self._explained, builder.problems))
+        return self._over_applications(model, self.columns, [each for each in read if each is not None])
+
+    def _over_applications(
+        self,
+        model: CubeModel,
+        columns: Mapping[str, Collection[str] | None],
+        definitions: Sequence[MeasureDefinition],
+    ) -> tuple[CubeModel, list[ModelProblem]]:
+        """Return the model of a query cube with the applications that can aggregate the new measures."""
+        measures, problems = dict(model.measures), []
+        for definition in definitions:
+            measure = measures[definition.name]
+            if isinstance(measure, AggregateMeasure):
+                read = {name for _, name in measure.columns}
+                having = frozenset(name for name, known in columns.items() if known is None or read <= {*known})
+                measures[measure.name] = replace(measure, applications=having)
+                if not having:
+                    text = (
+                        "no application has all of these columns; define a measure for each, and a formula over them."
+                    )
+                    problems.append(ModelProblem(definition.path, "NOT_DISTRIBUTABLE", text))
+        return replace(model, measures=MappingProxyType(measures)), problems
+
+    def _explained(self, problem: ModelProblem) -> ModelProblem:
+        """Return a problem in the words of a query cube, whose own table has other names."""
+        if self.columns is None or problem.code != "UNKNOWN_COLUMN":
+            return problem
+        if problem.word in self.model.measures:
+            text = f"{problem.word!r} is a measure, not a column; `per` aggregates a measure."
+            return replace(problem, message=text, near=())
+        known = {name for columns in self.columns.values() for name in columns or ()}
+        text = f"no application has a column {problem.word!r} in the base table of its cube."
+        return replace(problem, message=text, near=near_matches(problem.word, known))
+
+    def _refused(self, measure: MeasureDefinition) -> ModelProblem | None:
+        """Return the reason why a query cannot define a measure, None if it can."""
+        if measure.kind not in ONLY_IN_MODELS:
+            return None
+        text = f"`{measure.kind}` {ONLY_IN_MODELS[measure.kind]}; only the model of the cube can have such a measure."
+        return ModelProblem(measure.path, "NOT_IN_QUERIES", text)
+
+
+def is_long(define: Mapping[str, object]) -> bool:
+    """Return whether the definitions of a query take long to read."""
+    return len(repr(define)) > LONG_CHARS
+
+
+async def read_ahead(define: Mapping[str, object], plan: Callable[[], object]) -> None:
+    """Plan a query with long definitions in a thread, so that the event loop finds their model in the cache."""
+    if is_long(define):
+        with suppress(UserError, ServiceUnavailableError):  # the caller gets it again when it plans
+            await asyncio.get_running_loop().run_in_executor(_THREAD, plan)
+
+
+def _query_problem(problem: ModelProblem, unavailable: Mapping[str, str]) -> QueryProblem:
+    """Return a problem of a model as one of the query, with the reason if it names something unavailable."""
+    code = problem.code if problem.code in (UNKNOWN_LEVEL, UNKNOWN_MEASURE) else INVALID_QUERY
+    return QueryProblem(code, problem.where, unavailable.get(problem.word, problem.message), problem.near)

@@ -1,0 +1,4 @@
+"""Continuous queries, which send a view first and then its changes.
+
+Start reading at `service.py`. `state.py` has its decisions as pure functions.
+"""

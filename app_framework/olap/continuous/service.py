@@ -1,0 +1,399 @@
+"""Continuous queries: they are answered immediately, and again whenever a commit changes the answer.
+
+queries = ContinuousQueries(manager)
+follow = queries.follow("till", CubeQuery(measures=["revenue"], levels=["item"]), inbox.append)
+inbox[0].cells                                  # a `AnswerMessage`; changes follow after `follow.delivered()`
+
+Followers of equal queries share one run. Everything here runs on one event loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import json
+import logging
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+
+from app_framework.background import BackgroundTasks
+from app_framework.database.commit_listener import CommitListener, CommitNews
+from app_framework.errors import ServiceUnavailableError, UserError
+from app_framework.olap.cellset import CellSet
+from app_framework.olap.continuous.state import (
+    Answered,
+    CellChanges,
+    Committed,
+    Delivered,
+    Effect,
+    Event,
+    Failed,
+    Paused,
+    Resumed,
+    RunQuery,
+    SendAnswer,
+    SetTimer,
+    Skip,
+    Subscribed,
+    TimerExpired,
+    Unsubscribed,
+    Untouched,
+    Watch,
+    changes_between,
+    settled,
+    step,
+)
+from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.manager import Manager
+from app_framework.olap.modeler import ModelChange
+from app_framework.olap.query import CubeQuery
+
+_logger = logging.getLogger("app_framework.olap.following")
+
+ABREAST = 4
+"""The number of queries that run at a time after a commit, because other clients use the same queue."""
+
+LISTEN_AGAIN_S = 0.5
+
+ROWS_FEW = 1_000
+"""Answers with fewer rows are compared on the event loop, because that is faster than using a thread."""
+
+PASSING = frozenset({"OVERLOADED", "TIMEOUT"})
+"""The codes of failures after which the same query may succeed."""
+
+
+@dataclass(frozen=True, slots=True)
+class FollowLimits:
+    """The limits of continuous queries."""
+
+    rows_max: int = 50_000  # the largest number of rows in the answer
+    pace_s: float = 0.1  # the shortest time between two runs of a query
+
+
+@dataclass(eq=False)
+class FollowedTooLargeError(UserError):
+    """Raised when an answer has too many rows for a continuous query."""
+
+    code = "TOO_LARGE"
+    limit: int  # the largest number of rows
+
+    def __str__(self) -> str:
+        return f"The answer to a continuous query has at most {self.limit:,} rows (`olap.follow.max-rows`). Filter it."
+
+
+@dataclass(frozen=True, slots=True, eq=False, weakref_slot=True)
+class AnswerMessage:
+    """A message to a follower with a new answer, its changes, or only a newer version."""
+
+    cells: CellSet  # the whole answer
+    version: int  # the version for which the answer is true
+    fresh: bool  # whether the follower replaces its answer by `cells`. Otherwise it applies `changes`.
+    changes: CellChanges | None = None  # the difference from the follower's answer; None if there is none
+
+    @property
+    def versions(self) -> dict[str, int]:
+        """The data version of each node for which the answer is true."""
+        several = len(self.cells.versions) > 1
+        return dict(self.cells.versions) if several else dict.fromkeys(self.cells.versions, self.version)
+
+
+@dataclass(frozen=True, slots=True)
+class FailureMessage:
+    """A message to a follower that there is no newer answer."""
+
+    error: Exception  # the reason
+    passing: bool  # whether the query is repeated automatically. Otherwise it is repeated after the next commit.
+
+
+Inbox = Callable[[AnswerMessage | FailureMessage], None]
+
+
+@dataclass(slots=True)
+class FollowCounts:
+    """Counters of runs, skipped runs and messages."""
+
+    asked: int = 0
+    skipped: int = 0
+    told: int = 0
+
+
+class Follow:
+    """One follower of a query. It receives the next message only after it has called `delivered` for the last one."""
+
+    def __init__(self, happened: Callable[[Event], None], name: str) -> None:
+        self._happened = happened
+        self.name = name
+
+    def delivered(self) -> None:
+        """Report that the last message was sent, so that the next one may follow."""
+        self._happened(Delivered(self.name))
+
+    def pause(self) -> None:
+        """Receive no messages until `resume`."""
+        self._happened(Paused(self.name))
+
+    def resume(self) -> None:
+        """Receive messages again, beginning with the changes since `pause`."""
+        self._happened(Resumed(self.name))
+
+    def stop(self) -> None:
+        """Stop following the query."""
+        self._happened(Unsubscribed(self.name))
+
+    def __repr__(self) -> str:
+        return f"<Follow {self.name}>"
+
+
+@dataclass(slots=True, eq=False)
+class _FollowedQuery:
+    """A query with followers, and its running tasks."""
+
+    cube: str
+    query: CubeQuery
+    manager: Manager  # answers it as its followers may see the cube
+    key: str
+    watch: Watch
+    inboxes: dict[str, Inbox] = field(default_factory=dict)
+    tasks: BackgroundTasks = field(default_factory=lambda: BackgroundTasks("a continuous query"))
+    alarm: asyncio.TimerHandle | None = None
+    messages: list[tuple[SendAnswer, asyncio.Task[AnswerMessage]]] = field(default_factory=list)
+
+    def cancel(self) -> None:
+        """Cancel the timer and the tasks of the query."""
+        if self.alarm is not None:
+            self.alarm.cancel()
+        self.tasks.cancel()
+
+
+@dataclass(slots=True, eq=False)
+class _Source:
+    """A cube whose queries have followers, and the listener for its commits."""
+
+    listener: CommitListener
+    task: asyncio.Task[None]
+    queries: dict[str, _FollowedQuery] = field(default_factory=dict)
+
+
+class ContinuousQueries:
+    """The continuous queries of a node.
+
+    Args:
+        manager: answers the queries.
+        limits: the limits of each query.
+
+    Attributes:
+        counts: counters of what was done so far.
+    """
+
+    def __init__(self, manager: Manager, limits: FollowLimits | None = None) -> None:
+        self.limits = limits or FollowLimits()
+        self.counts = FollowCounts()
+        self._manager = manager
+        self._sources: dict[str, _Source] = {}
+        self._names = map(str, itertools.count(1))
+        self._slots = asyncio.Semaphore(ABREAST)
+        self._loop: asyncio.AbstractEventLoop | None = None
+
+    @property
+    def questions(self) -> int:
+        """The number of different queries with followers."""
+        return sum(len(source.queries) for source in self._sources.values())
+
+    def check(
+        self, cube: str, query: CubeQuery, known: Iterable[QueryProblem] = (), manager: Manager | None = None
+    ) -> tuple[QueryProblem, ...]:
+        """Return every mistake in a continuous query, including those in `known`. See `follow`."""
+        problems = (manager or self._manager).cube(cube).check(replace(query, version=None), tuple(known))
+        if query.version is None:
+            return problems
+        text = "a continuous query always reads the newest version; leave `version` out."
+        return (*problems, QueryProblem(INVALID_QUERY, "version", text))
+
+    def follow(self, cube: str, query: CubeQuery, inbox: Inbox, manager: Manager | None = None) -> Follow:
+        """Follow a query.
+
+        Args:
+            cube: the name of the cube.
+            query: the query.
+            inbox: called on this event loop, first with the whole answer and later with changes.
+            manager: answers the query as a user may see the cube; by default, the manager of these queries.
+
+        Raises:
+            UnknownCubeError: there is no such cube.
+            QueryError: the query has mistakes; the error has all of them.
+        """
+        manager = manager or self._manager
+        if problems := self.check(cube, query, manager=manager):
+            raise QueryError.of(problems)
+        followed = self._followed_query(cube, query, manager)
+        follow = Follow(lambda event: self._happened(followed, event), next(self._names))
+        followed.inboxes[follow.name] = inbox
+        self._happened(followed, Subscribed(follow.name))
+        return follow
+
+    async def close(self) -> None:
+        """Stop all queries. Followers receive no more messages."""
+        sources, self._sources = list(self._sources.values()), {}
+        for source in sources:
+            source.listener.close()
+        queries = [followed for source in sources for followed in source.queries.values()]
+        for followed in queries:
+            followed.watch = Watch()  # without followers, later calls of a `Follow` have no effect
+            followed.cancel()
+        ends = [*(source.task for source in sources), *(followed.tasks.stop() for followed in queries)]
+        await asyncio.gather(*ends, return_exceptions=True)
+
+    def _followed_query(self, cube: str, query: CubeQuery, manager: Manager) -> _FollowedQuery:
+        if self._loop is None:
+            self._loop = asyncio.get_running_loop()
+            self._manager.listen(self._model_changed)
+        source = self._sources.get(cube)
+        if source is None:
+            listener = self._manager.cube(cube).listen()
+            source = self._sources[cube] = _Source(listener, asyncio.create_task(self._listen(cube, listener)))
+        # Users with the same rights have the same manager, which exists as long as it is followed.
+        key = f"{id(manager)} {json.dumps(query.to_dict(), sort_keys=True, default=repr)}"
+        if key not in source.queries:
+            source.queries[key] = _FollowedQuery(cube, query, manager, key, Watch(pace_s=self.limits.pace_s))
+        return source.queries[key]
+
+    async def _listen(self, cube: str, listener: CommitListener) -> None:
+        while True:
+            while news := await listener.wait():
+                by_branch = {each.branch: each for each in news}
+                source = self._sources.get(cube)
+                for followed in tuple(source.queries.values()) if source else ():
+                    if (commits := by_branch.get(followed.query.branch)) is not None:
+                        self._happened(followed, Committed(commits))
+            source = self._sources.get(cube)
+            if source is None or source.listener is not listener:
+                return
+            # A cube over several nodes was stopped. Its followers are informed, and continue when it is started again.
+            self._run_again((cube,))
+            again = await self._listen_again(cube, source)
+            if again is None:
+                return
+            listener = source.listener = again
+            self._run_again((cube,))
+
+    async def _listen_again(self, cube: str, source: _Source) -> CommitListener | None:
+        """Return a new listener as soon as the cube provides one, None if the cube has no more followers."""
+        while self._sources.get(cube) is source:
+            with suppress(ServiceUnavailableError, UserError):
+                return self._manager.cube(cube).listen()
+            await asyncio.sleep(LISTEN_AGAIN_S)
+        return None
+
+    def _model_changed(self, change: ModelChange) -> None:
+        """Run the queries of changed cubes again. This is called in the thread that changed the model."""
+        assert self._loop is not None
+        with suppress(RuntimeError):  # the loop is closed, so it has no followers
+            self._loop.call_soon_threadsafe(self._run_again, (*change.added, *change.changed, *change.removed))
+
+    def _run_again(self, cubes: Iterable[str]) -> None:
+        for name in cubes:
+            source = self._sources.get(name)
+            for followed in tuple(source.queries.values()) if source else ():
+                self._happened(followed, Committed(CommitNews(followed.query.branch, followed.watch.version, None)))
+
+    def _happened(self, followed: _FollowedQuery, event: Event) -> None:
+        followed.watch, effects = step(followed.watch, event, asyncio.get_running_loop().time())
+        for effect in effects:
+            self._do(followed, effect)
+        if isinstance(event, Unsubscribed):
+            followed.inboxes.pop(event.follower, None)
+            if not followed.watch.followers:
+                self._forget(followed)
+
+    def _do(self, followed: _FollowedQuery, effect: Effect) -> None:
+        if isinstance(effect, RunQuery):
+            followed.tasks.start(self._run(followed, effect), "answer")
+        elif isinstance(effect, SetTimer):
+            if followed.alarm is not None:
+                followed.alarm.cancel()
+            loop = asyncio.get_running_loop()
+            followed.alarm = loop.call_at(effect.at_s, lambda: self._happened(followed, TimerExpired()))
+        elif isinstance(effect, Skip):
+            self.counts.skipped += 1
+        elif isinstance(effect, SendAnswer):
+            followed.tasks.start(self._send(followed, effect), "message")
+        else:
+            self._deliver(followed, effect.follower, FailureMessage(effect.error, effect.passing))
+
+    def _forget(self, followed: _FollowedQuery) -> None:
+        """Stop the tasks of a query without followers, and close the listener of its cube after the last query."""
+        followed.cancel()
+        source = self._sources.get(followed.cube)
+        if source is None or source.queries.get(followed.key) is not followed:
+            return
+        del source.queries[followed.key]
+        if not source.queries:
+            del self._sources[followed.cube]
+            source.listener.close()
+
+    async def _run(self, followed: _FollowedQuery, effect: RunQuery) -> None:
+        try:
+            async with self._slots:
+                event: Event = await self._answer(followed, effect)
+        except Exception as error:
+            passing = isinstance(error, ServiceUnavailableError) or getattr(error, "code", "") in PASSING
+            if not passing and not isinstance(error, UserError):
+                _logger.exception("a continuous query of cube %r failed", followed.cube)
+            event = Failed(error, passing)
+        self._happened(followed, event)
+
+    async def _answer(self, followed: _FollowedQuery, effect: RunQuery) -> Answered | Untouched:
+        cube, query = followed.manager.cube(followed.cube), followed.query
+        if effect.since is not None and effect.tables is not None:
+            version = await cube.untouched(query, effect.since, effect.tables)
+            if version is not None:
+                return Untouched(version)
+        self.counts.asked += 1
+        most = self.limits.rows_max
+        bounded = query if query.limit is not None and query.limit <= most else replace(query, limit=most + 1)
+        cells = await cube.query(bounded)
+        if len(cells) > most:
+            raise FollowedTooLargeError(most)
+        tables, version = cube.tables(query), max(cells.versions.values(), default=0)
+        if followed.watch.answer is not None:
+            latest = cells
+            cells = await asyncio.to_thread(settled, followed.watch.answer, latest)
+            # If the rows are the same, this is the previous answer.
+            cells.versions, cells.left_out = latest.versions, latest.left_out
+        return Answered(cells, version, tables)
+
+    async def _send(self, followed: _FollowedQuery, effect: SendAnswer) -> None:
+        self._deliver(followed, effect.follower, await asyncio.shield(self._message(followed, effect)))
+
+    def _message(self, followed: _FollowedQuery, effect: SendAnswer) -> asyncio.Task[AnswerMessage]:
+        """Find the difference once for all followers that have the same answer."""
+        followed.messages = [(known, task) for known, task in followed.messages if known.after is effect.after]
+        for known, task in followed.messages:
+            if known.before is effect.before and known.version == effect.version:
+                return task
+        task = asyncio.create_task(_message_of(effect))
+        followed.messages.append((effect, task))
+        return task
+
+    def _deliver(self, followed: _FollowedQuery, follower: str, message: AnswerMessage | FailureMessage) -> None:
+        inbox = followed.inboxes.get(follower)
+        if inbox is not None:
+            self.counts.told += 1
+            inbox(message)
+
+    def __repr__(self) -> str:
+        return f"<ContinuousQueries {self.questions} queries of {len(self._sources)} cubes>"
+
+
+async def _message_of(effect: SendAnswer) -> AnswerMessage:
+    """Find the difference between two answers. If most rows differ, send the whole answer."""
+    if effect.before is effect.after:
+        return AnswerMessage(effect.after, effect.version, fresh=False)
+    if effect.before is None:
+        return AnswerMessage(effect.after, effect.version, fresh=True)
+    if len(effect.after) < ROWS_FEW:
+        changes = changes_between(effect.before, effect.after)
+    else:
+        changes = await asyncio.to_thread(changes_between, effect.before, effect.after)
+    return AnswerMessage(effect.after, effect.version, fresh=changes is None, changes=changes)

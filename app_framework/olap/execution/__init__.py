@@ -1,0 +1,4 @@
+"""Moves rows in and out of a cube: streamed answers, drillthroughs, Arrow, deletions and external engines.
+
+Start reading at `cellstream.py`.
+"""

@@ -1,0 +1,413 @@
+"""Answers as Arrow. pyarrow is imported inside functions, so it is loaded with the first Arrow answer."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import IO, TYPE_CHECKING, cast
+from zoneinfo import ZoneInfo
+
+from app_framework.database.datatype import DataType
+from app_framework.database.rows import ArrowBatch, ArrowStream, ArrowTable, Row
+from app_framework.olap.cellset import CellColumn, CellSet, shown_in, value_text
+from app_framework.olap.execution.cellstream import CellStream
+from app_framework.olap.execution.drillthrough import RowSet, RowSetColumn
+from app_framework.olap.execution.unpacked_size import (
+    BATCH_ROWS_MAX,
+    UnpackedLimit,
+    UnpackedSize,
+    batch_rows,
+    check_chunks,
+    check_messages,
+    repeated_texts,
+)
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+GROUPING = "grouping"
+FILE_MAGIC = b"ARROW1"
+STREAM_IN_FILE = 8
+"""The offset in an Arrow file at which its stream begins."""
+
+
+class ArrowCellSet(CellSet):
+    """An answer received as Arrow, converted to Python values only when they are read."""
+
+    def __init__(
+        self,
+        cube: str,
+        columns: Sequence[CellColumn],
+        table: ArrowTable,
+        *,
+        grouped: bool,
+        versions: Mapping[str, int],
+        elapsed_ms: float,
+    ) -> None:
+        import pyarrow as pa
+
+        super().__init__(cube, columns, rows=[], versions=versions, elapsed_ms=elapsed_ms)
+        self._rows = None
+        schema = _schema(columns)
+        self.table = pa.table(_arrays(cast("pa.Table", table), schema, grouped), schema=schema)
+
+    @property
+    def data(self) -> Sequence[list[object]]:
+        """The cells by column."""
+        if self._data is None:
+            self._data = [_python_values(self.table.column(i)) for i in range(len(self.columns))]
+        return self._data
+
+    @property
+    def grouping(self) -> list[int]:
+        """For each row, a number with bit i set if level i is rolled up."""
+        if self._grouping is None:
+            self._grouping = cast("list[int]", self.table.column(GROUPING).to_pylist())
+        return self._grouping
+
+    def __len__(self) -> int:
+        return int(self.table.num_rows)
+
+
+def _python_values(column: pa.ChunkedArray) -> list[object]:
+    import pyarrow as pa
+
+    zone = column.type.tz if pa.types.is_timestamp(column.type) else None
+    if zone in (None, "UTC"):
+        return cast("list[object]", column.to_pylist())
+    shown = ZoneInfo(zone)
+    return [shown_in(shown, value) for value in column.cast(pa.timestamp("us", "UTC")).to_pylist()]
+
+
+def to_table(cell_set: CellSet) -> pa.Table:
+    """Return an answer as a table with its columns and ``grouping``. Cube, versions and partial are metadata."""
+    import pyarrow as pa
+
+    if isinstance(cell_set, ArrowCellSet):
+        return cell_set.table.replace_schema_metadata(_metadata(cell_set))
+    schema = _schema(cell_set.columns).with_metadata(_metadata(cell_set))
+    columns = [*cell_set.data, cell_set.grouping]
+    return pa.table(
+        [pa.array(values, field.type) for values, field in zip(columns, schema, strict=True)], schema=schema
+    )
+
+
+def read_ipc(file: IO[bytes], limit: UnpackedLimit | None = None) -> ArrowStream:
+    """Return the rows of an Arrow stream or of an Arrow file, read while they are used.
+
+    Args:
+        file: the stream or file.
+        limit: the largest size that its rows may have.
+
+    Raises:
+        ValueError: the file has neither format, or its rows are too large.
+    """
+    import pyarrow as pa
+
+    is_file = file.read(len(FILE_MAGIC)) == FILE_MAGIC
+    try:
+        if limit is not None:
+            file.seek(STREAM_IN_FILE if is_file else 0)
+            check_messages(file, limit)
+        file.seek(0)
+        if not is_file:
+            stream = pa.ipc.open_stream(file)
+            return _checked(stream.schema, stream, limit)
+        reader = pa.ipc.open_file(file)
+    except (pa.ArrowException, OSError) as error:
+        raise ValueError(str(error)) from error
+    return _checked(reader.schema, (reader.get_batch(place) for place in range(reader.num_record_batches)), limit)
+
+
+def read_parquet(file: IO[bytes], limit: UnpackedLimit | None = None) -> ArrowStream:
+    """Return the rows of a Parquet file, read while they are used.
+
+    Args:
+        file: the file.
+        limit: the largest size that its rows may have.
+
+    Raises:
+        ValueError: the file is not Parquet, or its rows are too large.
+    """
+    import pyarrow as pa
+    import pyarrow.parquet as pq
+
+    try:
+        parquet = pq.ParquetFile(file)
+        if limit is None:
+            return _checked(parquet.schema_arrow, parquet.iter_batches(BATCH_ROWS_MAX), None)
+        check_chunks(parquet, limit)
+        rows = batch_rows(parquet, limit)
+        parquet = pq.ParquetFile(file, read_dictionary=repeated_texts(parquet))
+        return _checked(parquet.schema_arrow, parquet.iter_batches(rows), limit)
+    except (pa.ArrowException, OSError) as error:
+        raise ValueError(str(error)) from error
+
+
+def _checked(schema: pa.Schema, batches: Iterable[pa.RecordBatch], limit: UnpackedLimit | None) -> ArrowStream:
+    """Return batches after checking their offsets, texts and sizes, because clients sent them."""
+    import pyarrow as pa
+
+    size = UnpackedSize(limit)
+
+    def valid() -> Iterator[pa.RecordBatch]:
+        for batch in batches:
+            if limit is not None:
+                batch.validate()
+                size.add_batch(batch)
+            batch.validate(full=True)
+            yield batch
+
+    return cast("ArrowStream", pa.RecordBatchReader.from_batches(schema, valid()))
+
+
+def cell_pieces(cells: CellStream) -> Iterator[bytes]:
+    """Yield the bytes of an Arrow IPC stream while the rows are still being read."""
+    import pyarrow as pa
+
+    schema = _schema(cells.columns).with_metadata(_metadata(cells))
+    batches = (cast("pa.RecordBatch", batch) for batch in cells)
+    return _ipc_pieces(
+        schema, (pa.record_batch(_arrays(batch, schema, cells.grouped), schema=schema) for batch in batches)
+    )
+
+
+class FunctionResultError(ValueError):
+    """Raised when a Python function returns something that is not a column of its measure."""
+
+
+def apply_function(cells: ArrowTable, function: Callable[..., object], kind: DataType) -> ArrowStream:
+    """Return the results of a function over columns, as the columns ``row`` and ``value``.
+
+    The function is called once for the cells of each grouping, so that totals are not mixed with the cells they add up.
+
+    Args:
+        cells: the row number and the grouping of each cell, followed by the arguments of the function.
+        function: receives a `pyarrow.Array` for each argument and returns another one of the same length.
+        kind: the type of its results.
+
+    Raises:
+        FunctionResultError: the function returned anything else.
+    """
+    import pyarrow as pa
+    import pyarrow.compute as pc
+
+    table, wanted = cast("pa.Table", cells), arrow_type(kind.name)
+    pieces = [pa.table({"row": pa.array([], pa.int64()), "value": pa.array([], wanted)})]
+    for grouping in pc.unique(table.column(1)):
+        part = table.filter(pc.equal(table.column(1), grouping))
+        results = function(*(column.combine_chunks() for column in part.columns[2:]))
+        pieces.append(pa.table({"row": part.column(0), "value": _result(results, part.num_rows, wanted)}))
+    return cast("ArrowStream", pa.concat_tables(pieces))
+
+
+def _result(results: object, count: int, wanted: pa.DataType) -> pa.Array:
+    import pyarrow as pa
+
+    if isinstance(results, pa.ChunkedArray):
+        results = results.combine_chunks()
+    if isinstance(results, str | bytes | Mapping) or not hasattr(results, "__len__"):
+        raise FunctionResultError(f"returned {type(results).__name__}, not an array of {count} results")
+    try:
+        array = results if isinstance(results, pa.Array) else pa.array(results)
+        if len(array) != count:
+            raise FunctionResultError(f"returned {len(array)} results for {count} cells")
+        if _value_kind(array.type) not in ("null", _value_kind(wanted)):
+            raise FunctionResultError(f"returned {array.type}, not {wanted}")
+        return array.cast(wanted)
+    except (pa.ArrowException, TypeError, OverflowError) as error:
+        raise FunctionResultError(f"returned what is not {wanted}: {str(error).partition(chr(10))[0]}") from error
+
+
+def _value_kind(kind: pa.DataType) -> str:
+    """Return the kind of the values of a type. Casts must not turn text into numbers, or numbers into text."""
+    import pyarrow as pa
+
+    if pa.types.is_dictionary(kind):
+        return _value_kind(kind.value_type)
+    if pa.types.is_list(kind) or pa.types.is_large_list(kind) or pa.types.is_fixed_size_list(kind):
+        return f"list of {_value_kind(kind.value_type)}"
+    if pa.types.is_integer(kind) or pa.types.is_floating(kind) or pa.types.is_decimal(kind):
+        return "number"
+    if pa.types.is_string(kind) or pa.types.is_large_string(kind) or pa.types.is_string_view(kind):
+        return "text"
+    return "date" if pa.types.is_date(kind) else "time" if pa.types.is_timestamp(kind) else str(kind)
+
+
+def row_pieces(rows: RowSet) -> Iterator[bytes]:
+    """Yield the rows of a cell as an Arrow IPC stream, one batch at a time. The metadata has cube and versions."""
+    import pyarrow as pa
+
+    fields = [pa.field(column.name, arrow_type(column.type)) for column in rows.columns]
+    types = [column.type for column in rows.columns]
+    metadata = {"cube": rows.cube, "versions": json.dumps(rows.versions), "count": str(rows.count)}
+    metadata["types"] = json.dumps(types)
+    schema = pa.schema(fields, metadata=metadata)
+    yield from _ipc_pieces(schema, (_cast(batch, schema) for batch in rows.record_batches()))
+
+
+class ArrowRows:
+    """Rows of cells that another node sent as Arrow, as the input of a `RowSet`.
+
+    Args:
+        columns: the columns of the rows.
+        count: the number of rows that the cells count.
+        versions: the data version of each node that sent rows.
+        table: the rows.
+    """
+
+    def __init__(
+        self, columns: Sequence[RowSetColumn], count: int, versions: Mapping[str, int], table: pa.Table
+    ) -> None:
+        self.columns = tuple(columns)
+        self.count = count
+        self.versions = dict(versions)
+        self._table = table
+
+    @staticmethod
+    def read(data: bytes) -> ArrowRows:
+        """Return the rows that `row_pieces` wrote.
+
+        Raises:
+            ValueError: `data` is not such a stream.
+        """
+        import pyarrow as pa
+
+        try:
+            with pa.ipc.open_stream(pa.py_buffer(data)) as reader:
+                table = reader.read_all()
+            table.validate(full=True)
+            metadata = {key.decode(): value.decode() for key, value in (table.schema.metadata or {}).items()}
+            types, versions = json.loads(metadata["types"]), json.loads(metadata["versions"])
+            columns = [RowSetColumn(name, str(kind)) for name, kind in zip(table.column_names, types, strict=True)]
+            return ArrowRows(columns, int(metadata["count"]), versions, table.replace_schema_metadata(None))
+        except (pa.ArrowException, OSError, KeyError) as error:
+            raise ValueError(str(error)) from error
+
+    @staticmethod
+    def together(parts: Sequence[ArrowRows], limit: int | None) -> ArrowRows:
+        """Return the rows of several parts with the same columns, one part after the other, at most `limit` rows."""
+        import pyarrow as pa
+
+        columns = parts[0].columns if parts else ()
+        table = pa.concat_tables([part._table for part in parts]) if parts else pa.table({})
+        return ArrowRows(columns, sum(part.count for part in parts), {}, table.slice(0, limit))
+
+    def rows(self, sql: str, parameters: Sequence[object] = ()) -> Iterator[list[Row]]:
+        """Yield the rows in batches. No statement is run."""
+        for batch in self._table.to_batches(max_chunksize=BATCH_ROWS_MAX):
+            yield list(zip(*(column.to_pylist() for column in batch.columns), strict=True))
+
+    def arrow(self, sql: str, parameters: Sequence[object], batch_rows: int) -> Iterator[ArrowBatch]:
+        """Yield the rows in batches of Arrow. No statement is run."""
+        return iter(cast("list[ArrowBatch]", self._table.to_batches(max_chunksize=batch_rows)))
+
+    def close(self) -> None:
+        """Do nothing, because no resource is held."""
+
+    def __len__(self) -> int:
+        return int(self._table.num_rows)
+
+    def __repr__(self) -> str:
+        return f"<ArrowRows {len(self):,} rows, {len(self.columns)} columns>"
+
+
+def cell_stream(cells: CellSet) -> CellStream:
+    """Return a complete answer in batches."""
+    stream = CellStream(
+        cells.cube,
+        cells.columns,
+        iter(to_table(cells).to_batches(max_chunksize=BATCH_ROWS_MAX)),
+        lambda: None,
+        grouped=True,
+        versions=cells.versions,
+        partial=cells.partial,
+        missing=cells.missing,
+        elapsed_ms=cells.elapsed_ms,
+    )
+    stream.left_out = cells.left_out
+    return stream
+
+
+def _schema(columns: Sequence[CellColumn]) -> pa.Schema:
+    import pyarrow as pa
+
+    fields = [pa.field(column.name, arrow_type(column.type)) for column in columns]
+    return pa.schema([*fields, pa.field(GROUPING, pa.int64())])
+
+
+def _metadata(cells: CellSet | CellStream) -> dict[str, str]:
+    metadata = {"cube": cells.cube, "versions": json.dumps(cells.versions), "partial": json.dumps(cells.partial)}
+    if cells.partial:
+        metadata["missing"] = json.dumps(cells.missing, default=value_text)
+    if cells.left_out:
+        metadata["leftOut"] = json.dumps(cells.left_out)
+    return metadata
+
+
+def _arrays(cells: pa.Table | pa.RecordBatch, schema: pa.Schema, grouped: bool) -> list[pa.Array]:
+    """Return the engine's columns in the types of the answer. The grouping bits are zero if there are no totals."""
+    import pyarrow as pa
+
+    places = range(len(schema) - 1)
+    bits = cells.column(len(places)) if grouped else pa.nulls(cells.num_rows, pa.int64()).fill_null(0)
+    return [*(cells.column(i).cast(schema.field(i).type) for i in places), bits.cast(pa.int64())]
+
+
+def _cast(batch: object, schema: pa.Schema) -> pa.RecordBatch:
+    """Return a batch of the engine in the types of the answer."""
+    import pyarrow as pa
+
+    cells = cast("pa.RecordBatch", batch)
+    return pa.record_batch([cells.column(i).cast(field.type) for i, field in enumerate(schema)], schema=schema)
+
+
+def _ipc_pieces(schema: pa.Schema, batches: Iterable[pa.RecordBatch]) -> Iterator[bytes]:
+    """Yield the bytes of an IPC stream as soon as they are known: the schema, each batch, the end."""
+    import pyarrow as pa
+
+    sink = _Sink()
+    with pa.ipc.new_stream(sink, schema) as writer:
+        yield sink.take()
+        for batch in batches:
+            writer.write_batch(batch)
+            yield sink.take()
+    yield sink.take()
+
+
+class _Sink:
+    """A write-only file in memory. `take` returns its content and empties it."""
+
+    closed = False
+
+    def __init__(self) -> None:
+        self._pieces: list[bytes] = []
+
+    def write(self, data: bytes) -> int:
+        self._pieces.append(bytes(data))
+        return len(data)
+
+    def flush(self) -> None:
+        """Do nothing, because nothing is buffered."""
+
+    def take(self) -> bytes:
+        taken = b"".join(self._pieces)
+        self._pieces.clear()
+        return taken
+
+
+def arrow_type(name: str) -> pa.DataType:
+    """Return Arrow's type for the name of a type in answers."""
+    import pyarrow as pa
+
+    kind = DataType.parse(name)
+    if kind.family == "array":
+        return pa.list_(arrow_type(kind.element.name))
+    if kind.family == "decimal":
+        return pa.decimal128(kind.width, kind.scale)
+    if kind.family == "zoned":
+        return pa.timestamp("us", kind.name.partition("[")[2].rstrip("]"))
+    return pa.type_for_alias(_ALIASES.get(kind.name, kind.name))
+
+
+_ALIASES = {"boolean": "bool", "date": "date32", "time": "time64[us]", "timestamp": "timestamp[us]", "uuid": "string"}

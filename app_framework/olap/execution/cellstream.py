@@ -1,0 +1,97 @@
+"""Answers as Arrow whose first rows can be read while the engine still computes the others."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import chain, islice
+
+from app_framework.database.rows import ArrowBatch
+from app_framework.database.stream import RowStream
+from app_framework.olap.cellset import CellColumn
+from app_framework.olap.errors import TooLargeError
+from app_framework.olap.planner.plan import QueryPlan
+from app_framework.olap.planner.statement import write_sql
+
+BATCH_ROWS = 65_536
+
+
+class CellStream:
+    """The answer to a `CubeQuery` in batches of Arrow. Read it once, or close it.
+
+    Args:
+        cube: the name of the cube.
+        columns: the columns of the answer.
+        batches: the engine's batches in its own types, with the columns and, if there are totals, the grouping bits.
+        close: releases the rows that were not read.
+        grouped: whether there are grouping bits.
+        versions: the data version that each node answered from.
+        partial: whether some data is missing.
+        missing: the parts that a partial answer lacks.
+        elapsed_ms: the time until the first rows were available.
+
+    Attributes:
+        complete: whether the engine has returned everything, because the answer is small.
+        left_out: see `CellSet`.
+        rows_read: the number of rows that were read so far.
+    """
+
+    def __init__(
+        self,
+        cube: str,
+        columns: Sequence[CellColumn],
+        batches: Iterator[ArrowBatch],
+        close: Callable[[], None],
+        *,
+        grouped: bool,
+        versions: Mapping[str, int],
+        partial: bool = False,
+        missing: Sequence[Mapping[str, object]] = (),
+        elapsed_ms: float = 0.0,
+    ) -> None:
+        begun = list(islice(batches, 2))
+        self.cube = cube
+        self.columns = tuple(columns)
+        self.complete = len(begun) < 2
+        self.grouped = grouped
+        self.versions = dict(versions)
+        self.partial = partial
+        self.missing = tuple(missing)
+        self.elapsed_ms = elapsed_ms
+        self.left_out: Mapping[str, int] = {}
+        self.close = close
+        self.rows_read = 0
+        self._batches = chain(begun, batches)
+
+    def __iter__(self) -> Iterator[ArrowBatch]:
+        for batch in self._batches:
+            self.rows_read += batch.num_rows
+            yield batch
+
+    def __repr__(self) -> str:
+        return f"<CellStream of cube {self.cube!r}, {len(self.columns)} columns>"
+
+
+def read_batches(plan: QueryPlan, stream: RowStream, rows_max: int) -> Iterator[ArrowBatch]:
+    """Yield the batches of an answer.
+
+    The engine counts the cells when it sorts them, so an answer that is too large is refused before its first batch.
+
+    Raises:
+        TooLargeError: raised before the first batch.
+    """
+    statement = write_sql(plan, rows_max, counted=True)
+    for position, batch in enumerate(stream.arrow(statement.text, statement.parameters, BATCH_ROWS)):
+        if position == 0 and _rows(plan, batch) > rows_max:
+            raise TooLargeError(rows_max)
+        yield batch
+
+
+def _rows(plan: QueryPlan, batch: ArrowBatch) -> int:
+    """Return the number of rows of the whole answer, from the count that each row contains."""
+    if not batch.num_rows:
+        return 0
+    cells = int(str(batch.column(batch.num_columns - 1)[0]))
+    if not plan.bounded or plan.totals != "none":
+        return cells
+    left = max(0, cells - plan.offset)
+    return left if plan.limit is None else min(left, plan.limit)

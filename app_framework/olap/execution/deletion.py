@@ -1,0 +1,95 @@
+"""Deletion of rows selected by filters on the columns of one table, written as in the `where` of a query."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from app_framework.database import Condition, Delete
+from app_framework.database.expression import Expression
+from app_framework.database.schema import Column, TableSchema
+from app_framework.database.sql import quote
+from app_framework.errors import near_matches
+from app_framework.olap.errors import INVALID_QUERY, INVALID_REQUEST, ProblemList, QueryError, QueryProblem
+from app_framework.olap.model.dimension import JoinTree, Level, Predicate
+from app_framework.olap.planner.cells import BaseRows, ConditionWriter
+from app_framework.olap.query import (
+    ENTRIES_MAX,
+    AtPath,
+    Between,
+    Filter,
+    FilterShapeError,
+    In,
+    MemberError,
+    NotIn,
+    StartsWith,
+    parse_member,
+    read_filter,
+)
+
+
+def delete_where(table: TableSchema, where: Mapping[str, object]) -> Delete:
+    """Return the change that deletes the rows that pass all filters. Without filters, it deletes all rows.
+
+    Args:
+        table: the table, from `Database.tables`.
+        where: the filter of each column, written as in a `CubeQuery`.
+
+    Raises:
+        QueryError: a column does not exist, or a filter does not fit it. The error has every problem.
+    """
+    if len(where) > ENTRIES_MAX:
+        text = f"`where` has at most {ENTRIES_MAX:,} entries."
+        raise QueryError.of([QueryProblem(INVALID_QUERY, "where", text)])
+    problems = ProblemList()
+    writer = ConditionWriter(BaseRows(JoinTree(table, {table.name: table}, ())))
+    parts: list[str] = []
+    for name, body in where.items():
+        predicate = _predicate(table, str(name), body, problems)
+        if predicate is not None:
+            parts.append(writer.write(predicate))
+    if problems:
+        raise QueryError.of(problems)
+    return Delete(table.name, Condition(" AND ".join(parts) or "true", tuple(writer.parameters)))
+
+
+def _predicate(table: TableSchema, name: str, body: object, problems: list[QueryProblem]) -> Predicate | None:
+    field, column = f"where.{name}", table.columns.get(name)
+    try:
+        filter_ = read_filter(body)
+    except FilterShapeError as error:
+        problems.append(QueryProblem(INVALID_REQUEST, field + error.within, str(error), error.near))
+        return None
+    if column is None:
+        text = f"table {table.name!r} has no column {name!r}."
+        problems.append(QueryProblem(INVALID_QUERY, field, text, near_matches(name, table.columns)))
+        return None
+    try:
+        return Predicate(_level(table, column), _typed(filter_, column))
+    except (MemberError, FilterShapeError) as error:
+        problems.append(QueryProblem(INVALID_QUERY, field, f"{str(error).rstrip('.')}."))
+        return None
+
+
+def _typed(filter_: Filter, column: Column) -> In | NotIn | Between | StartsWith:
+    """Return the filter with members converted to the type of the column."""
+    if isinstance(filter_, AtPath):
+        raise FilterShapeError("a path filters a hierarchy; a column has none")
+    if isinstance(filter_, StartsWith):
+        if column.type.family != "text":
+            raise FilterShapeError(f"column {column.name!r} is {column.type.name}, not text")
+        return filter_
+    if isinstance(filter_, Between):
+        return replace(filter_, low=_member(filter_.low, column), high=_member(filter_.high, column))
+    return type(filter_)(tuple(_member(member, column) for member in filter_.members))
+
+
+def _member(value: object, column: Column) -> object:
+    return None if value is None else parse_member(value, column.type)
+
+
+def _level(table: TableSchema, column: Column) -> Level:
+    """Return a column of the table as a level, because conditions are written over levels."""
+    sql = f"{quote(table.name)}.{quote(column.name)}"
+    expression = Expression(column.name, sql, sql, frozenset())
+    return Level(column.name, table.name, table.name, 0, column.type, sql, frozenset(), expression)

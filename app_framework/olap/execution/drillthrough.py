@@ -1,0 +1,428 @@
+"""Drillthroughs: requests for the rows that one cell counts, their plan, and their answer.
+
+>>> Drillthrough({"year": 1993}, columns=["price"], limit=10).to_dict()
+{'coordinates': {'year': 1993}, 'columns': ['price'], 'limit': 10}
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import Future
+from dataclasses import dataclass, field, replace
+from itertools import islice
+from types import TracebackType
+from typing import TYPE_CHECKING, Protocol, TypeVar
+
+from app_framework.database.branches import MASTER
+from app_framework.database.datatype import VARCHAR, DataType
+from app_framework.database.expression import UnresolvedNameError
+from app_framework.database.pool import PendingResult
+from app_framework.database.rows import ArrowBatch, Row
+from app_framework.database.sql import quote
+from app_framework.errors import near_matches
+from app_framework.olap.cellset import csv_text, in_time_zones, spreadsheet_value, value_text
+from app_framework.olap.errors import (
+    INVALID_QUERY,
+    INVALID_REQUEST,
+    PROBLEMS_MAX,
+    ProblemList,
+    QueryError,
+    QueryProblem,
+    TooLargeError,
+)
+from app_framework.olap.model.cube_model import CubeModel
+from app_framework.olap.model.dimension import Join, JoinTree, Path
+from app_framework.olap.planner.cells import ConditionWriter
+from app_framework.olap.planner.cuboids import Cuboid
+from app_framework.olap.planner.plan import QueryPlan, plan_cell
+from app_framework.olap.planner.statement import Statement, measured_tables, utc_sql
+from app_framework.olap.query import CubeQuery, read_cell, read_query
+
+if TYPE_CHECKING:
+    from app_framework.database.history import DataView
+
+COLUMNS_MAX = 1_000
+_SHARED = ("where", "any", "limit", "branch", "version", "timeout", "time-zone")
+"""The fields with the same meaning in a query."""
+
+_FIELDS = ("coordinates", "columns", *_SHARED)
+
+
+@dataclass(frozen=True, slots=True)
+class Drillthrough:
+    """A request for the rows of one cell.
+
+    Args:
+        coordinates: the cell, with a member or None for each level that is not rolled up in it.
+        columns: the columns, those of other tables by their path: ``orders.customer.city``; empty for all of the base
+            table. Levels are named ``Dimension.Hierarchy.level``.
+        where: the filters of the `CubeQuery` that the cell is from.
+        limit: the largest number of rows. Without a limit, too many rows are a `TooLargeError`.
+        branch: the branch to read.
+        version: the data version to read; by default the newest one.
+        timeout: the time until the last row must be read.
+        any: the alternatives to `where` of that query.
+        time_zone: the time zone of that query.
+    """
+
+    coordinates: Mapping[str, object] = field(default_factory=dict)
+    columns: Sequence[str] = ()
+    where: Mapping[str, object] = field(default_factory=dict)
+    limit: int | None = None
+    branch: str = MASTER
+    version: int | Mapping[str, int] | None = None
+    timeout: float | str = 30.0
+    any: Sequence[Mapping[str, object]] = ()
+    time_zone: str | None = None
+    query: CubeQuery = field(init=False, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        problems = _fill(self, {name: getattr(self, name.replace("-", "_")) for name in _FIELDS})
+        if problems:
+            raise QueryError.of(problems)
+
+    @property
+    def timeout_s(self) -> float:
+        """`timeout` in seconds."""
+        return self.query.timeout_s
+
+    def to_dict(self) -> dict[str, object]:
+        """Return the JSON document of this drillthrough, without fields that have their default."""
+        document: dict[str, object] = {"coordinates": dict(self.coordinates)}
+        if self.columns:
+            document["columns"] = list(self.columns)
+        shared = self.query.to_dict()
+        return document | {name: shared[name] for name in _SHARED if name in shared}
+
+    def __hash__(self) -> int:
+        return hash((frozenset(self.coordinates), self.columns, self.query))
+
+
+def read_drillthrough(document: object) -> tuple[Drillthrough, tuple[QueryProblem, ...]]:
+    """Return the drillthrough in a decoded JSON document, as far as it can be read, and the mistakes in it.
+
+    If there are mistakes, pass it only to `Cube.check_drillthrough`, which also finds wrong names.
+    """
+    drillthrough = object.__new__(Drillthrough)
+    if not isinstance(document, Mapping):
+        _fill(drillthrough, {})
+        return drillthrough, (QueryProblem(INVALID_REQUEST, "", "a drillthrough is a JSON object."),)
+    unknown = islice((str(key) for key in document if key not in _FIELDS), PROBLEMS_MAX)
+    problems = [
+        QueryProblem(INVALID_REQUEST, key, f"a drillthrough has no field {key!r}.", near_matches(key, _FIELDS))
+        for key in unknown
+    ]
+    return drillthrough, (*problems, *_fill(drillthrough, document))
+
+
+def _fill(drillthrough: Drillthrough, given: Mapping[str, object]) -> list[QueryProblem]:
+    """Set the fields of a drillthrough. Fields with mistakes get a harmless value."""
+    coordinates, columns, own_problems = read_cell(given.get("coordinates"), given.get("columns"), COLUMNS_MAX)
+    # A query must name a measure. Any name will do, because nothing is computed.
+    as_query = {"measures": ["-"], **{name: given[name] for name in _SHARED if name in given}}
+    query, problems = read_query(as_query)
+    values = {name: getattr(query, name) for name in (shared.replace("-", "_") for shared in _SHARED)}
+    values |= {"coordinates": coordinates, "columns": columns, "query": query}
+    for name, value in values.items():
+        object.__setattr__(drillthrough, name, value)
+    return [*own_problems, *problems]
+
+
+_STEP = re.compile(r'"([^"]+)"|([^."]+)')
+_STEPS = re.compile(rf"(?:{_STEP.pattern})(?:\.(?:{_STEP.pattern}))*")
+
+
+@dataclass(frozen=True, slots=True)
+class RowColumn:
+    """A column of a drillthrough."""
+
+    name: str  # its name as in the drillthrough
+    joins: frozenset[Path]  # the paths of the tables that it reads
+    sql: str  # the SQL of the column
+    type: DataType
+
+    def output(self, time_zone: str = "") -> str:
+        """Return the SQL of the answered value, in a type that JSON, Arrow and Python can write."""
+        return f"{_answered_sql(self.sql, self.type, time_zone)} AS {quote(self.name)}"
+
+    def answered(self, time_zone: str = "") -> DataType:
+        """Return the type of the answered value."""
+        if time_zone and self.type.family == "zoned":
+            return DataType.in_time_zone(time_zone)
+        return VARCHAR if self.type.family == "other" else self.type.answered
+
+
+@dataclass(frozen=True, slots=True)
+class RowPlan:
+    """The rows of one cell."""
+
+    cell: QueryPlan  # the plan that selects the rows, with only the joins that it needs for that
+    columns: tuple[RowColumn, ...]
+    joins: tuple[Join, ...]  # all joins, including those of the columns
+    limit: int | None
+
+    def at(self, sources: Mapping[str, str]) -> RowPlan:
+        """Return the plan over other rows of the same tables, such as those of an older version."""
+        return replace(self, cell=self.cell.at(sources))
+
+
+def plan_rows(model: CubeModel, drillthrough: Drillthrough, known: Sequence[QueryProblem] = ()) -> RowPlan:
+    """Return the plan of a drillthrough. Mistakes in `known` are raised together with the new ones.
+
+    Raises:
+        QueryError: the drillthrough has mistakes; the error has all of them.
+    """
+    problems = ProblemList(known)
+    columns = _row_columns(model, drillthrough.columns, problems)
+    cell = plan_cell(model, drillthrough.coordinates, drillthrough.query, problems)
+    wanted = {join.path for join in cell.joins}.union(*(column.joins for column in columns))
+    return RowPlan(cell, columns, model.joins.needed(wanted), drillthrough.query.limit)
+
+
+def write_count(plan: RowPlan) -> Statement:
+    """Return the statement that counts the cell's rows. Its result equals ``{count: "*"}`` of the cell."""
+    return _write(plan, "count(*)", plan.cell.joins)
+
+
+def write_rows(plan: RowPlan) -> Statement:
+    """Return the statement that reads the cell's rows."""
+    columns = "".join(f"\n  {column.output(plan.cell.time_zone)}," for column in plan.columns).removesuffix(",")
+    statement = _write(plan, columns, plan.joins)
+    limit = "" if plan.limit is None else f"\nLIMIT {plan.limit}"
+    return Statement(statement.text + limit, statement.parameters, grouped=False)
+
+
+def _write(plan: RowPlan, select: str, joins: Sequence[Join]) -> Statement:
+    facts = plan.cell.facts_of(Cuboid(()))
+    where = ConditionWriter(facts)
+    tables = measured_tables(plan.cell, where.parameters)
+    lines = [f"WITH {', '.join(map(str, tables))}"] if tables else []
+    lines.append(f"SELECT {select}" if not select.startswith("\n") else f"SELECT{select}")
+    lines.append(f"FROM {facts.source(join.path for join in joins)}")
+    conditions = [where.write(condition) for condition in plan.cell.conditions]
+    if conditions:
+        lines.append("WHERE " + "\n  AND ".join(conditions))
+    return Statement("\n".join(lines), tuple(where.parameters), grouped=False)
+
+
+def _row_columns(model: CubeModel, names: Sequence[str], problems: list[QueryProblem]) -> tuple[RowColumn, ...]:
+    tree = model.joins
+    refused = {problem.field for problem in problems}
+    if not names:
+        return tuple(_column(tree, name, (name,)) for name in tree.base.columns)
+    found = []
+    for position, name in enumerate(names):
+        field = f"columns[{position}]"
+        try:
+            found.append(_column(tree, name, _steps(name)))
+        except UnresolvedNameError as error:
+            levels = [level for level in model.find_levels(name) if level.full_name == name and not level.derived]
+            if levels:
+                found.append(RowColumn(name, levels[0].joins, levels[0].sql, levels[0].type))
+            elif field not in refused:
+                problems.append(QueryProblem(INVALID_QUERY, field, f"{error.reason}.", error.near))
+    return tuple(found)
+
+
+def _column(tree: JoinTree, name: str, steps: tuple[str, ...]) -> RowColumn:
+    join, column = tree.column(steps)
+    return RowColumn(name, frozenset({join.path}), f"{quote(join.alias)}.{quote(column.name)}", column.type)
+
+
+def _steps(text: str) -> tuple[str, ...]:
+    """Return the parts of a dotted path. A part that contains a dot is in double quotes.
+
+    >>> _steps('orders."a.b"')
+    ('orders', 'a.b')
+    """
+    if _STEPS.fullmatch(text) is None:
+        return (text,)
+    return tuple(quoted or plain for quoted, plain in _STEP.findall(text))
+
+
+def _answered_sql(sql: str, kind: DataType, time_zone: str) -> str:
+    if kind.family == "zoned":
+        return utc_sql(sql, time_zone)
+    if kind.family in ("other", "uuid") or kind.sql.upper().startswith("ENUM"):
+        return f"CAST({sql} AS VARCHAR)"
+    return sql if kind.answered == kind else f"CAST({sql} AS {kind.answered.sql})"
+
+
+BATCH_ROWS = 65_536
+_TEXT_TYPES = ("boolean", "timestamp")
+"""The beginnings of types whose values are converted to text, as arrays are, because Python writes them differently."""
+
+
+@dataclass(frozen=True, slots=True)
+class RowSetColumn:
+    """A column of the rows: its name as in the drillthrough, and the type of its values."""
+
+    name: str
+    type: str
+
+    def to_dict(self) -> dict[str, object]:
+        """Return the column as an answer's JSON describes it."""
+        return {"name": self.name, "type": self.type}
+
+
+class RowInput(Protocol):
+    """A source of rows: a stream of a database, or rows that other nodes sent."""
+
+    def rows(self, sql: str, parameters: Sequence[object] = ()) -> Iterator[list[Row]]:
+        """Yield the rows of a statement in batches."""
+
+    def arrow(self, sql: str, parameters: Sequence[object], batch_rows: int) -> Iterator[ArrowBatch]:
+        """Yield the rows of a statement in batches of Arrow."""
+
+    def close(self) -> None:
+        """Release the rows that were not read."""
+
+
+class CellRowInput(RowInput, Protocol):
+    """Also answers the small queries before the rows."""
+
+    def query(self, sql: str, parameters: Sequence[object] = ()) -> list[Row]:
+        """Return all rows of a statement with a small result."""
+
+    def use_time_zone(self, name: str) -> None:
+        """Use a time zone instead of UTC for calendars of times with a zone. An empty name changes nothing."""
+
+
+class RowSet:
+    """The answer to a `Drillthrough`. Iterate over its rows once, then close it, or use it as a context manager.
+
+    Args:
+        cube: the name of the cube.
+        columns: the columns of the rows.
+        count: the number of rows that the cell counts, independent of the limit.
+        versions: the data version that each node answered from.
+        stream: the source of the rows.
+        statement: the statement that reads them.
+    """
+
+    def __init__(
+        self,
+        cube: str,
+        columns: Sequence[RowSetColumn],
+        *,
+        count: int,
+        versions: Mapping[str, int],
+        stream: RowInput,
+        statement: Statement,
+    ) -> None:
+        self.cube = cube
+        self.columns = tuple(columns)
+        self.count = count
+        self.versions = dict(versions)
+        self._stream = stream
+        self._statement = statement
+
+    def pieces(self) -> Iterator[list[Row]]:
+        """Yield the rows in lists of some thousands: plain Python values, `Decimal` for decimals."""
+        types = [column.type for column in self.columns]
+        for rows in self._stream.rows(self._statement.text, self._statement.parameters):
+            yield in_time_zones(rows, types)
+
+    def record_batches(self) -> Iterator[ArrowBatch]:
+        """Yield the rows as Arrow in the engine's types. The module `arrow` converts them for answers."""
+        return self._stream.arrow(self._statement.text, self._statement.parameters, BATCH_ROWS)
+
+    def csv_pieces(self, *, for_spreadsheet: bool = False) -> Iterator[str]:
+        """Yield the rows as CSV. Null is empty. For a spreadsheet, text that begins like a formula is defused."""
+
+        def write(rows: Sequence[Sequence[object]]) -> str:
+            return csv_text([[*map(spreadsheet_value, row)] for row in rows] if for_spreadsheet else rows)
+
+        yield write([[column.name for column in self.columns]])
+        as_text = [
+            position
+            for position, column in enumerate(self.columns)
+            if column.type.startswith(_TEXT_TYPES) or column.type.endswith("[]")
+        ]
+        for rows in self.pieces():
+            yield write(_as_text(rows, as_text))
+
+    def head(self) -> dict[str, object]:
+        """Return the JSON document of the answer without its rows."""
+        return {
+            "cube": self.cube,
+            "columns": [column.to_dict() for column in self.columns],
+            "count": self.count,
+            "versions": self.versions,
+        }
+
+    def close(self) -> None:
+        """Release the rows that were not read."""
+        self._stream.close()
+
+    def __iter__(self) -> Iterator[Row]:
+        return (row for rows in self.pieces() for row in rows)
+
+    def __enter__(self) -> RowSet:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.close()
+
+    def __repr__(self) -> str:
+        return f"<RowSet of cube {self.cube!r}: {self.count:,} rows, {len(self.columns)} columns>"
+
+
+def _as_text(rows: list[Row], positions: Sequence[int]) -> list[Row]:
+    """Return the rows with the values at some positions converted to text."""
+    for at in positions:
+        rows = [(*row[:at], value_text(row[at]), *row[at + 1 :]) for row in rows]
+    return rows
+
+
+class Closable(Protocol):
+    """An object that holds an open stream."""
+
+    def close(self) -> None:
+        """Release the stream."""
+
+
+C = TypeVar("C", bound=Closable)
+
+
+async def delivered(pending: PendingResult[C]) -> C:
+    """Wait for an object that holds a stream. If the caller is cancelled, close the object when it arrives."""
+    try:
+        return await pending.wait()
+    except BaseException:
+        pending.future.add_done_callback(_discard)
+        raise
+
+
+def _discard(future: Future[C]) -> None:
+    if not future.cancelled() and future.exception() is None:
+        future.result().close()
+
+
+def open_rows(plan: RowPlan, stream: CellRowInput, view: DataView, node: str, rows_max: int) -> RowSet:
+    """Return the rows of a plan after counting them, so that too many rows are refused instead of cut off.
+
+    Args:
+        plan: the plan of the rows.
+        stream: reads the rows.
+        view: the version to read.
+        node: the name of the node in the data versions of the answer.
+        rows_max: the largest number of rows.
+    """
+    plan = plan.at(view.sources)
+    stream.use_time_zone(plan.cell.time_zone)
+    counted = write_count(plan)
+    count = int(str(stream.query(counted.text, counted.parameters)[0][0]))
+    if min(count, count if plan.limit is None else plan.limit) > rows_max:
+        raise TooLargeError(rows_max)
+    return RowSet(
+        plan.cell.cube,
+        [RowSetColumn(column.name, column.answered(plan.cell.time_zone).name) for column in plan.columns],
+        count=count,
+        versions={node: view.version},
+        stream=stream,
+        statement=write_rows(plan),
+    )

@@ -1,0 +1,73 @@
+"""The interface to engines that have the rows of cubes.
+
+An engine aggregates its rows to cells. The database of this node has the same tables without rows. It computes
+everything else from the cells: formulas, shares, ranks, conditions on measures, order and limit.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from contextlib import AbstractContextManager
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from app_framework.database import RowStream
+    from app_framework.database.duckdb import Cursor
+    from app_framework.database.model_constraint import ModelConstraint
+    from app_framework.olap.execution.drillthrough import CellRowInput
+    from app_framework.olap.model.cube_model import CubeModel
+    from app_framework.olap.planner.stages import AggregateRows
+
+
+class OutsideRows(ABC):
+    """The rows of one cube.
+
+    Attributes:
+        engine: the name of the engine.
+    """
+
+    engine: str
+
+    @property
+    @abstractmethod
+    def version(self) -> int:
+        """A number that changes when answers are outdated."""
+
+    @abstractmethod
+    def aggregating(self, cursor: Cursor, timeout_s: float) -> AbstractContextManager[AggregateRows]:
+        """Return a function that aggregates rows for one answer.
+
+        Args:
+            cursor: receives the cells, until the context ends.
+            timeout_s: the time for all queries together.
+        """
+
+    @abstractmethod
+    def check(self, cursor: Cursor, sql: str) -> None:
+        """Refuse a statement that needs more of this database than cells.
+
+        Raises:
+            QueryError: it reads a table whose rows are in the engine.
+        """
+
+    @abstractmethod
+    def reading(self, stream: RowStream) -> CellRowInput:
+        """Return what reads the rows of a cell. It is closed with the stream."""
+
+
+class OutsideTables(ABC):
+    """Knows which tables are in engines.
+
+    Attributes:
+        promises: refuse rows for them in the database of this node, where no cube would find them.
+    """
+
+    promises: frozenset[ModelConstraint]
+
+    @abstractmethod
+    def rows_of(self, model: CubeModel) -> OutsideRows | None:
+        """Return the rows of a cube, None if they are on this node.
+
+        Raises:
+            ModelError: only some of its tables are in an engine, or the engine cannot compute a level or measure.
+        """

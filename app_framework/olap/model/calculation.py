@@ -1,0 +1,294 @@
+"""Calculations: measures that need more than their own cell, each with its options.
+
+A calculation reads other cells of a hierarchy, rows that also pass a filter, or finer cells:
+
+| reads                           | calculations                            |
+| ------------------------------- | --------------------------------------- |
+| the siblings of its cell        | Rank, Siblings                          |
+| a coarser cell                  | Ancestor                                |
+| other cells along a level       | Shift, Cumulative, Closing, DateShift   |
+| the last of its finer cells     | AtEnd                                   |
+| rows of an earlier period       | Earlier                                 |
+| the same, without some filters  | Unfiltered                              |
+| some of its own rows            | Filtered, At                            |
+| the finer cells within its cell | Per, ExtremeMember                      |
+| a table beside the cells        | Lookup                                  |
+| its own cell, in Python         | FunctionCall                                 |
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from app_framework.database.model_constraint import ModelConstraint
+from app_framework.database.schema import Column
+from app_framework.olap.model.aggregation import Aggregation
+from app_framework.olap.model.calendar import Period, TimeWindow
+from app_framework.olap.model.dimension import Condition, Hierarchy, Level, Slice
+
+
+@dataclass(frozen=True, slots=True)
+class Rank:
+    """The rank of a cell among its siblings, or among all cells if there is no `hierarchy`.
+
+    It is 1 for the largest or, if `ascending`, the smallest. Ties share a rank.
+    """
+
+    of: str
+    hierarchy: Hierarchy | None
+    ascending: bool = False
+    ignored: frozenset[str] = frozenset()  # the full names of levels whose filters do not leave out other cells
+
+
+@dataclass(frozen=True, slots=True)
+class Siblings:
+    """The aggregate of a measure over a cell and its siblings, or over the siblings alone."""
+
+    of: str
+    hierarchy: Hierarchy
+    aggregation: Aggregation
+    exclude_self: bool = False
+    # the distance in time within which siblings count. The levels above the time are then ignored.
+    window: TimeWindow | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Ancestor:
+    """The value of a measure in a coarser cell, such as the whole year. With `share`, the cell's share of it."""
+
+    of: str
+    hierarchies: tuple[Hierarchy, ...]  # the hierarchies that the coarser cell rolls up, at least one
+    parent: bool  # whether it rolls up only one of their levels: the finest one that the cell shows
+    share: bool
+    ignored: frozenset[str] = frozenset()  # the full names of levels whose filters do not apply to the coarser cell
+    without: tuple[Condition, ...] = ()  # these filters of the query, once it is known
+    in_order: bool = False  # whether that one level is the last one in the order of the query, not the finest one
+
+
+@dataclass(frozen=True, slots=True)
+class Shift:
+    """The value of a measure some members earlier, or later for a negative offset."""
+
+    of: str
+    level: Level
+    offset: int = 1
+    strict: bool = False  # whether all members of the level in the cube are counted, not only those with a value
+    partition: Level | None = None  # the level whose members the shift does not leave
+    ignored: frozenset[str] = frozenset()  # the full names of other levels whose filters do not end the way
+    former: bool = False  # whether it has the meaning that it had before `Feature.LAST_DAY`
+    hierarchy: Hierarchy | None = None  # if given, the level is the finest one that the cell shows
+
+
+@dataclass(frozen=True, slots=True)
+class Cumulative:
+    """The aggregate of a measure over the cells around a cell, in the order of a level."""
+
+    of: str
+    level: Level
+    aggregation: Aggregation
+    # the positions of the first and last cell relative to this one, None for no end; or their distance in time
+    window: tuple[int | None, int | None] | TimeWindow = (None, 0)
+    partition: Level | None = None  # the level with each member of which the aggregation begins again
+    # the levels needed beside its own to know the time of a cell, such as the year of a month
+    above: tuple[Level, ...] = ()
+    ignored: frozenset[str] = frozenset()  # the full names of other levels whose filters do not end the window
+    # the levels above its own that tell its members and those of `partition` apart. Dates need none.
+    coarser: tuple[Level, ...] = ()
+    # whether the measure is computed over all rows of the window, instead of an aggregate of its values
+    merged: bool = False
+    former: bool = False  # whether it has the meaning that it had before `Feature.LAST_DAY`
+
+    @property
+    def counts_members(self) -> bool:
+        """Whether the window has a number of members."""
+        return not isinstance(self.window, TimeWindow) and any(self.window)
+
+    @property
+    def counts_values(self) -> bool:
+        """Whether members without a value have no place in the window."""
+        return self.counts_members and not self.former
+
+
+@dataclass(frozen=True, slots=True)
+class Closing:
+    """The value of a measure at the last member of a level, up to the end of the cell, with a value in the cube."""
+
+    of: str
+    level: Level
+    coarser: tuple[Level, ...] = ()  # the levels above its own that tell its members apart. Dates need none.
+    ignored: frozenset[str] = frozenset()  # the full names of other levels whose filters do not end the way
+    per: tuple[Level, ...] = ()  # the levels of which each member has its own last one
+    own: tuple[Level, ...] = ()  # the same levels where the cells show them
+    merged: bool = False  # whether the measure is computed over all rows of these last ones, not added up
+
+
+@dataclass(frozen=True, slots=True)
+class DateShift:
+    """The value of a measure one period earlier, on a level of dates, times or parts of a date."""
+
+    of: str
+    level: Level
+    period: Period
+    # the levels needed beside its own to know the time of a cell, such as the year of a month
+    above: tuple[Level, ...] = ()
+    # the full names of other levels whose filters do not leave out the earlier cell
+    ignored: frozenset[str] = frozenset()
+    day: Level | None = None  # a level with the date itself, from which all others of the date can be computed
+    cut: bool = True  # whether rows are left out that would count beyond the last member with rows
+    former: bool = False  # whether it has the meaning that it had before `Feature.LAST_DAY`
+
+
+@dataclass(frozen=True, slots=True)
+class Filtered:
+    """The value of a measure over those rows of the cell that also meet some conditions."""
+
+    of: str
+    conditions: tuple[Condition, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class At:
+    """The value of a measure for a fixed member of a hierarchy, whatever member the cell itself has."""
+
+    of: str
+    hierarchies: tuple[Hierarchy, ...]
+    conditions: tuple[Condition, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Per:
+    """A measure computed for each member of some levels within the cell, then aggregated."""
+
+    of: str
+    levels: tuple[Level, ...]
+    aggregation: Aggregation
+    applications: frozenset[str] = frozenset()  # the applications of a query cube that have the finer cells
+    reach: tuple[DateShift | Cumulative | Closing, ...] = ()  # the ways on which the measure reads rows of other times
+
+
+@dataclass(frozen=True, slots=True)
+class ExtremeMember:
+    """The member of a level with the largest or smallest value within the cell. If several tie, the first in order."""
+
+    of: str
+    level: Level
+    largest: bool
+    applications: frozenset[str] = frozenset()  # the applications of a query cube that have the finer cells
+
+
+@dataclass(frozen=True, slots=True)
+class Lookup:
+    """The value of a column in the row that the members of a cell find in a table. Without a row it is null.
+
+    Args:
+        table, column: the place of the value.
+        by: levels, each with the column of the table that has its members.
+        fixed: more conditions on the row, as SQL over the table.
+        latest: the column whose latest value is found that is not later than the member; "" if all of them are equal.
+        constraint: the constraint that there is at most one such row; None if the table's key guarantees it.
+    """
+
+    table: str
+    column: str
+    by: tuple[tuple[Level, Column], ...]
+    fixed: tuple[str, ...] = ()
+    latest: str = ""
+    constraint: ModelConstraint | None = field(default=None, compare=False, repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class FunctionCall:
+    """The result of a Python function over measures of the same cell."""
+
+    name: str  # ``module:function``
+    uses: tuple[str, ...]  # the measures that it receives as columns
+    digest: str  # a text that changes with its code, and with the values that it holds
+    function: Callable[..., object] = field(repr=False, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Unfiltered:
+    """A measure from cells that do not depend on some filters of the query, or on its other measures."""
+
+    of: str  # the same measure with all filters, for cells that roll up what it moves along
+    walk: str  # the calculated measure
+    along: Level | Hierarchy | None  # the level or hierarchy that it moves along; None for all cells
+    without: tuple[Condition, ...]  # the ignored filters of the query
+    instead: tuple[tuple[Condition, Condition], ...] = ()  # those of which a part still applies, with this part
+    entire: bool = False  # whether only cells have it that show all levels of its path, as before `Feature.LAST_DAY`
+    # the default members of slicing hierarchies that select its rows, although other measures of the query read others
+    holding: tuple[Slice, ...] = ()
+    # the applications of a query cube that have its cells, although other measures of the query have more cells
+    applications: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
+class Earlier:
+    """The value of a measure over rows of other times: of an earlier period, or of the last members of a level."""
+
+    of: str  # the same calculation for cells that read one other cell
+    read: str  # the measure
+    window: DateShift | AtEnd
+
+
+@dataclass(frozen=True, slots=True)
+class LastMember:
+    """The last member of a level within a cell. It is the same for all cells with the same time."""
+
+    path: tuple[Level, ...]  # the levels that tell its members apart, the level itself last
+    base: str  # the measure that has a value there
+    context: tuple[Condition, ...] = ()  # the conditions on the rows of this measure
+    carried: bool = False  # whether it may lie before the cell
+    alone: bool = False  # whether only the rows of last members are read
+    own: tuple[Level, ...] = ()  # the levels of which each member has its own last one
+
+    @property
+    def level(self) -> Level:
+        """The level whose last member it is."""
+        return self.path[-1]
+
+
+@dataclass(frozen=True, slots=True)
+class AtEnd:
+    """The value of a measure in the finer cell at the last member of a level."""
+
+    of: str  # the same calculation for cells that show the level
+    read: str  # the measure in the finer cell
+    last: LastMember
+    without: tuple[Condition, ...] = ()  # the filters of the query that do not apply there
+    instead: tuple[tuple[Condition, Condition], ...] = ()  # those of which a part still applies, with this part
+
+
+Calculation = (
+    Rank
+    | Siblings
+    | Ancestor
+    | Shift
+    | Cumulative
+    | Closing
+    | DateShift
+    | Filtered
+    | At
+    | Per
+    | ExtremeMember
+    | Unfiltered
+    | AtEnd
+    | Earlier
+)
+"""The calculations over one measure."""
+
+AnyCalculation = Calculation | Lookup | FunctionCall
+
+
+def walked_levels(calculation: AnyCalculation) -> tuple[Level, ...]:
+    """Return the levels that a calculation needs in a query with finer levels of the same hierarchy."""
+    if isinstance(calculation, Shift) and calculation.hierarchy is not None:
+        return ()
+    if isinstance(calculation, Shift | Cumulative):
+        partition = () if calculation.partition is None else (calculation.partition,)
+        above = calculation.above if isinstance(calculation, Cumulative) else ()
+        return tuple(dict.fromkeys([*partition, *above, calculation.level]))
+    if isinstance(calculation, Closing):
+        return (*calculation.coarser, calculation.level)
+    return (*calculation.above, calculation.level) if isinstance(calculation, DateShift) else ()

@@ -1,0 +1,536 @@
+"""Models of cubes: their dimensions and measures, and the resolution of the names that queries use.
+
+Models have known types and valid SQL. They are immutable and need no database. While a model has the same fingerprint,
+the same data gives the same answers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass, field, fields, is_dataclass, replace
+from hashlib import blake2b
+from types import MappingProxyType
+from typing import TYPE_CHECKING, TypeVar
+
+from app_framework.database.model_constraint import ModelConstraint
+from app_framework.errors import near_matches
+from app_framework.olap.errors import INVALID_QUERY, UNKNOWN_LEVEL
+from app_framework.olap.model.aggregation import (
+    COUNTED_ROWS,
+    FORMULA,
+    Aggregation,
+    Argument,
+    PartialForm,
+    PartialState,
+    lengths,
+)
+from app_framework.olap.model.definition import CubeDefinition
+from app_framework.olap.model.dimension import (
+    AnyPath,
+    Condition,
+    Dimension,
+    Hierarchy,
+    JoinTree,
+    Level,
+    Path,
+    Predicate,
+)
+from app_framework.olap.query import (
+    AtPath,
+    Between,
+    Filter,
+    In,
+    MemberError,
+    NotIn,
+    StartsWith,
+    in_time_zone,
+    parse_member,
+)
+
+if TYPE_CHECKING:
+    from app_framework.database.datatype import DataType
+    from app_framework.database.expression import Expression
+    from app_framework.olap.model.calculation import AnyCalculation
+
+
+@dataclass(frozen=True, slots=True)
+class MaterializationPolicy:
+    """The aggregates that a cube keeps, so that queries need not read the rows of the base table."""
+
+    automatic: bool = True  # whether aggregates are chosen according to the queries
+    levels: tuple[tuple[Level, ...], ...] = ()  # aggregates that are always kept
+
+
+@dataclass(frozen=True, slots=True)
+class CubeModel:
+    """All names that a query may use, with their meaning.
+
+    Args:
+        definition: the declaration of the cube, completed from the base table if the cube is derived.
+    """
+
+    name: str
+    joins: JoinTree
+    dimensions: tuple[Dimension, ...]
+    measures: Mapping[str, Measure]
+    schema: str | None = None
+    caption: str | None = None
+    description: str | None = None
+    keeping: MaterializationPolicy = field(default=MaterializationPolicy(), compare=False)
+    definition: CubeDefinition | None = field(default=None, repr=False, compare=False)
+    # names that queries cannot use now, each with the reason, as a sentence
+    unavailable: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+    _levels: Mapping[str, tuple[Level, ...]] = field(init=False, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        by_name: dict[str, tuple[Level, ...]] = {}
+        for level in self.levels:
+            for name in dict.fromkeys(level.names):
+                by_name[name] = (*by_name.get(name, ()), level)
+        object.__setattr__(self, "_levels", MappingProxyType(by_name))
+
+    @property
+    def hierarchies(self) -> Iterator[Hierarchy]:
+        """All hierarchies, in the order of the model."""
+        return (hierarchy for dimension in self.dimensions for hierarchy in dimension.hierarchies)
+
+    @property
+    def levels(self) -> Iterator[Level]:
+        """All levels, in the order of the model."""
+        return (level for hierarchy in self.hierarchies for level in hierarchy.levels)
+
+    @property
+    def promises(self) -> frozenset[ModelConstraint]:
+        """The constraints on the rows without which the model is wrong."""
+        orders = (level.order.constraint for level in self.levels)
+        calculated = (
+            measure.calculation for measure in self.measures.values() if isinstance(measure, CalculatedMeasure)
+        )
+        lookups = (getattr(calculation, "constraint", None) for calculation in calculated)
+        return frozenset(constraint for constraint in (*orders, *lookups) if constraint is not None)
+
+    @property
+    def level_names(self) -> tuple[str, ...]:
+        """Every name of a level, including ambiguous ones."""
+        return tuple(self._levels)
+
+    def find_levels(self, name: str) -> tuple[Level, ...]:
+        """Return the levels with a name: one, none or several."""
+        return self._levels.get(name, ())
+
+    def find_hierarchies(self, name: str) -> tuple[Hierarchy, ...]:
+        """Return the hierarchies with a name of the form ``Hierarchy`` or ``Dimension.Hierarchy``."""
+        return tuple(h for h in self.hierarchies if name in (h.name, h.full_name))
+
+    def hierarchy_of(self, level: Level) -> Hierarchy:
+        """Return the hierarchy that a level of this model belongs to."""
+        return next(h for h in self.hierarchies if (h.dimension, h.name) == (level.dimension, level.hierarchy))
+
+    def __repr__(self) -> str:
+        return f"<CubeModel {self.name!r} {len(list(self.hierarchies))} hierarchies, {len(self.measures)} measures>"
+
+
+NAMES_SHOWN = 10
+"""The most names that a message lists if none is similar to a wrong one."""
+
+T = TypeVar("T", Level, Hierarchy)
+Refuse = Callable[[str, str, str, tuple[str, ...]], None]
+"""Reports a problem: its code, its field, a description, and the names that were probably meant."""
+
+
+def unknown_measure(model: CubeModel, name: str) -> tuple[str, tuple[str, ...]]:
+    """Return the description of the mistake that a cube has no such measure, and the names that were probably meant."""
+    if name in model.unavailable:
+        return model.unavailable[name], ()
+    text = f"cube {model.name!r} has no measure {name!r}."
+    if model.find_levels(name):
+        return f"{text} It is a level: write it in `levels`.", ()
+    near = near_matches(name, model.measures)
+    return text if near else _with_names(text, [*model.measures]), near
+
+
+def unknown_level(model: CubeModel, name: str) -> tuple[str, tuple[str, ...]]:
+    """Return the description of the mistake that a cube has no such level, and the names that were probably meant."""
+    if name in model.unavailable:
+        return model.unavailable[name], ()
+    text = f"cube {model.name!r} has no level {name!r}."
+    if name in model.measures:
+        return f"{text} It is a measure: write it in `measures`, or filter by it in `having`.", ()
+    inside = [hierarchy for hierarchy in model.hierarchies if name in (hierarchy.name, hierarchy.dimension)]
+    near = tuple(level.name for each in inside for level in each.levels) or near_matches(name, model.level_names)
+    return text if near else _with_names(
+        text, [level.name for each in model.hierarchies for level in each.levels]
+    ), near
+
+
+def _with_names(text: str, known: Sequence[str]) -> str:
+    more = f" and {len(known) - NAMES_SHOWN:,} more" if len(known) > NAMES_SHOWN else ""
+    return f"{text} It has {', '.join(known[:NAMES_SHOWN])}{more}." if known else text
+
+
+class NameReader:
+    """Looks up names in a model, and converts members to the types of their levels. Problems are passed to `refuse`.
+
+    Times without a zone are in `time_zone`, by default UTC. Mistakes in levels that a query defines, by their names in
+    `defined`, are reported elsewhere.
+    """
+
+    def __init__(
+        self, model: CubeModel, refuse: Refuse, time_zone: str = "", defined: Collection[str] = frozenset()
+    ) -> None:
+        self._defined = defined
+        self._model = model
+        self._zone = time_zone
+        self._refuse = refuse
+
+    def level(self, field: str, name: str) -> Level | None:
+        """Return the level with a name, None if there is none or more than one."""
+        found = self._model.find_levels(name)
+        if not found and name not in self._defined:
+            self._refuse(UNKNOWN_LEVEL, field, *unknown_level(self._model, name))
+        return self._single("level", field, name, found)
+
+    def hierarchy(self, field: str, name: str, hint: str = "") -> Hierarchy | None:
+        """Return the hierarchy with a name, None if there is none or more than one."""
+        found = self._model.find_hierarchies(name)
+        if not found:
+            near = near_matches(name, [h.name for h in self._model.hierarchies])
+            text = f"cube {self._model.name!r} has no hierarchy {name!r}{hint}."
+            self._refuse(UNKNOWN_LEVEL, field, self._model.unavailable.get(name, text), near)
+        return self._single("hierarchy", field, name, found)
+
+    def condition(self, field: str, name: str, filter_: Filter) -> Condition | None:
+        """Return the condition for a filter on a level or a hierarchy."""
+        if isinstance(filter_, AtPath):
+            return self._any_path(field, name, filter_)
+        level = self.level(field, name)
+        if level is None:
+            return None
+        if isinstance(filter_, StartsWith):
+            if level.type.family != "text":
+                self._refuse(INVALID_QUERY, f"{field}.prefix", f"level {name!r} is {level.type.name}, not text.", ())
+            return Predicate(level, filter_)
+        if isinstance(filter_, Between):
+            low, high = filter_.keys
+            typed = replace(
+                filter_,
+                low=self.member(f"{field}.{low}", filter_.low, level),
+                high=self.member(f"{field}.{high}", filter_.high, level),
+            )
+            return Predicate(level, self._between(field, typed, level))
+        within = f"{field}.not" if isinstance(filter_, NotIn) else field
+        return Predicate(level, type(filter_)(self._members(within, filter_.members, level)))
+
+    def _between(self, field: str, bounds: Between, level: Level) -> In | NotIn | Between:
+        """Return a filter that keeps the members between two members, in the order of their level."""
+        order, low, high = level.order, bounds.low, bounds.high
+        if order.key and level.type.family == "text":
+            text = (
+                f"level {level.name!r} is ordered by {order.text}, not by its texts; list the members, or filter that."
+            )
+            self._refuse(INVALID_QUERY, field, text, ())
+        if not order.members:
+            return bounds
+        for end, bound in zip(bounds.keys, (low, high), strict=True):
+            if bound is not None and bound not in order.members:
+                text = f"{bound!r} has no place among the members that level {level.name!r} lists as its order."
+                near = near_matches(str(bound), list(map(str, order.members)))
+                self._refuse(INVALID_QUERY, f"{field}.{end}", text, near)
+                return bounds
+        first = 0 if low is None else order.members.index(low) + bounds.above
+        if high is None:  # members that are not listed come after the listed ones
+            return NotIn((None, *order.members[:first]))
+        return In(order.members[first : order.members.index(high) + (not bounds.below)])
+
+    def _any_path(self, field: str, name: str, filter_: AtPath) -> AnyPath | None:
+        hierarchy = self.hierarchy(field, name, "; `path` filters a hierarchy")
+        if hierarchy is None:
+            return None
+        paths = []
+        for i, path in enumerate(filter_.paths):
+            if len(path) > len(hierarchy.levels):
+                text = f"the path is longer than hierarchy {name!r} with {len(hierarchy.levels)} levels."
+                self._refuse(INVALID_QUERY, f"{field}.path[{i}]", text, ())
+            steps = enumerate(zip(path, hierarchy.levels, strict=False))
+            paths.append(tuple(self.member(f"{field}.path[{i}][{d}]", m, level) for d, (m, level) in steps))
+        return AnyPath(hierarchy.levels, tuple(paths))
+
+    def _members(self, field: str, values: tuple[object, ...], level: Level) -> tuple[object, ...]:
+        """Return values as members of a level. The position of a value is computed only if it has a mistake."""
+        try:
+            return tuple(None if value is None else self._parsed(value, level) for value in values)
+        except MemberError:
+            several = len(values) > 1
+            return tuple(
+                self.member(f"{field}[{i}]" if several else field, value, level) for i, value in enumerate(values)
+            )
+
+    def member(self, field: str, value: object, level: Level) -> object:
+        """Return a value as a member of a level."""
+        if value is None:
+            return None
+        try:
+            return self._parsed(value, level)
+        except MemberError as error:
+            self._refuse(INVALID_QUERY, field, f"{error}.", ())
+            return None
+
+    def _parsed(self, value: object, level: Level) -> object:
+        return parse_member(in_time_zone(value, level.type, self._zone), level.type)
+
+    def _single(self, what: str, field: str, name: str, found: tuple[T, ...]) -> T | None:
+        if len(found) > 1:
+            choices = tuple(each.full_name for each in found)
+            text = f"{what} {name!r} is ambiguous: it may be {', '.join(choices)}."
+            self._refuse(UNKNOWN_LEVEL, field, text, choices)
+        return found[0] if len(found) == 1 else None
+
+
+@dataclass(frozen=True, slots=True)
+class Measure:
+    """The properties of every measure.
+
+    Args:
+        kind: ``sum``, ``count``, …, ``formula``, ``rank``, ….
+        text: its definition as written.
+        partial: how the answers of several nodes are merged.
+        parts: the values that a node sends for it.
+        format: how it is shown to people, for example ``#,##0.00``. Values for programs are never formatted.
+    """
+
+    name: str
+    kind: str
+    text: str
+    type: DataType
+    partial: PartialForm
+    parts: tuple[str, ...] = ()
+    caption: str | None = None
+    format: str | None = None
+    description: str | None = None
+    folder: str | None = None
+    visible: bool = True
+
+    def __repr__(self) -> str:
+        return f"<Measure {self.name} = {self.kind}({self.text}) {self.type}>"
+
+
+@dataclass(frozen=True, slots=True, repr=False, kw_only=True)
+class AggregateMeasure(Measure):
+    """A measure that aggregates rows."""
+
+    aggregation: Aggregation
+    # The aggregated argument, followed by the columns of the options; none for ``count(*)``.
+    arguments: tuple[Argument, ...] = ()
+    fractions: tuple[float, ...] = ()  # the numbers among the options
+    joins: frozenset[Path] = frozenset()  # the paths of the tables that the arguments read
+    # The columns that the arguments read, each as the path of its table and its name.
+    columns: frozenset[tuple[Path, str]] = field(default=frozenset(), compare=False)
+    # In a query cube, the names of the applications that have it.
+    applications: frozenset[str] = field(default=frozenset(), compare=False)
+
+    @property
+    def by_element(self) -> bool:
+        """True if arrays are aggregated element by element. `sql` then returns only the shortest and longest length."""
+        return self.type.family == "array" and bool(self.aggregation.by_element)
+
+    @property
+    def sql(self) -> str:
+        """The SQL of the measure over the rows of a cell."""
+        if self.by_element:
+            return lengths(self.arguments[0].sql)
+        return self.aggregation.render(self.arguments, self.fractions) if self.arguments else "count(*)"
+
+    @property
+    def state(self) -> PartialState | None:
+        """The partial state of the measure, None if it is computed from all rows at once."""
+        if not self.arguments:
+            return COUNTED_ROWS
+        return self.aggregation.state and self.aggregation.state(self.arguments, self.fractions)
+
+    @property
+    def stored_state(self) -> PartialState | None:
+        """The partial state that aggregates store, None if they do not. States of arrays would be too large."""
+        state = self.state
+        arrays = any(argument.type.family == "array" for argument in self.arguments)
+        return state if state and state.stored and not arrays else None
+
+    def filtered(self, condition: str) -> tuple[str, int]:
+        """Return the SQL over the rows that also pass a condition, and how often it contains the condition.
+
+        Where the condition fails, the argument becomes null. All aggregations leave out nulls, so this works for every
+        aggregation, including those of an application.
+        """
+        if not self.arguments:
+            return f"count(*) FILTER (WHERE {condition})", 1
+        kept = self.within(condition)
+        return kept.sql, kept.sql.count(kept.arguments[0].sql)
+
+    def within(self, condition: str) -> AggregateMeasure:
+        """Return the measure over the rows that also pass a condition. It needs an argument."""
+        value, *others = self.arguments
+        kept = Argument(f"CASE WHEN {condition} THEN {value.sql} END", value.type)
+        return replace(self, arguments=(kept, *others))
+
+    def parts_of_rows(self, condition: str = "") -> tuple[PartialState, list[str]]:
+        """Return the partial state, and the SQL of its parts over the rows that also pass a condition."""
+        if not self.arguments:
+            return COUNTED_ROWS, [f"count(*) FILTER (WHERE {condition})" if condition else "count(*)"]
+        state = (self.within(condition) if condition else self).state
+        assert state is not None, "windows merge only measures that have a partial state"
+        return state, [part.sql for part in state.sent]
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class FormulaMeasure(Measure):
+    """A measure computed with `sql` from other measures, which may be aggregated or calculated."""
+
+    sql: str = ""  # the formula as SQL
+    uses: tuple[str, ...] = ()  # the measures in `sql`
+    names: frozenset[str] = field(default=frozenset(), compare=False)  # the measures in the definition
+    # The expression from which `sql` was written; None if the engine accepted only the narrow form.
+    expression: Expression | None = field(default=None, compare=False)
+    rounded: str = field(default="", compare=False)  # `sql` before `Feature.EXACT_DECIMALS`, if it was another one
+
+    @property
+    def written(self) -> str:
+        """The formula as shown in a plan."""
+        return self.text if self.kind == FORMULA else f"{self.kind}({self.text})"
+
+
+@dataclass(frozen=True, slots=True, repr=False, kw_only=True)
+class CalculatedMeasure(Measure):
+    """A measure that needs more than its own cell."""
+
+    calculation: AnyCalculation
+
+    @property
+    def uses(self) -> tuple[str, ...]:
+        """The measures that it is computed from: none for a lookup, any number for a function, else one."""
+        from app_framework.olap.model.calculation import FunctionCall, Lookup  # many cubes have no calculations
+
+        if isinstance(self.calculation, FunctionCall):
+            return self.calculation.uses
+        return () if isinstance(self.calculation, Lookup) else (self.calculation.of,)
+
+
+def built_on(names: Iterable[str], known: Mapping[str, Measure]) -> Iterator[Measure]:
+    """Yield measures and all measures that they are computed from, each once."""
+    left = list(dict.fromkeys(names))
+    seen = set(left)
+    while left:
+        measure = known[left.pop()]
+        yield measure
+        more = [used for used in uses_of(measure) if used not in seen]
+        left += more
+        seen.update(more)
+
+
+def applications_of(name: str, known: Mapping[str, Measure]) -> frozenset[str]:
+    """Return the applications of a query cube on whose aggregates a measure is built: all of them for a constant."""
+    used = [measure for measure in built_on([name], known) if isinstance(measure, AggregateMeasure)]
+    aggregates = used or [measure for measure in known.values() if isinstance(measure, AggregateMeasure)]
+    return frozenset(application for measure in aggregates for application in measure.applications)
+
+
+def uses_of(measure: Measure) -> tuple[str, ...]:
+    """Return the measures that a measure is computed from."""
+    return measure.uses if isinstance(measure, FormulaMeasure | CalculatedMeasure) else ()
+
+
+def fingerprint(model: CubeModel) -> str:
+    """Return the fingerprint of a model, which covers all its parts and the version of the code that reads it."""
+    from app_framework import __version__
+
+    digest = blake2b(__version__.encode(), digest_size=16)
+    for part in _parts(model):
+        digest.update(part.encode("utf-8", "surrogatepass") + b"\0")
+    return digest.hexdigest()
+
+
+def _parts(value: object) -> Iterator[str]:
+    """Yield the parts of a value, down to texts and numbers."""
+    if isinstance(value, JoinTree):
+        value = (*value.joins.values(), *(() if value.rule is None else (value.rule,)))
+    if is_dataclass(value) and not isinstance(value, type):
+        yield type(value).__name__
+        for field in fields(value):
+            if not field.compare:  # derived from the other fields
+                continue
+            yield field.name
+            yield from _parts(getattr(value, field.name))
+    elif isinstance(value, Mapping):
+        for key, each in value.items():
+            yield str(key)
+            yield from _parts(each)
+    elif isinstance(value, Set):
+        yield from sorted(map(repr, value))
+    elif isinstance(value, list | tuple):
+        yield f"{len(value)}"
+        for each in value:
+            yield from _parts(each)
+    else:
+        yield repr(value)
+
+
+def describe_model(model: CubeModel) -> dict[str, object]:
+    """Return dimensions, hierarchies, levels with types, and measures with caption, format, kind and partial form."""
+    return {
+        "name": model.name,
+        "caption": model.caption or model.name,
+        "description": model.description,
+        "schema": model.schema,
+        "base": model.joins.base.name,
+        "dimensions": [_dimension(dimension) for dimension in model.dimensions],
+        "measures": [_measure(measure) for measure in model.measures.values()],
+    }
+
+
+def _dimension(dimension: Dimension) -> dict[str, object]:
+    return {
+        "name": dimension.name,
+        "caption": dimension.caption or dimension.name,
+        "description": dimension.description,
+        "hierarchies": [_hierarchy(hierarchy) for hierarchy in dimension.hierarchies],
+    }
+
+
+def _hierarchy(hierarchy: Hierarchy) -> dict[str, object]:
+    return {
+        "name": hierarchy.name,
+        "caption": hierarchy.caption or hierarchy.name,
+        "description": hierarchy.description,
+        "folder": hierarchy.folder,
+        "visible": hierarchy.visible,
+        "slicing": hierarchy.slicing,
+        "default": hierarchy.default,
+        "levels": [_level(level) for level in hierarchy.levels],
+    }
+
+
+def _level(level: Level) -> dict[str, object]:
+    return {
+        "name": level.name,
+        "full_name": level.full_name,
+        "caption": level.caption or level.name,
+        "description": level.description,
+        "format": level.format,
+        "visible": level.visible,
+        "type": level.type.answered.name,
+        "order": level.order.describe("").strip() or None,
+        "expression": level.expression.text,
+    }
+
+
+def _measure(measure: Measure) -> dict[str, object]:
+    return {
+        "name": measure.name,
+        "caption": measure.caption or measure.name,
+        "description": measure.description,
+        "folder": measure.folder,
+        "format": measure.format,
+        "visible": measure.visible,
+        "type": measure.type.answered.name,
+        "kind": measure.kind,
+        "expression": measure.text,
+        "partial": {"form": measure.partial, "parts": list(measure.parts)},
+    }

@@ -1,0 +1,236 @@
+"""Declarations of cubes, read from YAML or written in Python, and not yet compared with any table."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from app_framework.database.errors import ModelError, ModelProblem
+from app_framework.database.schema import Table, TableSchema
+
+ConfigurationPath = tuple[str | int, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class OrderDefinition:
+    """The order of a level's members."""
+
+    path: ConfigurationPath
+    members: tuple[object, ...] = ()  # the members that come first, in this order. The others follow in natural order.
+    by: str | None = None  # the column or expression of a sort key; None to sort by the members themselves
+    descending: bool = False  # whether the largest member comes first
+
+
+@dataclass(frozen=True, slots=True)
+class LevelDefinition:
+    """A level: its name, the column or expression of its members, and how it is shown."""
+
+    name: str
+    text: str
+    path: ConfigurationPath
+    caption: str | None = None
+    description: str | None = None
+    format: str | None = None
+    visible: bool = True
+    order: OrderDefinition | None = None
+    origin: str = ""  # the expression of which its members are the values, if `text` is only a column with them
+    # For a level from a measure: the measure, and the levels for each member of which it is computed.
+    of: str = ""
+    per: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class HierarchyDefinition:
+    """A hierarchy: levels from coarse to fine."""
+
+    name: str
+    levels: tuple[LevelDefinition, ...]
+    path: ConfigurationPath
+    slicing: bool = False
+    default: object = None
+    caption: str | None = None
+    description: str | None = None
+    folder: str | None = None
+    visible: bool = True
+    date: str | None = None  # for a date hierarchy, the column or expression whose parts are the levels
+
+
+@dataclass(frozen=True, slots=True)
+class DimensionDefinition:
+    """A dimension: related hierarchies."""
+
+    name: str
+    hierarchies: tuple[HierarchyDefinition, ...]
+    path: ConfigurationPath
+    caption: str | None = None
+    description: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class MeasureDefinition:
+    """A measure: its aggregation, formula or calculation, its argument, and how it is shown."""
+
+    name: str
+    kind: str  # the aggregation, ``formula``, or the calculation: ``rank``, ``share``, …
+    argument: str  # the aggregated or computed expression, or the measure that a calculation reads
+    path: ConfigurationPath
+    caption: str | None = None
+    format: str | None = None
+    description: str | None = None
+    folder: str | None = None
+    visible: bool = True
+    # The other keys: ``by`` of `first`, ``q`` of `quantile`, ``hierarchy`` of `rank`.
+    options: Mapping[str, object] = field(default_factory=dict)
+    # The Python function, if it was given itself instead of its import path.
+    function: Callable[..., object] | None = field(default=None, repr=False)
+
+    @property
+    def text(self) -> str:
+        """The definition in one line, such as ``price by day``."""
+        return " ".join([self.argument, *(f"{name} {_shown(value)}" for name, value in self.options.items())])
+
+
+@dataclass(frozen=True, slots=True)
+class AggregatesDefinition:
+    """The aggregates that a cube keeps."""
+
+    path: ConfigurationPath = ()
+    automatic: bool = True  # whether aggregates are chosen according to the queries
+    levels: tuple[tuple[str, ...], ...] = ()  # aggregates that are always kept, each as the names of its levels
+
+
+@dataclass(frozen=True, slots=True)
+class CubeDefinition:
+    """The declaration of a cube, in YAML or as a component of the application.
+
+    Args:
+        refused: the measures that could not be read. A formula that uses them does not report another problem.
+        auto: whether levels and measures are derived from the base table, in addition to the declared ones.
+        flat: has no effect.
+
+    >>> CubeDefinition.of("flights", base="flights", dimensions={"Carrier": ["carrier"]},
+    ...                   measures={"flights": {"count": "*"}})
+    <CubeDefinition 'flights' on flights: 1 dimensions, 1 measures>
+    """
+
+    name: str
+    base: str
+    dimensions: tuple[DimensionDefinition, ...]
+    measures: tuple[MeasureDefinition, ...]
+    path: ConfigurationPath
+    base_path: ConfigurationPath
+    schema: str | None = None
+    caption: str | None = None
+    description: str | None = None
+    refused: frozenset[str] = frozenset()
+    auto: bool = False
+    aggregates: AggregatesDefinition = AggregatesDefinition()
+    flat: bool = False
+
+    @property
+    def levels(self) -> tuple[LevelDefinition, ...]:
+        """The declared levels of all hierarchies."""
+        hierarchies = (hierarchy for dimension in self.dimensions for hierarchy in dimension.hierarchies)
+        return tuple(level for hierarchy in hierarchies for level in hierarchy.levels)
+
+    @staticmethod
+    def of(
+        name: str,
+        *,
+        base: str,
+        dimensions: Mapping[str, object],
+        measures: Mapping[str, object],
+        caption: str | None = None,
+        description: str | None = None,
+        aggregates: object = "auto",
+        facts: str = "rows",
+    ) -> CubeDefinition:
+        """Return a cube written in Python with the keys of the YAML.
+
+        Raises:
+            ModelError: a value has the wrong shape.
+        """
+        return _read(name, base, dimensions, measures, caption, description, aggregates, facts, auto=False)
+
+    @staticmethod
+    def derive(
+        name: str,
+        table: str | Table | TableSchema,
+        *,
+        dimensions: Mapping[str, object] | None = None,
+        measures: Mapping[str, object] | None = None,
+        caption: str | None = None,
+        description: str | None = None,
+        aggregates: object = "auto",
+        facts: str = "rows",
+    ) -> CubeDefinition:
+        """Return a cube with levels and measures derived from the columns of a table, as a starting point.
+
+        Keys, text and other columns that are neither numbers nor lists become levels. Dates become date hierarchies.
+        Numbers become the measures ``X.sum`` and ``X.avg``, and ``count`` is added. Declared dimensions and measures
+        take precedence.
+
+        Raises:
+            ModelError: a declared value has the wrong shape.
+
+        >>> CubeDefinition.derive("sales", "sales")
+        <CubeDefinition 'sales' on sales: derived, 0 dimensions, 0 measures>
+        """
+        base = table if isinstance(table, str) else table.name
+        return _read(name, base, dimensions or {}, measures or {}, caption, description, aggregates, facts, auto=True)
+
+    def __repr__(self) -> str:
+        derived = "derived, " if self.auto else ""
+        return (
+            f"<CubeDefinition {self.name!r} on {self.base}: {derived}{len(self.dimensions)} dimensions,"
+            f" {len(self.measures)} measures>"
+        )
+
+
+def _read(
+    name: str,
+    base: str,
+    dimensions: Mapping[str, object],
+    measures: Mapping[str, object],
+    caption: str | None,
+    description: str | None,
+    aggregates: object,
+    facts: str,
+    *,
+    auto: bool,
+) -> CubeDefinition:
+    # The reader creates these classes, so it can be imported only after they are defined.
+    from app_framework.olap.model.reader import ModelReader
+
+    reader = ModelReader()
+    document: dict[str, object] = {"dimensions": dimensions, "measures": measures, "caption": caption}
+    document |= {"description": description, "auto": auto, "aggregates": aggregates, "facts": facts}
+    cube = reader.cube(name, document, base, ("cubes", name), ("cubes", name, "base"))
+    if reader.problems or cube is None:
+        raise ModelError(reader.problems)
+    return cube
+
+
+@dataclass(frozen=True, slots=True)
+class CatalogDefinition:
+    """The declaration of a catalog: some cubes by name, or all cubes."""
+
+    name: str
+    cubes: Sequence[str] | None
+    path: ConfigurationPath
+
+
+@dataclass(frozen=True, slots=True)
+class ModelDefinition:
+    """All declarations of cubes and catalogs in a configuration, and the mistakes in their shape."""
+
+    cubes: tuple[CubeDefinition, ...] = ()
+    catalogs: tuple[CatalogDefinition, ...] = ()
+    problems: tuple[ModelProblem, ...] = field(default=())
+
+
+def _shown(value: object) -> str:
+    """Return the value of an option as JSON, but text and numbers without quotes."""
+    plain = isinstance(value, str | float) or (isinstance(value, int) and not isinstance(value, bool))
+    return str(value) if plain else json.dumps(value, ensure_ascii=False, default=str)

@@ -1,0 +1,593 @@
+"""Levels, by which the rows of a cube are grouped and sorted, the tables that they read, and conditions on them.
+
+The first level of a slicing hierarchy is never added up. A query reads one of its members at a time: the level is among
+those of the query, a filter keeps one member, or the default member is used.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from copy import copy
+from dataclasses import dataclass, field
+
+from app_framework.database.datatype import DataType
+from app_framework.database.expression import Expression, Name, UnresolvedNameError
+from app_framework.database.model_constraint import ModelConstraint
+from app_framework.database.schema import Column, Reference, TableSchema
+from app_framework.database.sql import literal, quote
+from app_framework.errors import near_matches
+from app_framework.olap.model.calendar import ABOVE, TIMES, WEEKS
+from app_framework.olap.query import Between, In, NotIn, StartsWith, member_text
+
+
+@dataclass(frozen=True, slots=True)
+class LevelOrder:
+    """The order of members. Missing members always come last.
+
+    >>> NATURAL.terms('"city"')
+    ['"city" NULLS LAST']
+    >>> LevelOrder(key="n", text="n", descending=True).terms('"city"', '"#order 0"')
+    ['"#order 0" DESC NULLS LAST', '"city" NULLS LAST']
+    """
+
+    listed: str = ""  # the SQL of an array with the members that come first
+    members: tuple[object, ...] = ()  # these members as values
+    key: str = ""  # the SQL of the sort key over the tables of `joins`. Each member has one key.
+    text: str = ""  # the key as written in the model
+    joins: frozenset[Path] = frozenset()
+    descending: bool = False  # whether the largest member or key comes first
+    # The constraint on the rows that each member has one key.
+    constraint: ModelConstraint | None = field(default=None, compare=False, repr=False)
+    type: DataType | None = field(default=None, compare=False, repr=False)  # the type of the key
+
+    def terms(self, member: str, key: str = "", *, reverse: bool = False) -> list[str]:
+        """Return the terms after ORDER BY.
+
+        Args:
+            member: the SQL of the member, usually a column.
+            key: the SQL of its sort key, if the order has one; null for a missing member.
+            reverse: sort from the last member to the first.
+        """
+        direction = _direction(descending=self.descending != reverse)
+        if self.key:
+            return [f"{key}{direction}", f"{member}{_direction(descending=reverse)}"]
+        if self.listed:
+            place = f"coalesce(list_position({self.listed}, {member}), {len(self.members) + 1})"
+            return [f"CASE WHEN {member} IS NOT NULL THEN {place} END{direction}", f"{member}{direction}"]
+        return [f"{member}{direction}"]
+
+    def row_key(self, member: str) -> str:
+        """Return the sort key as SQL over a row. It is null if the row has no member."""
+        return f"CASE WHEN {member} IS NOT NULL THEN {self.key} END"
+
+    def describe(self, name: str) -> str:
+        """Return the order of a level as shown in a plan."""
+        direction = " descending" if self.descending else ""
+        if self.key:
+            return f"{name} by {self.text}{direction}"
+        return f"{name} as listed" if self.listed else f"{name}{direction}"
+
+
+NATURAL = LevelOrder()
+"""The natural order: numbers and times ascending, text by code point."""
+
+
+def listed_first(members: Iterable[object], kind: DataType) -> LevelOrder:
+    """Return the order in which these members of a level come first."""
+    known = tuple(members)
+    texts = ", ".join(literal(member_text(member)) for member in known)
+    return LevelOrder(listed=f"CAST([{texts}] AS {kind.sql}[])", members=known)
+
+
+def _direction(*, descending: bool) -> str:
+    return " DESC NULLS LAST" if descending else " NULLS LAST"
+
+
+@dataclass(frozen=True, slots=True)
+class Measured:
+    """The origin of a level whose members are the values of a measure, such as the number of orders of a customer."""
+
+    of: str  # the measure
+    per: tuple[Level, ...]  # the levels for each member of which it is computed
+
+
+MEMBERS = "#members"
+"""The table that has the members of a row as columns, in the expression of a level that a query defines."""
+
+_TOKEN = re.compile(rf"""'(?:[^']|'')*'|"{MEMBERS}"\."(?P<level>(?:[^"]|"")*)"|"(?:[^"]|"")*\"""")
+"""The parts of SQL in which a name can be: texts, members and other names."""
+
+
+@dataclass(frozen=True, slots=True)
+class Computed:
+    """The origin of a level that a query computes from the members of other levels, see `computed_levels`."""
+
+    sql: str  # the expression over the columns of MEMBERS
+    of: tuple[Level, ...]  # the levels that it reads
+
+    def over(self, member: Callable[[Level], str]) -> str:
+        """Return the SQL of the expression over a row, given that of the members that it reads."""
+        known = {level.full_name.replace('"', '""'): level for level in self.of}
+        return _TOKEN.sub(lambda found: member(known[found["level"]]) if found["level"] else found[0], self.sql)
+
+
+MEMBER = quote("#member")
+"""The column with the members of a level from a measure."""
+
+
+def table_of(full_name: str) -> str:
+    """Return the name of the table with the members of a level from a measure, as SQL.
+
+    >>> table_of("Frequency.Frequency.orders_made")
+    '"#level Frequency.Frequency.orders_made"'
+    """
+    return quote(f"#level {full_name}")
+
+
+@dataclass(frozen=True, slots=True)
+class Level:
+    """A step of a hierarchy. Its members are the values of one expression over a row and its references.
+
+    Args:
+        name: unique in its hierarchy.
+        sql: the expression, qualified by the aliases of the join tree.
+        joins: the paths of the tables that it needs.
+        type: the type of its members, also in answers.
+        format: how its members are shown to people.
+        visible: whether browsers offer it. Queries may always use it.
+        order: the order of its members.
+        part: the part of a date that the members are, such as the month, and the date.
+        date: the name of the date that the members are, or are computed from; "" if there is none.
+        of_day: for an expression over a date alone, its SQL over the days of a calendar.
+        measured: the measure whose values are the members; None if they are values of an expression.
+        slicing: whether it is the first level of a slicing hierarchy, whose members are never added up.
+        computed: the expression over other levels whose values are the members, if a query defines the level.
+    """
+
+    name: str
+    dimension: str
+    hierarchy: str
+    ordinal: int
+    type: DataType
+    sql: str
+    joins: frozenset[Path]
+    expression: Expression
+    caption: str | None = None
+    description: str | None = None
+    format: str | None = None
+    visible: bool = True
+    order: LevelOrder = NATURAL
+    part: tuple[str, str] | None = field(default=None, compare=False)
+    date: str = field(default="", compare=False)
+    of_day: str = field(default="", compare=False)
+    measured: Measured | None = None
+    slicing: bool = field(default=False, compare=False)
+    computed: Computed | None = None
+
+    @property
+    def of_rows(self) -> tuple[Level, ...]:
+        """The levels that decide the member of a row: the level itself, or those from which it is computed."""
+        if self.computed is not None:
+            return self.computed.of
+        return (self,) if self.measured is None else self.measured.per
+
+    @property
+    def derived(self) -> bool:
+        """Whether other levels decide the member of a row. No node and no aggregate has such members."""
+        return self.measured is not None or self.computed is not None
+
+    @property
+    def full_name(self) -> str:
+        """Dimension, hierarchy and level, which is always unambiguous."""
+        return f"{self.dimension}.{self.hierarchy}.{self.name}"
+
+    @property
+    def names(self) -> tuple[str, str, str]:
+        """The names that a query may use, shortest first."""
+        return self.name, f"{self.hierarchy}.{self.name}", self.full_name
+
+    def __hash__(self) -> int:
+        return hash((self.name, self.hierarchy, self.dimension))
+
+    def __repr__(self) -> str:
+        return f"<Level {self.full_name} {self.type}>"
+
+
+@dataclass(frozen=True, slots=True)
+class Hierarchy:
+    """Levels from coarse to fine.
+
+    Args:
+        slicing: whether rows of different members of the first level must never be added up. A query that does not name
+            such a hierarchy reads its default member.
+        default: the default member of a slicing hierarchy, None for the first in order.
+        visible: whether browsers offer it. Queries may always use it.
+    """
+
+    name: str
+    dimension: str
+    levels: tuple[Level, ...]
+    slicing: bool = False
+    default: object = None
+    caption: str | None = None
+    description: str | None = None
+    folder: str | None = None
+    visible: bool = True
+
+    @property
+    def full_name(self) -> str:
+        """Dimension and hierarchy."""
+        return f"{self.dimension}.{self.name}"
+
+    def __repr__(self) -> str:
+        return f"<Hierarchy {self.full_name}: {' > '.join(level.name for level in self.levels)}>"
+
+
+@dataclass(frozen=True, slots=True)
+class Dimension:
+    """A named group of related hierarchies."""
+
+    name: str
+    hierarchies: tuple[Hierarchy, ...]
+    caption: str | None = None
+    description: str | None = None
+
+    def __repr__(self) -> str:
+        return f"<Dimension {self.name}: {', '.join(h.name for h in self.hierarchies)}>"
+
+
+def place_of(level: Level) -> tuple[str, str]:
+    """Return the dimension and hierarchy that a level belongs to."""
+    return level.dimension, level.hierarchy
+
+
+def is_along(level: Level, way: Level) -> bool:
+    """Return whether a level says where on the way of another one a row is, as a fiscal year does beside a date."""
+    return level.dimension == way.dimension or (level.date != "" and level.date == way.date)
+
+
+def holds_along(condition: Condition, way: Level) -> bool:
+    """Return whether a condition also applies to the rows among which the last member of a level is found.
+
+    Those on time do, and those on slicing hierarchies, because the days of a plan are not those of the actual rows.
+    """
+    levels = read_by(condition)
+    return any(level.slicing for level in levels) or all(is_along(level, way) for level in levels)
+
+
+def is_date(level: Level) -> bool:
+    """Return whether the members of a level are dates or times of the rows, not computed from them."""
+    return level.date != "" and not level.of_day and level.part is None and level.type.family in TIMES
+
+
+def decides(path: Sequence[Level], level: Level) -> bool:
+    """Return whether the members of a path decide that of a level beside it, as a date decides its year and its week.
+
+    The last level of the path is the finest one.
+    """
+    if not path or not level.date or path[-1].date != level.date or level in path:
+        return False
+    if path[-1].part is None:
+        if level.part is not None or level.of_day:
+            return True
+        return is_date(level) and (level.type.family == "date" or path[-1].type.family != "date")
+    parts = {(each.part[0], each.part[1].replace('"', "")) for each in path if each.part is not None}
+    name, of = level.part or ("", "")
+    of = of.replace('"', "")
+    return (name, of) in parts or (name == "quarter" and ("month", of) in parts)
+
+
+def divides(level: Level, way: Level) -> bool:
+    """Return whether a level of times is finer than another level, in its hierarchy or in another one."""
+    if level.type.family not in TIMES:
+        return False
+    if place_of(level) == place_of(way):
+        return level.ordinal > way.ordinal
+    return level.date != "" and level.date == way.date and not decides((way,), level)
+
+
+def why_cut(levels: Iterable[Level]) -> str:
+    """Return why a level of weeks must not be below others of these levels, "" if there is no such level.
+
+    Years, quarters and months cut a week in two, and its parts are not in the order of time.
+    """
+    above: list[Level] = []
+    for level in sorted(levels, key=lambda each: each.ordinal):
+        date = level.part[1] if level.part is not None and level.part[0] in WEEKS else None
+        cutting = [repr(each.name) for each in above if each.part in [(part, date) for part in ABOVE]]
+        if cutting:
+            return (
+                f"level {level.name!r} belongs to the year of the week: 30 December 2024 is in week 1 of 2025."
+                f" Put `week_year` above it instead of {' and '.join(cutting)}."
+            )
+        above.append(level)
+    return ""
+
+
+Path = tuple[str, ...]
+TABLES_MAX = 1_000
+
+
+@dataclass(frozen=True, slots=True)
+class Join:
+    """A table reached along a path of references. The base table has the empty path."""
+
+    path: Path
+    table: TableSchema
+    alias: str
+    reference: Reference | None = None
+
+
+class JoinTree:
+    """Every table that can be reached from a base table. Several paths to a table give several joins.
+
+    Args:
+        base: the fact table.
+        tables: all tables of the database.
+        references: all references of the database, which form no circle.
+
+    Attributes:
+        sources: the SQL after FROM for tables that are not read by their name.
+        rule: the condition that the rows of the base table pass; None if it has all of its rows.
+        rule_sql: this condition as SQL over the joined tables; empty without one.
+    """
+
+    rule: Condition | None = None
+    rule_sql = ""
+
+    def __init__(self, base: TableSchema, tables: Mapping[str, TableSchema], references: Sequence[Reference]) -> None:
+        self.base = base
+        self.sources: Mapping[str, str] = {}
+        found: list[tuple[Path, TableSchema, Reference | None]] = [((), base, None)]
+        for path, table, _ in found:  # grows during the loop: breadth first, so near tables come before far ones
+            for reference in references:
+                if reference.source == table.name and len(found) < TABLES_MAX:
+                    found.append(((*path, reference.name), tables[reference.target], reference))
+        aliases = _aliases(base.name, [path for path, _, _ in found])
+        self.joins = {path: Join(path, table, aliases[path], reference) for path, table, reference in found}
+
+    @property
+    def base_tables(self) -> frozenset[str]:
+        """The names of the tables that decide which rows the base table has."""
+        return frozenset({self.base.name})
+
+    def needed(self, paths: Iterable[Path]) -> tuple[Join, ...]:
+        """Return the joins for the tables at `paths`, in an order in which they can be written."""
+        wanted = {path[:length] for path in paths for length in range(1, len(path) + 1)}
+        return tuple(join for path, join in self.joins.items() if path in wanted)
+
+    def at(self, sources: Mapping[str, str]) -> JoinTree:
+        """Return the tree over other rows of its tables, such as those of an older version."""
+        tree = copy(self)
+        tree.sources = sources
+        return tree
+
+    def from_clause(self, joins: Iterable[Join]) -> str:
+        """Return the SQL after FROM. LEFT JOIN keeps rows whose reference finds no row."""
+        return "\n".join([self._named(self.joins[()]), *map(self._joined, joins)])
+
+    def _joined(self, join: Join) -> str:
+        assert join.reference is not None
+        parent = self.joins[join.path[:-1]]
+        same = join.reference.matches(parent.table, parent.alias, join.table, join.alias)
+        return f"{'ASOF ' if join.reference.latest else ''}LEFT JOIN {self._named(join)} ON {same}"
+
+    def from_referenced(self, root: Path, joins: Iterable[Join]) -> str:
+        """Return the SQL after FROM for all rows of the table at `root`, whether the base table refers to them or not.
+
+        Args:
+            root: the path of the table.
+            joins: the tables that are read, all of them reached from it.
+        """
+        lines = [self._named(self.joins[root])]
+        lines += [self._joined(join) for join in joins if len(join.path) > len(root)]
+        return "\n".join(lines)
+
+    def source(self, table: str) -> str:
+        """Return the SQL after FROM for any table of the database, also if it is not reached from the base table."""
+        return self.sources.get(table) or quote(table)
+
+    def _named(self, join: Join) -> str:
+        name = join.table.name
+        source = self.sources.get(name)
+        if source is None and join.alias == name:
+            return quote(name)
+        return f"{source or quote(name)} AS {quote(join.alias)}"
+
+    def resolve(self, parts: tuple[str, ...]) -> Name:
+        """Return the column with a dotted name.
+
+        Raises:
+            UnresolvedNameError: there is no such column, or there are several.
+        """
+        join, column = self.column(parts)
+        return Name((join.path, column.name), (join.alias, column.name), column.type)
+
+    def column(self, parts: tuple[str, ...]) -> tuple[Join, Column]:
+        """Return the column with a dotted name, and its table.
+
+        Raises:
+            UnresolvedNameError: there is no such column, or there are several.
+        """
+        *path, name = parts
+        exact = self.joins.get(tuple(path))
+        if exact is None and path and path[0] == self.base.name:
+            exact = self.joins.get(tuple(path[1:]))
+        if exact is not None and name in exact.table.columns:
+            return exact, exact.table.columns[name]
+        candidates = [
+            join
+            for join in self.joins.values()
+            if name in join.table.columns and join.path[len(join.path) - len(path) :] == tuple(path)
+        ]
+        if len(candidates) == 1:
+            return candidates[0], candidates[0].table.columns[name]
+        written = ".".join(parts)
+        if candidates:
+            choices = tuple(".".join((*join.path, name)) for join in candidates)
+            raise UnresolvedNameError(f"column {written!r} is ambiguous: it may be {', '.join(choices)}", choices)
+        near = near_matches(written, self._spellings(parts))
+        raise UnresolvedNameError(f"table {self.base.name!r} reaches no column {written!r}", near, written)
+
+    def _spellings(self, parts: tuple[str, ...]) -> list[str]:
+        """Return the names of columns that may have been meant, with as many parts as the given one."""
+        return [
+            ".".join((*join.path[max(0, len(join.path) + 1 - len(parts)) :], column))
+            for join in self.joins.values()
+            for column in join.table.columns
+        ]
+
+    def __repr__(self) -> str:
+        return f"<JoinTree {self.base.name} {len(self.joins) - 1} references>"
+
+
+def _aliases(base: str, paths: Sequence[Path]) -> dict[Path, str]:
+    """Name each table by its last reference if that is unique, else by its whole path."""
+    last = Counter(path[-1].casefold() for path in paths if path)
+    last[base.casefold()] += 1
+
+    def alias(path: Path) -> str:
+        if not path:
+            return base
+        return path[-1] if last[path[-1].casefold()] == 1 else ".".join(path)
+
+    return {path: alias(path) for path in paths}
+
+
+@dataclass(frozen=True, slots=True)
+class Predicate:
+    """A filter on one level, with members of the level's type."""
+
+    level: Level
+    filter: In | NotIn | Between | StartsWith
+
+
+@dataclass(frozen=True, slots=True)
+class AnyPath:
+    """A filter on a hierarchy that keeps several paths. Each path has members from the first level down."""
+
+    levels: tuple[Level, ...]
+    paths: tuple[tuple[object, ...], ...]
+
+
+@dataclass(frozen=True, slots=True)
+class FirstMember:
+    """The default of a slicing hierarchy without a configured one: the first member of its first level."""
+
+    level: Level
+
+
+@dataclass(frozen=True, slots=True)
+class Slice:
+    """The default of a slicing hierarchy, if some measures read another member. It holds for all other measures."""
+
+    default: Predicate | FirstMember
+
+    @property
+    def level(self) -> Level:
+        """The first level of the hierarchy."""
+        return self.default.level
+
+
+@dataclass(frozen=True, slots=True)
+class AnyOf:
+    """Alternatives, of which rows must match at least one. Each consists of conditions that hold together."""
+
+    alternatives: tuple[tuple[Condition, ...], ...]
+
+    @property
+    def parts(self) -> tuple[Condition, ...]:
+        """The conditions of all alternatives."""
+        return tuple(condition for alternative in self.alternatives for condition in alternative)
+
+
+Condition = Predicate | AnyPath | FirstMember | Slice | AnyOf
+
+
+def levels_of(condition: Condition) -> tuple[Level, ...]:
+    """Return the levels that a condition reads."""
+    if isinstance(condition, AnyOf):
+        return tuple(dict.fromkeys(level for part in condition.parts for level in levels_of(part)))
+    return condition.levels if isinstance(condition, AnyPath) else (condition.level,)
+
+
+def read_by(condition: Condition) -> tuple[Level, ...]:
+    """Return the levels that a condition reads. For paths, these are as many as the longest path has."""
+    if isinstance(condition, AnyOf):
+        return tuple(dict.fromkeys(level for part in condition.parts for level in read_by(part)))
+    if isinstance(condition, AnyPath):
+        longest = max(map(len, condition.paths), default=1)
+        return condition.levels[: max(longest, 1)]
+    return levels_of(condition)
+
+
+def shown(condition: Condition) -> str:
+    """Return a condition in the notation of a request. Long ones are cut."""
+    if isinstance(condition, AnyOf):
+        return " or ".join(f"({' and '.join(map(shown, alternative))})" for alternative in condition.alternatives)
+    if isinstance(condition, Slice):
+        return shown(condition.default)
+    if isinstance(condition, FirstMember):
+        return f"{condition.level.full_name} = its first member"
+    if isinstance(condition, AnyPath):
+        return f"{condition.levels[0].dimension}.{condition.levels[0].hierarchy} under {_clipped(condition.paths)}"
+    return f"{condition.level.full_name}: {_clipped(condition.filter.to_json())}"
+
+
+def _clipped(value: object) -> str:
+    text = json.dumps(value, ensure_ascii=False, default=str)
+    return text if len(text) <= 120 else f"{text[:117]}..."
+
+
+def default_of(hierarchy: Hierarchy) -> Predicate | FirstMember:
+    """Return the condition that fixes a slicing hierarchy at its default member."""
+    first = hierarchy.levels[0]
+    return FirstMember(first) if hierarchy.default is None else Predicate(first, In((hierarchy.default,)))
+
+
+def filters_of(level: Level, conditions: Iterable[Condition]) -> list[Condition]:
+    """Return the conditions that choose among the members of the first level of a hierarchy."""
+    return [condition for condition in conditions if _chooses(condition, level)]
+
+
+def leave_one(filters: Iterable[Condition]) -> bool:
+    """Return whether conditions on one level certainly keep at most one member."""
+    listed = [members for condition in filters if (members := _listed(condition)) is not None]
+    return bool(listed) and len(set.intersection(*listed)) <= 1
+
+
+def why_several(hierarchy: Hierarchy) -> str:
+    """Return the message that refuses filters that may keep several members, with its cure."""
+    first = hierarchy.levels[0].name
+    return (
+        f"several members of level {first!r} may pass the filter, and hierarchy {hierarchy.full_name} is slicing: its "
+        f"members are never added up. Name {first!r} in `levels`, or filter one member of it."
+    )
+
+
+def _chooses(condition: Condition, level: Level) -> bool:
+    if isinstance(condition, AnyOf):
+        return any(_chooses(part, level) for part in condition.parts)
+    chosen = condition.levels[0] if isinstance(condition, AnyPath) else condition.level
+    return chosen.full_name == level.full_name
+
+
+def _listed(condition: Condition) -> set[object] | None:
+    """Return the members that a condition lists, None if it selects them in another way."""
+    if isinstance(condition, AnyOf):
+        return None
+    if isinstance(condition, Slice):
+        return _listed(condition.default)
+    if isinstance(condition, FirstMember):
+        return {condition}  # the first member, whatever it is
+    if isinstance(condition, AnyPath):
+        return {path[0] for path in condition.paths} if all(condition.paths) else None
+    if isinstance(condition.filter, In):
+        return set(condition.filter.members)
+    if isinstance(condition.filter, Between):
+        low, high = condition.filter.low, condition.filter.high
+        return {low} if low is not None and low == high else None
+    return None

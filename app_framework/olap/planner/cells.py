@@ -1,0 +1,510 @@
+"""The aggregation of rows to cells as SQL: the source of the rows, the conditions on them, and the order of the cells.
+
+The aggregation is the first step of a statement, and the only one that reads tables. All values are bound, long lists
+as a single array, so that a long filter is as fast as a join.
+
+Arrays are added up element by element: they are unnested, grouped by position and built again. The engine streams the
+elements, so the memory needed depends on the size of the answer, not on the number of arrays.
+"""
+
+# ruff: noqa: S608 - names are quoted, values are bound
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime
+from decimal import ROUND_CEILING, ROUND_FLOOR, Decimal
+from itertools import groupby
+from typing import Protocol
+
+from app_framework.database.datatype import DataType
+from app_framework.database.sql import quote
+from app_framework.olap.model.aggregation import Argument, PartialState, summand
+from app_framework.olap.model.calendar import CALENDAR, DAY
+from app_framework.olap.model.cube_model import AggregateMeasure
+from app_framework.olap.model.dimension import (
+    NATURAL,
+    AnyOf,
+    AnyPath,
+    Condition,
+    FirstMember,
+    JoinTree,
+    Level,
+    Path,
+    Predicate,
+    Slice,
+    levels_of,
+    place_of,
+    read_by,
+)
+from app_framework.olap.planner.cuboids import GROUPING, Cuboid, Key
+from app_framework.olap.query import Between, In, NotIn, StartsWith, at_scale, has_width, member_fits, member_text
+
+
+class RowSource(Protocol):
+    """Rows from which cells are aggregated, and the SQL for reading them, by default that of rows in tables."""
+
+    grouping: str = ""
+    """The SQL of a row's grouping, if the source has separate rows for each grouping, without rolled-up members."""
+
+    def level(self, level: Level) -> str:
+        """Return the SQL of a level's member over a row."""
+        return level.sql
+
+    def sort_key(self, level: Level, member: str) -> str:
+        """Return the SQL of a level's sort key over a row, which is null where `member` is null."""
+        return level.order.row_key(member)
+
+    def measure(self, measure: AggregateMeasure) -> str:
+        """Return the SQL of a measure over the rows of a cell."""
+        return measure.sql
+
+    def filtered(self, measure: AggregateMeasure, condition: str) -> tuple[str, int]:
+        """Return the SQL of a measure over the rows that also pass a condition, and how often that is in the SQL."""
+        return measure.filtered(condition)
+
+    def parts(self, measure: AggregateMeasure, condition: str) -> tuple[PartialState, list[str]]:
+        """Return the partial state of a measure, and the SQL of its parts over the rows that also pass a condition."""
+        return measure.parts_of_rows(condition)
+
+    def parts_within(
+        self, measure: AggregateMeasure, context: Sequence[Condition]
+    ) -> tuple[PartialState, list[str]] | None:
+        """Return the same under conditions if the source stores the parts separately, else None."""
+        return None
+
+    def within(self, measure: AggregateMeasure, context: Sequence[Condition]) -> str | None:
+        """Return the SQL of a measure under conditions if the source stores it separately, else None."""
+        return None
+
+    def element(self, measure: AggregateMeasure, element: str) -> str:
+        """Return the SQL that aggregates the elements at one position of arrays; `element` is the SQL of an element."""
+        return f"{measure.aggregation.by_element}({summand(Argument(element, measure.arguments[0].type.element))})"
+
+    def source(self, joins: Iterable[Path]) -> str:
+        """Return the SQL after FROM for the tables at the paths `joins`."""
+
+    def rule_sql(self) -> str:
+        """Return the SQL that tests whether a cube rule lets the user read a row; empty without a rule."""
+        return ""
+
+    def under(self, levels: Sequence[Level], paths: str) -> str:
+        """Return the SQL that tests whether a row's members are in `paths`, a query with the columns `m0`, `m1`, …."""
+        own = map(self.level, levels)
+        same = " AND ".join(f"paths.m{i} IS NOT DISTINCT FROM {sql}" for i, sql in enumerate(own))
+        return f"EXISTS (SELECT 1 FROM ({paths}) AS paths WHERE {same})"
+
+    def first(self, level: Level) -> str:
+        """Return the SQL that tests whether a row has the first member of a level."""
+        order, sql = level.order, self.level(level)
+        source = self.source(level.joins | order.joins).replace("\n", " ")
+        if order == NATURAL:
+            return f"{sql} IS NOT DISTINCT FROM (SELECT min({sql}) FROM {source})"
+        terms = ", ".join(order.terms(sql, self.sort_key(level, sql)))
+        return f"{sql} IS NOT DISTINCT FROM (SELECT {sql} FROM {source} ORDER BY {terms} LIMIT 1)"
+
+
+class ReferencedRows(RowSource):
+    """The rows of a table that the base table refers to, with the rows that they refer to.
+
+    They have the members of some levels, including those that no row of the base table has.
+    """
+
+    def __init__(self, tree: JoinTree, root: Path, paths: frozenset[Path]) -> None:
+        self._tree = tree
+        self._root = root
+        self._paths = paths
+
+    @staticmethod
+    def of(tree: JoinTree, levels: Iterable[Level]) -> ReferencedRows | None:
+        """Return the rows with the members of some levels, None if the levels are not all in one such table."""
+        levels = tuple(levels)
+        paths = frozenset(path for level in levels for path in level.joins | level.order.joins)
+        roots = [min(level.joins, key=len, default=()) for level in levels]
+        root = min(roots, key=len, default=())
+        if not root or not all(level.joins for level in levels) or any(path[: len(root)] != root for path in paths):
+            return None
+        return ReferencedRows(tree, root, paths)
+
+    def source(self, joins: Iterable[Path]) -> str:
+        """Return the SQL after FROM."""
+        return self._tree.from_referenced(self._root, self._tree.needed(self._paths))
+
+
+class BaseRows(RowSource):
+    """The rows of the base table, joined with the rows that they refer to."""
+
+    def __init__(self, tree: JoinTree) -> None:
+        self._tree = tree
+
+    def source(self, joins: Iterable[Path]) -> str:
+        """Return the SQL after FROM for the tables at the paths `joins`."""
+        return self._tree.from_clause(self._tree.needed(joins))
+
+    def rule_sql(self) -> str:
+        """Return the SQL that tests whether the user may read a row."""
+        return self._tree.rule_sql
+
+    def __repr__(self) -> str:
+        return f"<BaseRows {self._tree.base.name}>"
+
+
+LIST_LONG = 20
+"""The length from which a list is bound as one array. 10,000 question marks take seconds, an array milliseconds."""
+
+
+class ConditionWriter:
+    """Writes the conditions of one statement.
+
+    Args:
+        facts: the rows to which the conditions apply.
+        parameters: the values bound so far, if others write parts of the same statement.
+
+    Attributes:
+        parameters: the bound values, in the order of their question marks.
+    """
+
+    def __init__(self, facts: RowSource, parameters: list[object] | None = None) -> None:
+        self.parameters: list[object] = [] if parameters is None else parameters
+        self._facts = facts
+
+    def over(self, facts: RowSource) -> ConditionWriter:
+        """Return a writer of conditions on other rows of the same statement."""
+        return ConditionWriter(facts, self.parameters)
+
+    def write(self, condition: Condition) -> str:
+        """Return a condition as SQL."""
+        if isinstance(condition, Slice):
+            return self.write(condition.default)
+        if isinstance(condition, FirstMember):
+            return self._facts.first(condition.level)
+        if isinstance(condition, AnyOf):
+            return f"({' OR '.join(map(self._all_of, condition.alternatives)) or 'false'})"
+        sql = self._any_path(condition) if isinstance(condition, AnyPath) else self._predicate(condition)
+        if any(level.computed for level in levels_of(condition)) and (rule := self._facts.rule_sql()):
+            # The engine may test a condition before the rule. A user could then read the rows of others bit by bit,
+            # with an expression that fails for some values.
+            return f"CASE WHEN {rule} THEN {sql} END"
+        return sql
+
+    def _all_of(self, conditions: Sequence[Condition]) -> str:
+        return f"({' AND '.join(map(self.write, conditions))})"
+
+    def _predicate(self, predicate: Predicate) -> str:
+        level, filter_ = predicate.level, predicate.filter
+        if isinstance(filter_, In):
+            return self._in(level, filter_.members)
+        if isinstance(filter_, NotIn):
+            return self._not_in(level, filter_.members)
+        if isinstance(filter_, StartsWith):
+            return f"starts_with({self._facts.level(level)}, {self._bind(filter_.prefix)})"
+        return self._between(level, filter_)
+
+    def _in(self, level: Level, members: Sequence[object]) -> str:
+        possible, sql = _possible(level.type, members), self._facts.level(level)
+        parts = []
+        if len(possible) == 1:
+            parts.append(f"{sql} = {self._bind(possible[0])}")
+        elif possible:
+            parts.append(f"{sql} IN ({self._list(level.type, possible)})")
+        if None in members:
+            parts.append(f"{sql} IS NULL")
+        if not parts:
+            return "false"
+        return f"({' OR '.join(parts)})" if len(parts) == 2 else parts[0]
+
+    def _not_in(self, level: Level, members: Sequence[object]) -> str:
+        possible, sql = _possible(level.type, members), self._facts.level(level)
+        listed = f"{sql} NOT IN ({self._list(level.type, possible)})" if possible else "true"
+        if None in members:
+            return f"({listed} AND {sql} IS NOT NULL)"
+        return f"({listed} OR {sql} IS NULL)" if possible else "true"
+
+    def _list(self, kind: DataType, members: Sequence[object]) -> str:
+        if len(members) <= LIST_LONG:
+            return ", ".join(self._bind(member) for member in members)
+        return f"SELECT {self._array(kind, members)}"
+
+    def _between(self, level: Level, bounds: Between) -> str:
+        parts = []
+        if bounds.low is not None:
+            parts.append(self._beyond(level, ">" if bounds.above else ">=", bounds.low))
+        if bounds.high is not None:
+            parts.append(self._beyond(level, "<" if bounds.below else "<=", bounds.high))
+        return f"({' AND '.join(parts)})"
+
+    def _beyond(self, level: Level, sign: str, bound: object) -> str:
+        """Compare with a bound. A decimal is rounded to the column's type, as other types are compared as double."""
+        kind, sql = level.type, self._facts.level(level)
+        if kind.family == "decimal" and isinstance(bound, Decimal):
+            bound = at_scale(kind, bound, ROUND_CEILING if sign in (">=", "<") else ROUND_FLOOR)
+            if not has_width(kind, bound):
+                return f"{sql} IS NOT NULL" if (bound < 0) == (sign in (">=", ">")) else "false"
+        return f"{sql} {sign} {self._bind(_clamped(kind, bound))}"
+
+    def _any_path(self, condition: AnyPath) -> str:
+        parts: list[str] = []
+        for length, group in groupby(sorted(condition.paths, key=len), key=len):
+            levels = condition.levels[:length]
+            paths = [path for path in group if _path_possible(levels, path)]
+            if len(paths) > LIST_LONG:
+                parts.append(self._under_many(levels, paths))
+            else:
+                parts += [self._under(levels, path) for path in paths]
+        return f"({' OR '.join(parts)})" if parts else "false"
+
+    def _under(self, levels: Sequence[Level], path: Sequence[object]) -> str:
+        steps = [self._in(level, (member,)) for level, member in zip(levels, path, strict=True)]
+        return f"({' AND '.join(steps)})"
+
+    def _under_many(self, levels: Sequence[Level], paths: Sequence[Sequence[object]]) -> str:
+        columns = zip(*paths, strict=True)
+        arrays = [
+            f"{self._array(level.type, members)} AS m{i}"
+            for i, (level, members) in enumerate(zip(levels, columns, strict=True))
+        ]
+        return self._facts.under(levels, f"SELECT {', '.join(arrays)}")
+
+    def _bind(self, value: object) -> str:
+        self.parameters.append(_bindable(value))
+        return "CAST(? AS TIMESTAMPTZ)" if isinstance(value, datetime) and value.tzinfo is not None else "?"
+
+    def _array(self, kind: DataType, members: Sequence[object]) -> str:
+        # The engine gives all decimals in a list one type, in which some may lose digits.
+        texts = kind.family == "decimal"
+        self.parameters.append([member_text(m) if texts and m is not None else _bindable(m) for m in members])
+        # Compare a FLOAT column as DOUBLE, the type in which its members are written. Compare an ENUM as text, because
+        # only its own members can be converted to it.
+        element = {"float": "DOUBLE", "text": "VARCHAR"}.get(kind.family, kind.sql)
+        return f"unnest(CAST(? AS {element}[]))"
+
+
+def _bindable(value: object) -> object:
+    """Return a value for binding. A time with a zone is passed as text, which needs no time zone library."""
+    return value.isoformat() if isinstance(value, datetime) and value.tzinfo is not None else value
+
+
+def _possible(kind: DataType, members: Sequence[object]) -> list[object]:
+    """Return the members, without null, that the level's type can hold. No row has any other."""
+    possible = [member for member in members if member is not None and member_fits(kind, member)]
+    if kind.family == "decimal":
+        return [at_scale(kind, member) if isinstance(member, Decimal) else member for member in possible]
+    return possible
+
+
+def _path_possible(levels: Sequence[Level], path: Sequence[object]) -> bool:
+    return all(member is None or member_fits(level.type, member) for level, member in zip(levels, path, strict=True))
+
+
+def _clamped(kind: DataType, bound: object) -> object:
+    """Return a bound that the engine can bind. Numbers beyond 128 bits become the nearest number within."""
+    if kind.family == "integer" and isinstance(bound, int):
+        return max(-(2**127) + 1, min(2**127 - 1, bound))
+    return bound
+
+
+EMPTY = "#empty"
+"""The column that marks cells without rows at which a window ends. Their values do not count in windows."""
+ROW = "#row"
+"""The column with the number of a cell in the order of its levels, among the columns for Python functions."""
+
+
+def key_expressions(keys: Iterable[Key], facts: RowSource) -> list[str]:
+    """Write the levels over a row.
+
+    Two levels that read the same column stay apart, so that a subtotal can roll up only one.
+    """
+    expressions: list[str] = []
+    for key in keys:
+        sql = facts.level(key.level)
+        while sql in expressions:
+            sql = f"CASE WHEN true THEN {sql} END"
+        expressions.append(sql)
+    return expressions
+
+
+def select_cells(columns: Sequence[str], source: str, conditions: Sequence[str], group_by: str) -> str:
+    """Write the aggregation, with one row per combination of members and per total."""
+    lines = [f"SELECT{listed(columns)}", f"FROM {source}"]
+    if conditions:
+        lines.append("WHERE " + "\n  AND ".join(conditions))
+    if group_by:
+        lines.append(f"GROUP BY {group_by}")
+    return "\n".join(lines)
+
+
+def listed(columns: Sequence[str]) -> str:
+    """Write the text after SELECT, with several columns on separate lines."""
+    return f" {columns[0]}" if len(columns) == 1 else "\n  " + ",\n  ".join(columns)
+
+
+def indented(sql: str) -> str:
+    """Return SQL with each line indented. Names and texts with several lines stay as they are."""
+    lines = sql.split("\n")
+    if any(line.count('"') % 2 or line.count("'") % 2 for line in lines):  # a quoted part may go on in the next line
+        return "  " + _QUOTED_OR_END.sub(lambda found: found[1] or "\n  ", sql)
+    return "\n".join(f"  {line}" for line in lines)
+
+
+_QUOTED_OR_END = re.compile(r"""('[^']*'|"[^"]*")|\n""")
+
+
+def sort_key(name: str) -> str:
+    """Return the name of the column with the sort key of the level that is called `name` among the cells."""
+    return f"#order {name}"
+
+
+def sort_key_columns(
+    levels: Sequence[tuple[str, Level]], expressions: Sequence[str], facts: RowSource, *, grouped: bool
+) -> list[str]:
+    """Return the sort keys of levels that have one, as columns beside the aggregates.
+
+    A member has one key, so any of its rows has it. If a level is rolled up, which requires `grouped`, the key is null.
+
+    Args:
+        levels: the levels to group by, with their names among the cells.
+        expressions: the SQL of each level.
+        facts: the row source.
+        grouped: whether there are rows of totals among the cells.
+    """
+    columns = []
+    for (name, level), sql in zip(levels, expressions, strict=True):
+        if level.order.key:
+            value = f"min({facts.sort_key(level, sql)})"
+            value = f"CASE WHEN GROUPING({sql}) = 0 THEN {value} END" if grouped else value
+            columns.append(f"{value} AS {quote(sort_key(name))}")
+    return columns
+
+
+def in_level_order(name: str, level: Level, *, reverse: bool = False, table: str = "") -> list[str]:
+    """Return the terms that sort cells by a level.
+
+    Args:
+        name: the name of the level among the cells.
+        level: the level.
+        reverse: sort from the last member to the first. Missing members still come last.
+        table: the text before the names of columns, such as ``c.``.
+    """
+    return level.order.terms(f"{table}{quote(name)}", f"{table}{quote(sort_key(name))}", reverse=reverse)
+
+
+ARRAY, ELEMENT, PLACE = quote("#array"), quote("#element"), quote("#place")
+
+
+def element_cells(
+    cuboid: Cuboid,
+    keys: Sequence[str],
+    groupings: Sequence[int],
+    measure: AggregateMeasure,
+    value: str,
+    rows: tuple[str, Sequence[str]],
+    facts: RowSource,
+) -> str:
+    """Return the query for the cells of a cuboid with one array each.
+
+    Args:
+        cuboid: the cuboid of the cells.
+        keys: the SQL of its levels over a row.
+        groupings: the requested groupings.
+        measure: the measure whose arrays are aggregated.
+        value: the SQL of its array over a row.
+        rows: the text after FROM, and the conditions on the rows.
+        facts: the row source.
+    """
+    names = [quote(key.name) for key in cuboid.keys]
+    columns = [f"{sql} AS {name}" for sql, name in zip(keys, names, strict=True)]
+    laid_out = [quote(GROUPING)] if facts.grouping else []
+    columns += [f"{facts.grouping} AS {name}" for name in laid_out]
+    arrays = select_cells([*columns, f"{value} AS {ARRAY}"], *rows, "")
+    spread = [*names, *laid_out, f"unnest({ARRAY}) AS {ELEMENT}", f"unnest(range(1, len({ARRAY}) + 1)) AS {PLACE}"]
+    elements = select_cells(spread, f"(\n{indented(arrays)}\n)", [], "")
+    sets = [[name for i, name in enumerate(names) if not grouping >> i & 1] for grouping in groupings]
+    details = [*groupings] == [0]
+    group_by = ", ".join([*names, *laid_out, PLACE])
+    if not details and not laid_out:
+        written = (", ".join([*one, PLACE]) for one in sets)
+        group_by = f"GROUPING SETS ({', '.join(f'({one})' for one in written)})"
+    bits = quote(GROUPING) if laid_out else "0" if details else f"GROUPING({', '.join(reversed(names))})"
+    total = f"{facts.element(measure, ELEMENT)} AS {ELEMENT}"
+    totals = select_cells(
+        [*names, f"{bits} AS {quote(GROUPING)}", PLACE, total], f"(\n{indented(elements)}\n)", [], group_by
+    )
+    whole = [*names, quote(GROUPING), f"list({ELEMENT} ORDER BY {PLACE}) AS {ARRAY}"]
+    return select_cells(whole, f"(\n{indented(totals)}\n)", [], "ALL")
+
+
+def join_arrays(cuboid: Cuboid, cells: str, arrays: Mapping[str, tuple[AggregateMeasure, str, str]]) -> str:
+    """Return the query that replaces columns of array lengths by the arrays.
+
+    Different lengths are an error, but not in totals that only other measures need.
+
+    Args:
+        cuboid: the cuboid of the cells.
+        cells: the table of the cells.
+        arrays: the measure of each column, the table with its arrays, and a condition on the cells that need them.
+    """
+    columns, joins = [], []
+    for i, (column, (measure, table, needed)) in enumerate(arrays.items(), 1):
+        name = quote(column)
+        least, most, kind = f"c.{name}[1]", f"c.{name}[2]", measure.type.sql
+        message = f"concat('arrays of ', {least}, ' and ', {most}, ' elements cannot be put together.')"
+        columns.append(
+            f"CASE WHEN {least} <> {most} AND {needed} THEN error({message})"
+            f" WHEN {most} = 0 THEN CAST([] AS {kind})"
+            f" ELSE CAST(a{i}.{ARRAY} AS {kind}) END AS {name}"
+        )
+        same = [f"a{i}.{quote(GROUPING)} = c.{quote(GROUPING)}"]
+        same += [f"a{i}.{quote(key.name)} IS NOT DISTINCT FROM c.{quote(key.name)}" for key in cuboid.keys]
+        joins.append(f"LEFT JOIN {table} AS a{i} ON " + "\n  AND ".join(same))
+    return f"SELECT c.* REPLACE ({', '.join(columns)})\nFROM {cells} AS c\n" + "\n".join(joins)
+
+
+COMBINATIONS_MAX = 1_000_000
+TOO_MANY_MEMBERS = f"it would show more than {COMBINATIONS_MAX:,} combinations of members"
+
+
+class CalendarDays(RowSource):
+    """Days as a row source: themselves, and their years, quarters, months and other parts."""
+
+    def level(self, level: Level) -> str:
+        """Return the SQL of the day, or of what a level computes from it."""
+        if level.of_day:
+            return level.of_day
+        if level.part is None:
+            return f"CAST({DAY} AS {level.type.sql})"
+        return f"{level.part[0]}({DAY})"
+
+    def source(self, joins: Iterable[Path]) -> str:
+        """Return the alias of the table."""
+        return CALENDAR
+
+
+def with_rowless_members(
+    cells: str,
+    keys: Sequence[Key],
+    tree: JoinTree,
+    conditions: Iterable[Condition],
+    where: ConditionWriter,
+    more: Sequence[str] = (),
+) -> str:
+    """Return the SQL of the members of a hierarchy together with those that no row has.
+
+    Args:
+        cells: the SQL of the members that rows have.
+        keys: the levels, all of one hierarchy.
+        tree: the tables.
+        conditions: the conditions on the members. Those on other hierarchies say nothing about members without rows.
+        where: writes conditions of the same statement.
+        more: columns of `cells` after the members and their sort keys.
+    """
+    place = place_of(keys[0].level)
+    own = [condition for condition in conditions if {place_of(level) for level in read_by(condition)} == {place}]
+    rows = ReferencedRows.of(tree, [*(key.level for key in keys), *(level for each in own for level in read_by(each))])
+    if rows is None:
+        return cells
+    expressions = key_expressions(keys, rows)
+    columns = [f"{sql} AS {quote(key.name)}" for key, sql in zip(keys, expressions, strict=True)]
+    columns += sort_key_columns([(key.name, key.level) for key in keys], expressions, rows, grouped=False)
+    texts = list(map(where.over(rows).write, own))
+    return f"{cells}\nUNION\n{select_cells([*columns, *more], rows.source(()), texts, ', '.join(expressions))}"

@@ -1,0 +1,420 @@
+"""Cuboids and views: the cells that a calculated measure is computed in, and which other cells it reads. It is pure.
+
+A cuboid is a set of cells with the same keys. A view of a cuboid reads only the rows that pass the conditions of the
+surrounding filters.
+
+A grouping is a number as in answers: bit i is set if key i is rolled up.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import TypeVar
+
+from app_framework.database.datatype import BIGINT
+from app_framework.olap.model.aggregation import COUNT
+from app_framework.olap.model.calculation import (
+    Ancestor,
+    AnyCalculation,
+    At,
+    AtEnd,
+    Calculation,
+    Closing,
+    Cumulative,
+    DateShift,
+    Earlier,
+    ExtremeMember,
+    Filtered,
+    LastMember,
+    Per,
+    Rank,
+    Shift,
+    Siblings,
+    Unfiltered,
+    walked_levels,
+)
+from app_framework.olap.model.calendar import TimeWindow
+from app_framework.olap.model.cube_model import (
+    AggregateMeasure,
+    CalculatedMeasure,
+    FormulaMeasure,
+    Measure,
+    built_on,
+    uses_of,
+)
+from app_framework.olap.model.dimension import (
+    Condition,
+    Hierarchy,
+    Level,
+    Slice,
+    decides,
+    filters_of,
+    levels_of,
+    place_of,
+    why_cut,
+)
+
+
+def is_calculated(measure: Measure, known: Mapping[str, Measure]) -> bool:
+    """Return whether a measure needs several steps.
+
+    It does if it, or a measure that it uses, reads more than its own cell, needs a second aggregation, or is a formula
+    over another formula that is not written out.
+    """
+    return any(
+        isinstance(each, CalculatedMeasure)
+        or (isinstance(each, AggregateMeasure) and each.by_element)
+        or (isinstance(each, FormulaMeasure) and any(isinstance(known[used], FormulaMeasure) for used in each.uses))
+        for each in built_on([measure.name], known)
+    )
+
+
+def lifted_hierarchies(names: Iterable[str], known: Mapping[str, Measure]) -> set[tuple[str, str]]:
+    """Return the hierarchies whose members the measures choose themselves, as pairs of dimension and hierarchy."""
+    return {
+        place_of(level)
+        for measure in built_on(names, known)
+        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Filtered | At)
+        for condition in measure.calculation.conditions
+        for level in levels_of(condition)
+    }
+
+
+def places_read(
+    names: Iterable[str], known: Mapping[str, Measure]
+) -> Iterator[tuple[Hierarchy, tuple[Condition, ...]]]:
+    """Yield each hierarchy that measures read at a fixed place, whatever their own cell is, with the conditions."""
+    for measure in built_on(names, known):
+        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, At):
+            yield from ((hierarchy, measure.calculation.conditions) for hierarchy in measure.calculation.hierarchies)
+
+
+def missing_levels(name: str, known: Mapping[str, Measure], levels: tuple[Level, ...]) -> tuple[Level, ...]:
+    """Return the levels that a measure moves along and that a query with these levels leaves out.
+
+    They are needed if the query has finer levels of the hierarchy. Without them, the place of a cell is unknown.
+    """
+    calculations = _calculations(name, known, levels)
+    return tuple(dict.fromkeys(level for each, within in calculations for level in _missing_for(each, within)))
+
+
+def combined_slices(name: str, known: Mapping[str, Measure], levels: tuple[Level, ...]) -> set[Level]:
+    """Return the first levels of slicing hierarchies whose members a measure would combine in a query with `levels`."""
+    found: set[Level] = set()
+    for calculation, within in _calculations(name, known, levels):
+        if isinstance(calculation, Cumulative) and calculation.level.slicing:
+            found.add(calculation.level)
+        elif isinstance(calculation, Siblings) and calculation.hierarchy.slicing:
+            first, *finer = calculation.hierarchy.levels
+            found |= {first} if set(finer).isdisjoint(within) else set()
+    return found & set(levels)
+
+
+def why_out_of_order(name: str, known: Mapping[str, Measure], levels: tuple[Level, ...]) -> str:
+    """Return why the cells that a measure moves along are not in the order of time, "" if they are."""
+    for calculation, within in _calculations(name, known, levels):
+        if isinstance(calculation, Shift | Cumulative):
+            in_time = isinstance(calculation, Cumulative) and isinstance(calculation.window, TimeWindow)
+            last = calculation.partition if in_time else calculation.level
+            path = [
+                each for each in within if last and place_of(each) == place_of(last) and each.ordinal <= last.ordinal
+            ]
+            if why := why_cut(path):
+                return why
+    return ""
+
+
+def _calculations(
+    name: str, known: Mapping[str, Measure], levels: tuple[Level, ...]
+) -> Iterator[tuple[AnyCalculation, tuple[Level, ...]]]:
+    """Yield the calculations that a measure is computed with, each with the levels of the cells that it reads."""
+    left, seen = [(name, levels)], {(name, levels)}
+    while left:
+        one, shown = left.pop()
+        measure, within = known[one], shown
+        if isinstance(measure, CalculatedMeasure):
+            yield measure.calculation, shown
+            within = _levels_within(measure.calculation, shown)
+        more = [(used, within) for used in uses_of(measure) if (used, within) not in seen]
+        left += more
+        seen.update(more)
+
+
+def _missing_for(calculation: AnyCalculation, levels: tuple[Level, ...]) -> list[Level]:
+    """Return the levels that a calculation moves along and the query leaves out although it goes down that far."""
+    walked = walked_levels(calculation)
+    so_fine = any(
+        place_of(other) == place_of(level) and other.ordinal >= level.ordinal
+        for level in walked[-1:]
+        for other in levels
+    )
+    return [level for level in walked if level not in levels] if so_fine else []
+
+
+def _levels_within(calculation: AnyCalculation, levels: tuple[Level, ...]) -> tuple[Level, ...]:
+    """Return the levels of the cells in which a calculation reads its measure."""
+    if isinstance(calculation, At):
+        away = {(hierarchy.dimension, hierarchy.name) for hierarchy in calculation.hierarchies}
+        return tuple(level for level in levels if place_of(level) not in away)
+    if isinstance(calculation, Per):
+        return tuple(dict.fromkeys([*levels, *calculation.levels]))
+    return tuple(dict.fromkeys([*levels, calculation.level])) if isinstance(calculation, ExtremeMember) else levels
+
+
+OTHER_CELLS = (Rank, Siblings, Shift, Cumulative, Closing, DateShift, Per, ExtremeMember)
+"""The calculations whose value depends on the other cells that exist."""
+
+OneMeasure = TypeVar("OneMeasure", bound=Calculation)
+
+ROWS = AggregateMeasure("#lines", "count", "*", BIGINT, "mergeable", aggregation=COUNT)
+"""The number of rows, as a measure that every cell with rows has."""
+
+GROUPING = "#grouping"
+"""The column with the grouping of a cell."""
+
+VIEWS_MAX = 200
+"""The largest number of views of a query. Nested filters multiply their number."""
+
+
+Window = Cumulative | DateShift | AtEnd
+"""The calculations that give the cells of a cuboid other rows."""
+
+
+@dataclass(frozen=True, slots=True)
+class Key:
+    """A level in the answer."""
+
+    name: str  # the name of its column in the tables of the statement
+    level: Level
+    label: str = ""  # its name in the answer, if that differs because SQL ignores case and `x` and `X` would collide
+
+    @property
+    def shown(self) -> str:
+        """The name of the level in the answer."""
+        return self.label or self.name
+
+
+@dataclass(frozen=True, slots=True)
+class Cuboid:
+    """The cells with the same keys."""
+
+    keys: tuple[Key, ...]
+    everything: bool = False  # whether they contain all rows, not only those that pass the query's filters
+    without: tuple[Condition, ...] = ()  # the filters of the query that do not apply to the rows
+    instead: tuple[tuple[Condition, Condition], ...] = ()  # those of which a part still applies, with this part
+    members: bool = False  # whether they are members of levels, including those that no row has
+    apart: int = 0  # for the members among which the last ones are found: how often a last member needs another one
+    holding: tuple[Slice, ...] = ()  # the defaults of slicing hierarchies that do not apply to all cuboids, but to this
+    # The applications of a query cube that have the cells, also if they have none of the aggregates. Without them, the
+    # aggregates decide.
+    applications: frozenset[str] = frozenset()
+    # the coarser cells within which its cells are the last ones, with or without rows
+    ends: tuple[Cuboid, LastMember] | None = None
+    # the coarser cells whose members it has, also those of which a measure only reads rows of other times
+    reached: tuple[Cuboid, Per] | None = None
+    # the windows, earlier periods and last members whose rows its cells have instead of their own, each over the one
+    # before
+    windows: tuple[Window, ...] = ()
+
+    def held(self, conditions: Iterable[Condition]) -> tuple[Condition, ...]:
+        """Return the conditions of the query that apply to the rows."""
+        if self.everything:
+            return ()
+        left, found = dict(self.instead), []
+        for one in conditions:
+            kept = one
+            while kept in left and kept not in self.without:
+                kept = left[kept]
+            if kept in self.holding if isinstance(kept, Slice) else kept not in self.without:
+                found.append(kept)
+        return tuple(found)
+
+    def bits(self, levels: Iterable[Level]) -> int:
+        """Return the grouping that rolls up only the keys of these levels."""
+        names = {level.full_name for level in levels}
+        return sum(1 << i for i, key in enumerate(self.keys) if key.level.full_name in names)
+
+    def shown(self, grouping: int) -> Iterator[tuple[int, Key]]:
+        """Yield the keys that a grouping does not roll up, with their positions."""
+        return ((i, key) for i, key in enumerate(self.keys) if not grouping >> i & 1)
+
+    def finest(self, hierarchy: Hierarchy, grouping: int) -> Key | None:
+        """Return the key of a hierarchy's finest level in a grouping, None if the grouping rolls up all of them."""
+        names = {level.full_name for level in hierarchy.levels}
+        shown = [key for _, key in self.shown(grouping) if key.level.full_name in names]
+        return max(shown, key=lambda key: key.level.ordinal, default=None)
+
+    def path(self, level: Level, grouping: int = 0) -> tuple[Key, ...]:
+        """Return the keys of a hierarchy from its coarsest level down to `level`, or none if `level` is rolled up."""
+        same = (level.dimension, level.hierarchy)
+        keys = [
+            key
+            for _, key in self.shown(grouping)
+            if (key.level.dimension, key.level.hierarchy) == same and key.level.ordinal <= level.ordinal
+        ]
+        path = sorted(keys, key=lambda key: key.level.ordinal)
+        return tuple(path) if path and path[-1].level.full_name == level.full_name else ()
+
+    def beside(self, path: Sequence[Key]) -> tuple[Key, ...]:
+        """Return the keys whose members are decided by those of a path, such as the month beside a date."""
+        levels = [key.level for key in path]
+        return tuple(key for key in self.keys if decides(levels, key.level))
+
+    def plus(self, levels: Iterable[Level]) -> Cuboid:
+        """Return the finer cuboid that also has these levels."""
+        known = {key.level.full_name for key in self.keys}
+        names, more = {key.name.casefold() for key in self.keys}, []
+        for level in levels:
+            if level.full_name not in known:
+                name = f"#{level.full_name}"
+                while name.casefold() in names:
+                    name += "'"
+                names.add(name.casefold())
+                more.append(Key(name, level))
+        return replace(self, keys=(*self.keys, *more), ends=None, reached=None) if more else self
+
+    @property
+    def has_empty(self) -> bool:
+        """Whether some cells have no rows."""
+        return self.has_vanished or self.has_ends
+
+    @property
+    def has_ends(self) -> bool:
+        """Whether some cells are there because a window ends at them. Cells of closing balances are there already."""
+        merged = [window for window in self.windows if not isinstance(window, Cumulative)]
+        return self.ends is not None and not self.ends[1].carried and not (merged and isinstance(merged[-1], AtEnd))
+
+    @property
+    def has_vanished(self) -> bool:
+        """Whether some cells are those of members of which a measure only reads rows of other times."""
+        return self.reached is not None and all(isinstance(window, DateShift) for window in self.windows)
+
+    @property
+    def uncut(self) -> tuple[Window, ...]:
+        """The same windows for measures that look back at rows that count before the first member."""
+        return tuple(
+            replace(one, cut=False) if isinstance(one, DateShift) and not one.period.later else one
+            for one in self.windows
+        )
+
+    def beyond(self, calculation: Ancestor | Unfiltered | AtEnd) -> Cuboid:
+        """Return the cuboid of the same cells without the filters that a calculation leaves behind."""
+        instead = () if isinstance(calculation, Ancestor) else calculation.instead
+        windows = self.windows if isinstance(calculation, Ancestor) else self.uncut
+        return replace(
+            self,
+            windows=windows,
+            without=(*self.without, *calculation.without),
+            instead=tuple({**dict(self.instead), **dict(instead)}.items()),
+        )
+
+    def of(self, applications: frozenset[str]) -> Cuboid:
+        """Return the cuboid with only the cells of some applications, or the same cuboid for none."""
+        return replace(self, applications=applications) if applications else self
+
+    def over(self, window: Window) -> Cuboid:
+        """Return the cuboid of the same cells with the rows of a window, an earlier period or last members.
+
+        If a measure compares with an earlier period of another one that does so, too, its own period comes last.
+        """
+        window = replace(window, of="")
+        shifts = isinstance(window, DateShift)
+        return replace(self, windows=(window, *self.windows) if shifts else (*self.windows, window))
+
+    def only(self, path: Iterable[Key]) -> Cuboid:
+        """Return the cuboid of all members of some of the keys."""
+        kept = set(path)
+        return Cuboid(tuple(key for key in self.keys if key in kept), everything=True)
+
+    def projected(self, grouping: int, onto: Cuboid) -> int:
+        """Return a grouping of this cuboid as a grouping of a cuboid with some of its keys."""
+        places = {key: i for i, key in enumerate(self.keys)}
+        return sum(1 << i for i, key in enumerate(onto.keys) if grouping >> places[key] & 1)
+
+
+@dataclass(frozen=True, slots=True)
+class CuboidView:
+    """The cells of a cuboid, computed from the rows that pass `context`."""
+
+    cuboid: Cuboid
+    context: tuple[Condition, ...] = ()
+    chosen: tuple[Condition, ...] = ()  # the part of the context with which `at` chose members
+    # The number of members that another one has replaced. It differs in views that read each other with equal contexts.
+    replaced: int = 0
+
+    def of(self, calculation: Calculation) -> CuboidView:
+        """Return the view in which a calculation reads its measure."""
+        if isinstance(calculation, Filtered | At):
+            new = calculation.conditions
+            kept = [c for c in self.context if not (isinstance(c, Slice) and filters_of(c.level, new))]
+            if isinstance(calculation, Filtered):
+                return replace(self, context=(*kept, *new))
+            # It has its own member, whatever member a surrounding `at` has chosen. Filters on the rows stay.
+            away = {(hierarchy.dimension, hierarchy.name) for hierarchy in calculation.hierarchies}
+            chosen = [c for c in self.chosen if away.isdisjoint(map(place_of, levels_of(c)))]
+            for condition in self.chosen:
+                if condition not in chosen:
+                    kept.remove(condition)
+            replaced = self.replaced + len(self.chosen) - len(chosen)
+            return CuboidView(self.cuboid, (*kept, *new), (*chosen, *new), replaced)
+        if isinstance(calculation, Unfiltered) and (calculation.holding or calculation.applications):
+            kept = [one for one in self.context if one not in calculation.holding]
+            holding = (*self.cuboid.holding, *calculation.holding)
+            cuboid = replace(self.cuboid, holding=holding).of(calculation.applications)
+            return replace(self, cuboid=cuboid, context=tuple(kept))
+        if isinstance(calculation, Unfiltered | Ancestor):
+            return replace(self, cuboid=self.cuboid.beyond(calculation))
+        if isinstance(calculation, AtEnd):
+            finer = self.cuboid.plus(calculation.last.path).beyond(calculation)
+            return replace(self, cuboid=replace(finer, ends=(self.cuboid, calculation.last), reached=None))
+        if isinstance(calculation, Cumulative) and calculation.merged:
+            return replace(self, cuboid=self.cuboid.over(calculation))
+        if isinstance(calculation, Earlier):
+            return replace(self, cuboid=self.cuboid.over(calculation.window))
+        if isinstance(calculation, Per):
+            finer = self.cuboid.plus(calculation.levels).of(calculation.applications)
+            reached = (self.cuboid, replace(calculation, of="")) if calculation.reach else None
+            return replace(self, cuboid=replace(finer, reached=reached))
+        if isinstance(calculation, ExtremeMember):
+            return replace(self, cuboid=self.cuboid.plus([calculation.level]).of(calculation.applications))
+        return self
+
+
+def target(calculation: Calculation, cuboid: Cuboid, grouping: int) -> int:
+    """Return the grouping at which a calculation reads its measure for a cell."""
+    if isinstance(calculation, Ancestor):
+        everything = cuboid.bits(level for each in calculation.hierarchies for level in each.levels)
+        if not calculation.parent:
+            return grouping | everything
+        if calculation.in_order:
+            shown = everything & ~grouping  # its highest bit is the last of these levels
+            return grouping | (1 << shown.bit_length() >> 1)
+        finest = [key for each in calculation.hierarchies if (key := cuboid.finest(each, grouping)) is not None]
+        last = max(finest, key=cuboid.keys.index, default=None)
+        return grouping if last is None else grouping | cuboid.bits([last.level])
+    if isinstance(calculation, At):
+        return grouping | cuboid.bits(level for hierarchy in calculation.hierarchies for level in hierarchy.levels)
+    if isinstance(calculation, DateShift):
+        # Years and months beside a date are rolled up, because the date alone identifies the cell.
+        path = cuboid.path(calculation.level, grouping)
+        left = [] if calculation.level.part else [key.level for key in path[:-1] if not key.level.slicing]
+        left += [] if calculation.former else [key.level for key in cuboid.beside(path)]
+        return grouping | cuboid.bits(left)
+    if isinstance(calculation, Per):
+        return grouping & ~cuboid.bits(calculation.levels)
+    if isinstance(calculation, AtEnd):
+        return grouping & ~cuboid.bits(calculation.last.path)
+    if isinstance(calculation, ExtremeMember):
+        return grouping & ~cuboid.bits([calculation.level])
+    return grouping
+
+
+def is_unfiltered(walk: Unfiltered, cuboid: Cuboid, grouping: int) -> bool:
+    """Return whether a cell has the value without filters. Cells that roll up what a calculation moves along do not."""
+    if isinstance(walk.along, Level):
+        path = cuboid.path(walk.along, grouping)
+        return path == cuboid.path(walk.along) if walk.entire else bool(path)
+    if walk.along is None:
+        return bool(walk.holding or walk.applications) or any(cuboid.shown(grouping))
+    return cuboid.finest(walk.along, grouping) is not None

@@ -1,0 +1,76 @@
+"""Members that have no rows in a cell, although a measure reads rows of theirs from another time.
+
+A customer who left has no rows this month, but had some in the month before. For ``per: [customer]``, the finer cells
+of a month therefore also contain those of customers for whom the measure looks back at rows.
+"""
+
+# ruff: noqa: S608 - names are quoted, values are bound
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from app_framework.database.sql import literal, quote
+from app_framework.olap.planner.cells import EMPTY
+from app_framework.olap.planner.cuboids import GROUPING, Cuboid
+
+REACHED_MAX = 10_000_000
+TOO_MANY_REACHED = f"it looks back in more than {REACHED_MAX:,} cells of `per`; filter them, or name fewer levels"
+
+
+def with_moved(cuboid: Cuboid, cells: str, moved: str, counts: Sequence[str]) -> str:
+    """Write the cells that only an earlier period has.
+
+    Args:
+        cuboid: the cuboid of the cells.
+        cells: the table with the cells that have rows.
+        moved: the table with those of the earlier period.
+        counts: the columns of counts, which are 0 without rows.
+    """
+    names = [quote(GROUPING), *(quote(key.name) for key in cuboid.keys)]
+    return _missing([f"m.{name}" for name in names], names, f"{moved} AS m", cells, counts)
+
+
+def with_all(
+    coarse: Cuboid,
+    cuboid: Cuboid,
+    members: Cuboid,
+    pairs: Sequence[tuple[int, int, int]],
+    tables: Sequence[str],
+    counts: Sequence[str],
+) -> str:
+    """Write the cells of all members that ever had rows, for each coarse cell.
+
+    Args:
+        coarse: the cuboid of the coarse cells.
+        cuboid: the cuboid of the finer cells.
+        members: the cuboid of the members, without times.
+        pairs: the groupings of the coarse cells, each with those of the finer cells and of the members.
+        tables: the tables with the finer cells, the coarse cells and the members.
+        counts: the columns of counts, which are 0 without rows.
+    """
+    cells, rough, known = tables
+    parts = []
+    for grouping, to, of_members in pairs:
+        shared = [quote(key.name) for _, key in coarse.shown(grouping) if key in members.keys]
+        same = [f"c.{quote(GROUPING)} = {grouping}", f"m.{quote(GROUPING)} = {of_members}"]
+        same += [f"m.{name} IS NOT DISTINCT FROM c.{name}" for name in shared]
+        counted = f"SELECT {', '.join([quote(GROUPING), *shared])}, count(*)::DOUBLE AS n"
+        sizes = f"({counted} FROM {rough} GROUP BY ALL) AS c JOIN ({counted} FROM {known} GROUP BY ALL) AS m"
+        size = f"SELECT sum(c.n * m.n) FROM {sizes} ON {' AND '.join(same)}"
+        few = f"CASE WHEN ({size}) > {REACHED_MAX} THEN error({literal(TOO_MANY_REACHED)}) ELSE true END"
+        values = [f"{'m' if key in members.keys else 'c'}.{quote(key.name)}" for key in cuboid.keys]
+        names = [quote(GROUPING), *(quote(key.name) for key in cuboid.keys)]
+        source = f"{rough} AS c JOIN {known} AS m ON {' AND '.join(same)}"
+        parts.append(f"{_missing([str(to), *values], names, source, cells, counts)} AND {few}")
+    return "\nUNION BY NAME\n".join(parts)
+
+
+def _missing(values: Sequence[str], names: Sequence[str], source: str, cells: str, counts: Sequence[str]) -> str:
+    same = [f"f.{name} IS NOT DISTINCT FROM {value}" for name, value in zip(names, values, strict=True)]
+    columns = [f"{value} AS {name}" for name, value in zip(names, values, strict=True)]
+    columns += [f"true AS {quote(EMPTY)}", *(f"0 AS {quote(name)}" for name in counts)]
+    return (
+        f"SELECT DISTINCT {', '.join(columns)} FROM {source}"
+        f"\nWHERE NOT EXISTS (SELECT 1 FROM {cells} AS f WHERE {' AND '.join(same)})"
+    )

@@ -1,0 +1,776 @@
+"""Planning of queries: names become levels and measures, filters become typed conditions. It is pure.
+
+Output ← Limit ← Sort ← Compute(formulas) ← Aggregate(keys, grouping sets) ← Filter ← Scan(base, joins)
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from decimal import Decimal
+
+from app_framework.database.datatype import DataType
+from app_framework.database.expression import Expression
+from app_framework.errors import near_matches
+from app_framework.features import Feature
+from app_framework.olap.cellset import CellColumn
+from app_framework.olap.errors import (
+    INVALID_QUERY,
+    UNKNOWN_MEASURE,
+    ProblemList,
+    QueryError,
+    QueryProblem,
+)
+from app_framework.olap.model.cube_model import (
+    AggregateMeasure,
+    CubeModel,
+    FormulaMeasure,
+    Measure,
+    NameReader,
+    unknown_measure,
+)
+from app_framework.olap.model.dimension import (
+    AnyOf,
+    Condition,
+    FirstMember,
+    Join,
+    JoinTree,
+    Level,
+    Predicate,
+    Slice,
+    default_of,
+    filters_of,
+    leave_one,
+    levels_of,
+    place_of,
+    shown,
+    why_several,
+)
+from app_framework.olap.planner.cells import BaseRows, RowSource
+from app_framework.olap.planner.cuboids import (
+    Cuboid,
+    Key,
+    combined_slices,
+    is_calculated,
+    lifted_hierarchies,
+    missing_levels,
+    places_read,
+    why_out_of_order,
+)
+from app_framework.olap.planner.measure_levels import MeasuredRows
+from app_framework.olap.planner.requirements import CalculationPlan, asked_groupings
+from app_framework.olap.query import (
+    AtPath,
+    Between,
+    CubeQuery,
+    Filter,
+    In,
+    MemberError,
+    NotIn,
+    Order,
+    StartsWith,
+    Totals,
+    in_time_zone,
+    parse_member,
+)
+
+UTC_NAMES = ("UTC", "Etc/UTC")
+MEASURED_FILTERS_MAX = 4
+"""The largest number of filtered levels from measures. The members of each depend on every set of the others."""
+
+
+@dataclass(frozen=True, slots=True)
+class TopPerGroup:
+    """The number of detail rows to keep for each combination of members of some keys, in the order of the answer."""
+
+    count: int
+    keys: tuple[Key, ...]
+
+    def __str__(self) -> str:
+        return f"Top {self.count} of each {', '.join(key.shown for key in self.keys)}"
+
+
+@dataclass(frozen=True, slots=True)
+class MeasureCondition:
+    """A filter on the values of a measure, which leaves out detail rows."""
+
+    measure: Measure
+    filter: In | NotIn | Between | StartsWith
+
+    def __str__(self) -> str:
+        return f"Keep {shown(self.over(self.measure.name)).removeprefix('..')}"
+
+    def over(self, sql: str) -> Predicate:
+        """Return the condition on a column or expression that has the values of the measure."""
+        name, expression = self.measure.name, Expression(self.measure.name, sql, sql, frozenset())
+        return Predicate(Level(name, "", "", 0, self.measure.type, sql, frozenset(), expression), self.filter)
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class QueryPlan:
+    """The steps that compute an answer, before they are written as SQL.
+
+    Args:
+        joins: the tables besides the base table, in an order in which they can be joined.
+        aggregates: all measures that must be aggregated, including those that only formulas use.
+        measures: the measures of the answer, in its order.
+        top: the number of detail rows to keep for each combination of members; None for all.
+        calculations: the additional cells and aggregates for calculated measures; None if there are none.
+        facts: the aggregates that replace the base table as the source of some cuboids.
+        having: the conditions on measures, which may be others than those of the answer.
+        time_zone: the time zone of times with a zone; an empty text for UTC.
+        measured: for each level from a measure that the query reads, the plan of its members.
+    """
+
+    cube: str
+    tree: JoinTree
+    joins: tuple[Join, ...]
+    conditions: tuple[Condition, ...]
+    keys: tuple[Key, ...]
+    totals: Totals = "none"
+    aggregates: tuple[AggregateMeasure, ...] = ()
+    measures: tuple[Measure, ...] = ()
+    order: tuple[Order, ...] = ()
+    limit: int | None = None
+    offset: int = 0
+    calculations: CalculationPlan | None = None
+    facts: Mapping[Cuboid, RowSource] | None = None
+    top: TopPerGroup | None = None
+    having: tuple[MeasureCondition, ...] = ()
+    time_zone: str = ""
+    measured: tuple[tuple[Level, QueryPlan], ...] = ()
+
+    @property
+    def common_conditions(self) -> tuple[Condition, ...]:
+        """The conditions on the rows of all cells, without defaults that do not apply to some measures."""
+        return tuple(condition for condition in self.conditions if not isinstance(condition, Slice))
+
+    @property
+    def computed(self) -> tuple[Measure, ...]:
+        """The measures of the answer, and those that only conditions read."""
+        conditions = (condition.measure for condition in self.having)
+        return tuple({measure.name: measure for measure in (*self.measures, *conditions)}.values())
+
+    @property
+    def frames(self) -> tuple[Cuboid, ...]:
+        """The cuboids of cells that are aggregated."""
+        return (Cuboid(self.keys),) if self.calculations is None else tuple(self.calculations.cuboids)
+
+    def facts_of(self, frame: Cuboid) -> RowSource:
+        """Return the row source from which a cuboid is aggregated."""
+        facts = (self.facts or {}).get(frame) or BaseRows(self.tree)
+        if not self.measured and isinstance(facts, BaseRows):
+            return facts
+        read = self.levels_read(frame)
+        if not any(level.derived for level in read):
+            return facts
+        tables = {level: plan.keys for level, plan in self.measured if level in read}
+        return MeasuredRows(facts, {level: [key.level for key in keys] for level, keys in tables.items()})
+
+    def levels_read(self, cuboid: Cuboid) -> frozenset[Level]:
+        """Return the levels by which a cuboid is grouped and filtered."""
+        conditions = [*cuboid.held(self.conditions)]
+        if self.calculations is not None and cuboid in self.calculations.cuboids:
+            conditions += [one for context, _ in self.calculations.cuboids[cuboid].aggregates for one in context]
+        return frozenset(
+            [*(key.level for key in cuboid.keys), *(each for one in conditions for each in levels_of(one))]
+        )
+
+    def requested(self, cuboid: Cuboid) -> Cuboid:
+        """Return the cuboid by which rows are grouped before a query computes the members of further levels."""
+        read = self.levels_read(cuboid)
+        found = dict.fromkeys(key.level for level, plan in self.measured if level in read for key in plan.keys)
+        computed = sorted((each for each in read if each.computed), key=lambda each: each.full_name)
+        found |= dict.fromkeys(each for level in computed for each in level.of_rows)
+        return replace(cuboid, keys=tuple(key for key in cuboid.keys if not key.level.derived)).plus(found)
+
+    @property
+    def late_conditions(self) -> tuple[Condition, ...]:
+        """The conditions on levels whose members a query computes. They can be applied only after that."""
+        return tuple(one for one in self.conditions if any(level.derived for level in levels_of(one)))
+
+    @property
+    def has_derived(self) -> bool:
+        """Return whether the query computes the members of some of its levels."""
+        return bool(self.late_conditions) or any(key.level.derived for key in self.keys)
+
+    @property
+    def of_rows(self) -> bool:
+        """Return whether all cells are aggregated from single rows and none from groups of rows."""
+        return not self.facts
+
+    @property
+    def formulas(self) -> tuple[FormulaMeasure, ...]:
+        """The measures that are computed from aggregates."""
+        return tuple(measure for measure in self.measures if isinstance(measure, FormulaMeasure))
+
+    @property
+    def tables(self) -> frozenset[str]:
+        """The tables that are read. The answer stays the same while their rows do."""
+        beside = () if self.calculations is None else (lookup.table for lookup in self.calculations.lookups)
+        within = (table for _, plan in self.measured for table in plan.tables)
+        return self.tree.base_tables | {join.table.name for join in self.joins} | {*beside, *within}
+
+    @property
+    def has_functions(self) -> bool:
+        """Return whether Python functions compute some of the measures."""
+        return self.calculations is not None and self.calculations.has_functions
+
+    @property
+    def bounded(self) -> bool:
+        """Return whether only some of the detail rows are requested. Without levels there is just one row."""
+        return bool(self.keys) and (self.limit is not None or self.offset > 0)
+
+    @property
+    def columns(self) -> tuple[CellColumn, ...]:
+        """The columns of the answer: levels, then measures."""
+        levels = [CellColumn(key.shown, "level", self._type(key.level.type), key.level.format) for key in self.keys]
+        measures = [CellColumn(m.name, "measure", self._type(m.type), m.format) for m in self.measures]
+        return (*levels, *measures)
+
+    def _type(self, kind: DataType) -> str:
+        """Return the name of a type in the answer."""
+        shown = DataType.in_time_zone(self.time_zone) if self.time_zone and kind.family == "zoned" else kind.answered
+        return shown.name
+
+    def only(self, *measures: Measure) -> QueryPlan:
+        """Return the plan for the same cells with only these measures, in the order of the levels."""
+        names = {name for m in measures for name in (m.uses if isinstance(m, FormulaMeasure) else (m.name,))}
+        calculations = self.calculations and self.calculations.only(*(measure.name for measure in measures))
+        aggregates = tuple(aggregate for aggregate in self.aggregates if aggregate.name in names)
+        return replace(self, measures=measures, aggregates=aggregates, calculations=calculations, order=(), having=())
+
+    def measuring(self, others: Mapping[str, AggregateMeasure]) -> QueryPlan:
+        """Return the plan with aggregates replaced by `others` of the same names."""
+        aggregates = tuple(others.get(aggregate.name, aggregate) for aggregate in self.aggregates)
+        names = [measure.name for measure in self.computed]
+        calculations = self.calculations and self.calculations.measuring(others, names)
+        return replace(self, aggregates=aggregates, calculations=calculations)
+
+    def joins_of(self, frame: Cuboid) -> tuple[Join, ...]:
+        """Return the tables besides the base table that a cuboid reads."""
+        if self.calculations is None:
+            return self.joins
+        conditions = frame.held(self.conditions)
+        paths = {path for key in frame.keys for path in key.level.joins | key.level.order.joins}
+        for (context, _), aggregate in self.calculations.cuboids[frame].aggregates.items():
+            conditions = (*conditions, *context)
+            paths |= aggregate.joins
+        paths |= {path for condition in conditions for level in levels_of(condition) for path in level.joins}
+        return self.tree.needed(paths)
+
+    def at(self, sources: Mapping[str, str]) -> QueryPlan:
+        """Return the plan over other rows of the same tables, such as those of an older version."""
+        measured = tuple((level, plan.at(sources)) for level, plan in self.measured)
+        return replace(self, tree=self.tree.at(sources), measured=measured) if sources else self
+
+    def lines(self) -> Iterator[tuple[int, str]]:
+        """Yield the steps of the plan with their depth, the last step first."""
+        steps = [f"Output {', '.join([*(key.shown for key in self.keys), *(m.name for m in self.measures)])}"]
+        if self.bounded:
+            kept = ", totals kept" if self.totals != "none" else ""
+            steps.append(f"Limit {'all' if self.limit is None else self.limit} from {self.offset}{kept}")
+        if self.top is not None:
+            steps.append(str(self.top))
+        if self.keys:
+            by = [f"{order.by} descending" if order.descending else order.by for order in self.order]
+            steps.append(
+                f"Sort {', '.join([*by, *(key.level.order.describe(key.shown) for key in self.keys)])}, null last"
+            )
+            steps += map(str, self.having)
+        steps += self._computing() if self.calculations is None else list(self.calculations.lines())
+        steps += [f"Filter {shown(condition)}" for condition in self.common_conditions]
+        for level, plan in self.measured:
+            where = " and ".join(map(shown, plan.common_conditions))
+            steps.append(f"Join {level.full_name} = {level.expression.text}{where and f' where {where}'}")
+        yield from enumerate(steps)
+        depth = len(steps)
+        facts = self.facts or {}
+        for stored in dict.fromkeys(map(str, facts.values())):
+            yield depth, f"Scan {stored}"
+        if all(cuboid in facts for cuboid in self.frames):
+            return
+        for join in reversed(self.joins):
+            yield depth, f"Join {'.'.join(join.path)}: {join.reference}"
+            depth += 1
+        yield depth, f"Scan {self.tree.base.name}"
+
+    def _computing(self) -> list[str]:
+        """Return the steps between the rows and the measures, where a measure needs no more than its cell."""
+        formulas = [measure for measure in self.computed if isinstance(measure, FormulaMeasure)]
+        steps = [f"Compute {', '.join(f'{f.name} = {f.written}' for f in formulas)}"] if formulas else []
+        by_keys = f" by {', '.join(key.level.full_name for key in self.keys)}" if self.keys else ""
+        totals = f", totals {self.totals}" if self.totals != "none" and self.keys else ""
+        numbers = ", ".join(f"{a.name} = {a.kind}({a.text})" for a in self.aggregates) or "nothing"
+        return [*steps, f"Aggregate {numbers}{by_keys}{totals}"]
+
+    def __repr__(self) -> str:
+        return "\n".join(f"{'  ' * depth}{text}" for depth, text in self.lines())
+
+
+def plan_query(
+    model: CubeModel,
+    query: CubeQuery,
+    known: Sequence[QueryProblem] = (),
+    former: frozenset[Feature] = frozenset(),
+) -> QueryPlan:
+    """Return the plan of a query.
+
+    Args:
+        model: the model of the cube.
+        query: the query.
+        known: mistakes found when the query was read, which are raised together with the new ones.
+        former: the new meanings that do not apply yet, because other nodes do not know them.
+
+    Raises:
+        QueryError: the query has mistakes, such as unknown names or members of the wrong type. The error has all of
+            them.
+    """
+    if Feature.EXACT_DECIMALS in former:
+        formulas = (measure for measure in model.measures.values() if isinstance(measure, FormulaMeasure))
+        rounding = {formula.name: replace(formula, sql=formula.rounded) for formula in formulas if formula.rounded}
+        model = replace(model, measures={**model.measures, **rounding}) if rounding else model
+    return _Planner(model, query, known, former).plan()
+
+
+def plan_members(model: CubeModel, level: str, prefix: str | None, known: Sequence[QueryProblem] = ()) -> QueryPlan:
+    """Return the plan that lists the members of a level. Mistakes in `known` are raised together with the new ones.
+
+    Raises:
+        QueryError: the level does not exist, or `prefix` is given for a level that is not text.
+    """
+    return _Planner(model, CubeQuery(measures=("-",), levels=(level,)), known).members(prefix)
+
+
+def plan_cell(
+    model: CubeModel, coordinates: Mapping[str, object], query: CubeQuery, known: Sequence[QueryProblem] = ()
+) -> QueryPlan:
+    """Return the plan that selects the rows of one cell, without measures.
+
+    Args:
+        model: the model of the cube.
+        coordinates: the cell's member of each level that is not rolled up in it.
+        query: the query that the cell is from. Only its filters and branch are used.
+        known: mistakes found before, which are raised together with the new ones.
+
+    Raises:
+        QueryError: a level does not exist, or cannot have the given member.
+    """
+    return _Planner(model, query, known).cell(coordinates)
+
+
+class _Planner:
+    """Plans one query."""
+
+    def __init__(
+        self,
+        model: CubeModel,
+        query: CubeQuery,
+        known: Sequence[QueryProblem] = (),
+        former: frozenset[Feature] = frozenset(),
+        given: Sequence[Condition] | None = None,
+    ) -> None:
+        self._model = model
+        self._given = given
+        self._former = former
+        self._query = query
+        self._known = tuple(known)
+        self._problems = ProblemList(known)
+        self._zone = "" if query.time_zone in (None, *UTC_NAMES) else str(query.time_zone)
+        self._names = NameReader(model, self._add, self._zone, query.define)
+        self._fields: dict[Condition, str] = {}
+
+    def plan(self) -> QueryPlan:
+        query = self._query
+        measures = [m for at, name in self._listed("measures", query.measures) if (m := self._measure(at, name))]
+        having = tuple(
+            condition for name, filter_ in query.measure_filters.items() if (condition := self._having(name, filter_))
+        )
+        computed = [*{measure.name: measure for measure in (*measures, *(each.measure for each in having))}.values()]
+        levels = self._listed("levels", query.levels)
+        found = [(at, name, level) for at, name in levels if (level := self._names.level(at, name))]
+        keys = self._keys(found, {measure.name.casefold() for measure in measures})
+        conditions = self._conditions()
+        slices = self._slices([key.level for key in keys], conditions)
+        self._check_order([*(key.shown for key in keys), *(measure.name for measure in measures)])
+        self._check_sortable(measures)
+        self._check_walks(keys)
+        top = self._top(keys)
+        complete = self._complete(keys)
+        if self._problems:
+            raise QueryError.of(self._problems)
+        lifted = self._lifted(slices, computed)
+        held = tuple(Slice(each) if each in lifted else each for each in slices) + tuple(conditions)
+        calculations = self._calculations(keys, computed, tuple(map(Slice, lifted)), tuple(conditions), complete)
+        if calculations is not None:
+            self._check_slicing_filters(calculations, lifted)
+        aggregates = self._aggregates(computed) if calculations is None else calculations.aggregates
+        plan = QueryPlan(
+            self._model.name,
+            self._model.joins,
+            self._joins(keys, [*slices, *conditions], aggregates),
+            held,
+            keys,
+            query.totals,
+            aggregates,
+            tuple(measures),
+            query.orders,
+            query.limit,
+            query.offset,
+            calculations,
+            top=top,
+            having=having if keys else (),
+            time_zone=self._zone,
+        )
+        return self._with_measured(plan, conditions, [key.level for key in keys])
+
+    def _with_measured(
+        self, plan: QueryPlan, conditions: Sequence[Condition], shown_levels: Sequence[Level]
+    ) -> QueryPlan:
+        """Return a plan with those of the members of levels from measures.
+
+        Args:
+            plan: the plan.
+            conditions: the filters of the query. Those that read such a level do not apply to its members.
+            shown_levels: the levels of the cells. Members are computed for each member of a slicing hierarchy.
+        """
+        filtered = {level for condition in conditions for level in levels_of(condition) if level.measured}
+        if len(filtered) > MEASURED_FILTERS_MAX:
+            text = f"a query filters at most {MEASURED_FILTERS_MAX} levels from measures; each depends on the others."
+            raise QueryError.of([QueryProblem(INVALID_QUERY, "where", text)])
+        measured: list[tuple[Level, QueryPlan]] = []
+        firsts = [each.levels[0] for each in self._model.hierarchies if each.slicing and each.levels]
+        for level in dict.fromkeys(level for cuboid in plan.frames for level in plan.levels_read(cuboid)):
+            if level.measured is not None:
+                others = [one for one in conditions if level not in levels_of(one)]
+                apart = [first for first in firsts if first in shown_levels and not filters_of(first, others)]
+                names = dict.fromkeys(each.full_name for each in (*level.measured.per, *apart))
+                query = CubeQuery((level.measured.of,), levels=tuple(names), time_zone=self._query.time_zone)
+                measured.append((level, _Planner(self._model, query, (), self._former, others).plan()))
+        return replace(plan, measured=tuple(measured)) if measured else plan
+
+    def cell(self, coordinates: Mapping[str, object]) -> QueryPlan:
+        at = [place for name, member in coordinates.items() if (place := self._coordinate(name, member)) is not None]
+        filters = self._conditions()
+        slices = self._slices([], [*at, *filters])
+        if self._problems:
+            raise QueryError.of(self._problems)
+        conditions = (*slices, *at, *filters)
+        joins = self._joins((), list(conditions), ())
+        plan = QueryPlan(self._model.name, self._model.joins, joins, conditions, (), time_zone=self._zone)
+        return self._with_measured(plan, filters, [level for one in at for level in levels_of(one)])
+
+    def members(self, prefix: str | None) -> QueryPlan:
+        level = self._names.level("level", self._query.levels[0])
+        conditions: tuple[Condition, ...] = ()
+        if level is not None and prefix is not None:
+            if level.type.family != "text":
+                self._add(INVALID_QUERY, "prefix", f"level {level.name!r} is {level.type.name}, not text.")
+            conditions = (Predicate(level, StartsWith(prefix)),)
+        if level is None or self._problems:
+            raise QueryError.of(self._problems)
+        key = Key(level.name, level)
+        if level.measured is not None:  # the rows of other members of slicing hierarchies may have none
+            conditions = (*conditions, *self._slices([], []))
+        joins = self._joins((key,), [*conditions], ())
+        plan = QueryPlan(self._model.name, self._model.joins, joins, conditions, (key,))
+        return self._with_measured(plan, (), ())
+
+    def _listed(self, field: str, names: Sequence[str]) -> list[tuple[str, str]]:
+        """Return the names in a list of the query, each with its place. Those with a known problem are left out."""
+        refused = {problem.field for problem in self._known}
+        return [(at, name) for i, name in enumerate(names) if (at := f"{field}[{i}]") not in refused]
+
+    def _measure(self, field: str, name: str) -> Measure | None:
+        measure = self._model.measures.get(name)
+        if measure is None and name not in self._query.define:  # else the mistakes in its definition are reported
+            self._add(UNKNOWN_MEASURE, field, *unknown_measure(self._model, name))
+        return measure
+
+    def _conditions(self) -> list[Condition]:
+        if self._given is not None:
+            self._fields = dict.fromkeys(self._given, "where")
+            return [*self._given]
+        for name, filter_ in self._query.filters.items():
+            field = f"where.{name}"
+            if (condition := self._names.condition(field, name, filter_)) is not None:
+                self._fields.setdefault(condition, field)
+        alternatives = [self._alternative(i, filters) for i, filters in enumerate(self._query.alternatives)]
+        if len(alternatives) == 1:
+            self._fields |= {condition: "any[0]" for condition in alternatives[0] if condition not in self._fields}
+        elif alternatives:
+            self._fields.setdefault(AnyOf(tuple(alternatives)), "any")
+        return [*self._fields]
+
+    def _alternative(self, position: int, filters: Mapping[str, Filter]) -> tuple[Condition, ...]:
+        found = (self._names.condition(f"any[{position}].{name}", name, body) for name, body in filters.items())
+        return tuple(condition for condition in found if condition is not None)
+
+    def _having(self, name: str, filter_: Filter) -> MeasureCondition | None:
+        """Return the condition on a measure, with values of its type."""
+        field = f"having.{name}"
+        measure = self._measure(field, name)
+        if measure is None:
+            return None
+        refused = ""
+        if isinstance(filter_, AtPath):
+            refused = "`path` filters a hierarchy; a measure has none."
+        elif measure.type.family in ("array", "other"):
+            refused = f"measure {name!r} is {measure.type.name}; filter a measure over it, such as its sum."
+        elif isinstance(filter_, StartsWith) and measure.type.family != "text":
+            refused = f"measure {name!r} is {measure.type.name}, not text."
+        if refused or isinstance(filter_, AtPath):
+            self._add(INVALID_QUERY, field, refused)
+            return None
+        try:
+            return MeasureCondition(measure, _typed(filter_, measure.type, self._zone))
+        except MemberError:
+            self._add(INVALID_QUERY, field, f"measure {name!r} is {measure.type.name}; compare it with such values.")
+            return None
+
+    def _named(self) -> list[tuple[str, str]]:
+        """Return the measures that the query names, each with its place in the query."""
+        conditions = [(f"having.{name}", name) for name in self._query.having if name not in self._query.measures]
+        return [*self._listed("measures", self._query.measures), *conditions]
+
+    def _coordinate(self, name: str, member: object) -> Condition | None:
+        field = f"coordinates.{name}"
+        level = self._names.level(field, name)
+        return None if level is None else Predicate(level, In((self._names.member(field, member, level),)))
+
+    def _keys(self, found: list[tuple[str, str, Level]], measures: set[str]) -> tuple[Key, ...]:
+        """Give each level its usual name, or the one in the query if two levels have the same usual name.
+
+        The engine ignores case in names of columns. Levels that differ only in case get numbered names among the cells.
+        """
+        names = Counter(level.name for _, _, level in found)
+        seen: dict[str, str] = {}
+        keys: dict[str, Level] = {}
+        for field, written, level in found:
+            if level.full_name in seen:
+                text = f"{written!r} and {seen[level.full_name]!r} are the same level."
+                self._add(INVALID_QUERY, field, text)
+                continue
+            seen[level.full_name] = written
+            name = level.name if names[level.name] == 1 else written
+            if keys.setdefault(name, level) is not level:
+                text = f"two levels would be called {name!r}; name one of them {level.full_name!r}."
+                self._add(INVALID_QUERY, field, text)
+            elif name.casefold() in measures:
+                text = f"{name!r} is a level and a measure of the answer; name the level {level.full_name!r}."
+                self._add(INVALID_QUERY, field, text)
+        twins = Counter(name.casefold() for name in keys)
+        return tuple(
+            Key(name, level) if twins[name.casefold()] == 1 else Key(f"#level {i} {name}", level, name)
+            for i, (name, level) in enumerate(keys.items())
+        )
+
+    def _slices(self, levels: list[Level], conditions: list[Condition]) -> list[Predicate | FirstMember]:
+        """Fix slicing hierarchies at their default if the query does not filter them, and refuse to add up members."""
+        named = {place_of(level) for level in levels}
+        shown = {level.full_name for level in levels}
+        slices: list[Predicate | FirstMember] = []
+        for hierarchy in self._model.hierarchies:
+            if not hierarchy.slicing or not hierarchy.levels:
+                continue
+            if self._query.totals != "none" and (hierarchy.dimension, hierarchy.name) in named:
+                text = f"hierarchy {hierarchy.full_name} is slicing: its members are never added up."
+                self._add(INVALID_QUERY, "totals", text)
+            filters = filters_of(hierarchy.levels[0], conditions)
+            if hierarchy.levels[0].full_name in shown or leave_one(filters):
+                continue
+            if not filters:
+                slices.append(default_of(hierarchy))
+            for condition in filters:
+                self._add(INVALID_QUERY, self._fields[condition], why_several(hierarchy))
+        return slices
+
+    def _check_slicing_filters(self, calculations: CalculationPlan, lifted: Sequence[Predicate | FirstMember]) -> None:
+        """Refuse measures whose own filters keep several members of a slicing hierarchy."""
+        shown = {key.level.full_name for key in calculations.top.cuboid.keys}
+        for field, name in self._named():
+            cuboids = calculations.only(name).cuboids if lifted else {}
+            read = [(*context, *cuboid.holding) for cuboid, needs in cuboids.items() for context, _ in needs.aggregates]
+            for level in (slice_.level for slice_ in lifted):
+                if not all(leave_one(filters_of(level, conditions)) for conditions in read):
+                    text = f"measure {name!r}: {why_several(self._model.hierarchy_of(level))}"
+                    self._add(INVALID_QUERY, field, text)
+            for hierarchy, conditions in places_read([name], self._model.measures):
+                first = hierarchy.levels[0]
+                if hierarchy.slicing and first.full_name in shown and not filters_of(first, conditions):
+                    text = (
+                        f"measure {name!r} reads a member below level {first.name!r}, and hierarchy "
+                        f"{hierarchy.full_name} is slicing: its members are never added up. "
+                        f"Name a member of {first.name!r} in `members` too."
+                    )
+                    self._add(INVALID_QUERY, field, text)
+        if self._problems:
+            raise QueryError.of(self._problems)
+
+    def _top(self, keys: tuple[Key, ...]) -> TopPerGroup | None:
+        """Return the limit per combination of members, and refuse levels that the query does not have."""
+        best = self._query.best
+        if best is None:
+            return None
+        chosen: list[Key] = []
+        for at, name in self._listed("top.per", best.per):
+            level = self._names.level(at, name)
+            found = [key for key in keys if level is not None and key.level.full_name == level.full_name]
+            chosen += [key for key in found if key not in chosen]
+            if level is not None and not found:
+                text = f"level {name!r} is not among the `levels` of the query."
+                self._add(INVALID_QUERY, at, text, near_matches(name, [key.shown for key in keys]))
+        return TopPerGroup(best.count, tuple(chosen))
+
+    def _check_order(self, columns: list[str]) -> None:
+        """Refuse to sort by a name that is not a column, unless it may be the correct form of another wrong name."""
+        names = [*columns, *self._possible_columns()]
+        for position, order in enumerate(self._query.orders):
+            if order.by not in names:
+                text = f"the answer has no column {order.by!r}."
+                self._add(INVALID_QUERY, f"order[{position}].by", text, near_matches(order.by, names))
+
+    def _check_sortable(self, measures: list[Measure]) -> None:
+        """Refuse to sort by arrays."""
+        arrays = {measure.name for measure in measures if measure.type.family == "array"}
+        for position, order in enumerate(self._query.orders):
+            if order.by in arrays:
+                text = f"measure {order.by!r} is an array; sort by a measure over it, such as its sum."
+                self._add(INVALID_QUERY, f"order[{position}].by", text)
+
+    def _possible_columns(self) -> Iterator[str]:
+        """Yield the columns that names with mistakes may stand for. If a list could not be read, yield every name."""
+        if any(problem.concerns("measures") or problem.concerns("levels") for problem in self._known):
+            yield from (*self._model.measures, *self._model.level_names)
+        for problem in self._problems:
+            if problem.field.startswith(("measures[", "levels[")):
+                yield from problem.near
+                yield from (level.name for name in problem.near for level in self._model.find_levels(name))
+
+    def _check_walks(self, keys: tuple[Key, ...]) -> None:
+        """Refuse measures that combine members of a slicing hierarchy, or move along a level that the query leaves out.
+
+        They need this level if the query has a finer one.
+        """
+        levels, known = tuple(key.level for key in keys), self._model.measures
+        for field, name in self._named():
+            for first in combined_slices(name, known, levels) if name in known else ():
+                text = (
+                    f"measure {name!r} would combine members of level {first.name!r}, and hierarchy "
+                    f"{self._model.hierarchy_of(first).full_name} is slicing: its members are never added up. "
+                    f"Leave {first.name!r} out of `levels`."
+                )
+                self._add(INVALID_QUERY, field, text)
+            missing = missing_levels(name, known, levels) if name in known else ()
+            if missing:
+                names = ", ".join(level.full_name for level in missing)
+                text = f"measure {name!r} needs levels that the query leaves out: name {names} in `levels`."
+                self._add(INVALID_QUERY, field, text, tuple(level.name for level in missing))
+            if name in known and (why := why_out_of_order(name, known, levels)):
+                self._add(INVALID_QUERY, field, f"measure {name!r} moves along levels that are not in order: {why}")
+
+    def _lifted(self, slices: list[Predicate | FirstMember], measures: list[Measure]) -> list[Predicate | FirstMember]:
+        """Return the default members of slicing hierarchies that apply to some measures only."""
+        chosen = lifted_hierarchies([measure.name for measure in measures], self._model.measures) if slices else set()
+        return [slice_ for slice_ in slices if place_of(slice_.level) in chosen]
+
+    def _calculations(
+        self,
+        keys: tuple[Key, ...],
+        measures: list[Measure],
+        slices: tuple[Slice, ...],
+        filters: tuple[Condition, ...],
+        complete: tuple[Level, ...],
+    ) -> CalculationPlan | None:
+        known = self._model.measures
+        if not complete and not any(is_calculated(measure, known) for measure in measures):
+            return None
+        groupings = asked_groupings(len(keys), self._query.totals)
+        return CalculationPlan(
+            known, keys, groupings, [measure.name for measure in measures], slices, filters, complete, self._former
+        )
+
+    def _complete(self, keys: tuple[Key, ...]) -> tuple[Level, ...]:
+        """Return the levels of which all members are shown. They must be among those of the query, with all below."""
+        found: list[Level] = []
+        shown = {key.level.full_name: key.shown for key in keys}
+        for at, name in self._listed("all-members", self._query.all_members):
+            level = self._names.level(at, name)
+            if level is None:
+                continue
+            if level.measured is not None:
+                text = f"level {name!r} comes from measure {level.measured.of!r}, which has no value without rows."
+                self._add(INVALID_QUERY, at, text)
+            if level.computed is not None:
+                text = f"level {name!r} is defined by the query; only levels of the cube have members without rows."
+                self._add(INVALID_QUERY, at, text)
+            if level.full_name not in shown:
+                text = f"level {name!r} is not among the `levels` of the query."
+                self._add(INVALID_QUERY, at, text, near_matches(name, [*shown.values()]))
+            found.append(level)
+        for level in found:
+            finer = [
+                key.shown
+                for key in keys
+                if place_of(key.level) == place_of(level)
+                and key.level.ordinal > level.ordinal
+                and key.level not in found
+            ]
+            if finer:
+                text = f"a member of {level.name!r} without rows has no {finer[0]!r}; name {finer[0]!r} here too."
+                self._add(INVALID_QUERY, "all-members", text, (finer[0],))
+        return tuple(found)
+
+    def _aggregates(self, measures: list[Measure]) -> tuple[AggregateMeasure, ...]:
+        wanted: dict[str, AggregateMeasure] = {}
+        for measure in measures:
+            for name in measure.uses if isinstance(measure, FormulaMeasure) else (measure.name,):
+                aggregate = self._model.measures[name]
+                assert isinstance(aggregate, AggregateMeasure)
+                wanted[name] = aggregate
+        return tuple(wanted.values())
+
+    def _joins(
+        self, keys: tuple[Key, ...], conditions: list[Condition], aggregates: tuple[AggregateMeasure, ...]
+    ) -> tuple[Join, ...]:
+        paths = {path for key in keys for path in key.level.joins | key.level.order.joins}
+        paths |= {path for aggregate in aggregates for path in aggregate.joins}
+        paths |= {path for condition in conditions for level in levels_of(condition) for path in level.joins}
+        return self._model.joins.needed(paths)
+
+    def _add(self, code: str, field: str, detail: str, near: tuple[str, ...] = ()) -> None:
+        self._problems.append(QueryProblem(code, field, detail, near))
+
+
+def _typed(filter_: In | NotIn | Between | StartsWith, kind: DataType, zone: str) -> In | NotIn | Between | StartsWith:
+    """Return a filter with values of a type.
+
+    Raises:
+        MemberError: a value can never have this type.
+    """
+    if isinstance(filter_, StartsWith):
+        return filter_
+    if isinstance(filter_, Between):
+        low, high = filter_.low, filter_.high
+        if kind.family == "integer":
+            # Between whole numbers, more than 1.5 means 2 or more, and less than 1.5 means 1 or less.
+            low, above = _whole(low, up=not filter_.above), filter_.above
+            return Between(_value(low, kind), _value(_whole(high, up=filter_.below), kind), above, filter_.below)
+        return replace(filter_, low=_value(low, kind, zone), high=_value(high, kind, zone))
+    members = filter_.members
+    if kind.family == "integer":
+        members = tuple(member for member in members if _whole(member, up=True) == member)
+    return type(filter_)(tuple(_value(member, kind, zone) for member in members))
+
+
+def _value(value: object, kind: DataType, zone: str = "") -> object:
+    return None if value is None else parse_member(in_time_zone(value, kind, zone), kind)
+
+
+def _whole(value: object, *, up: bool) -> object:
+    """Return the next whole number, if the value is a number."""
+    if not isinstance(value, float | Decimal) or not math.isfinite(value) or value == int(value):
+        return value
+    return math.ceil(value) if up else math.floor(value)

@@ -1,0 +1,735 @@
+"""The cells, aggregates and steps that the calculated measures of a query need. It is pure.
+
+Each measure of a view requires others: a share requires its measure at a coarser grouping of the same view, a filter
+the same grouping of a view with fewer rows, and a measure per product a finer cuboid.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from typing import cast
+
+from app_framework.database.sql import quote
+from app_framework.features import Feature
+from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.model.aggregation import COUNT_DISTINCT, COUNTS, SUM
+from app_framework.olap.model.calculation import (
+    Ancestor,
+    AnyCalculation,
+    At,
+    AtEnd,
+    Calculation,
+    Closing,
+    Cumulative,
+    DateShift,
+    Earlier,
+    ExtremeMember,
+    Filtered,
+    FunctionCall,
+    LastMember,
+    Lookup,
+    Per,
+    Rank,
+    Shift,
+    Siblings,
+    Unfiltered,
+)
+from app_framework.olap.model.calendar import HERE, TIMES, TimeWindow
+from app_framework.olap.model.cube_model import (
+    AggregateMeasure,
+    CalculatedMeasure,
+    FormulaMeasure,
+    Measure,
+    applications_of,
+    built_on,
+)
+from app_framework.olap.model.dimension import (
+    Condition,
+    Level,
+    Slice,
+    divides,
+    holds_along,
+    is_along,
+    place_of,
+    read_by,
+    shown,
+)
+from app_framework.olap.planner.closing_values import grouping_at_ends, rows_at_ends
+from app_framework.olap.planner.cuboids import (
+    GROUPING,
+    OTHER_CELLS,
+    ROWS,
+    VIEWS_MAX,
+    Cuboid,
+    CuboidView,
+    Key,
+    OneMeasure,
+    is_unfiltered,
+    lifted_hierarchies,
+    target,
+)
+from app_framework.olap.planner.look_back_filters import Walk, left_behind
+from app_framework.olap.planner.period_shift import grouping_before, rows_before, why_fixed
+
+
+@dataclass(slots=True)
+class CuboidNeeds:
+    """The groupings of a cuboid, and its aggregates, each with the conditions on their rows."""
+
+    groupings: set[int] = field(default_factory=lambda: {0})
+    aggregates: dict[tuple[tuple[Condition, ...], str], AggregateMeasure] = field(default_factory=dict)
+    # those whose answers are needed, and those whose partial states are needed because windows merge them
+    answered: set[tuple[tuple[Condition, ...], str]] = field(default_factory=set)
+    merged: set[tuple[tuple[Condition, ...], str]] = field(default_factory=set)
+    # the distinct counts of which it only matters whether they are 0
+    any_value: set[tuple[tuple[Condition, ...], str]] = field(default_factory=set)
+
+
+class CalculationPlan:
+    """The cells and aggregates that the calculated measures of a query need.
+
+    Args:
+        known: the measures of the cube.
+        keys: the levels of the answer.
+        asked: the groupings of the answer.
+        names: the measures of the answer.
+        slices: the defaults of slicing hierarchies that do not hold for some of the measures.
+        filters: the filters of the query.
+        complete: the levels of which all members are shown.
+        former: the new meanings that do not apply yet.
+
+    Attributes:
+        cuboids: the cuboids that are aggregated from rows, with their groupings and aggregates.
+        windows: the same for cuboids whose cells are merged from the cells of others.
+        views: for each view, the measures that are not aggregates, in an order in which they can be computed.
+        filters: the filters of the query.
+    """
+
+    def __init__(
+        self,
+        known: Mapping[str, Measure],
+        keys: tuple[Key, ...],
+        asked: frozenset[int],
+        names: Iterable[str],
+        slices: tuple[Condition, ...] = (),
+        filters: tuple[Condition, ...] = (),
+        complete: tuple[Level, ...] = (),
+        former: frozenset[Feature] = frozenset(),
+    ) -> None:
+        names = tuple(names)
+        applications = [applications_of(name, known) for name in names if Feature.OWN_CELLS not in former]
+        self.top = CuboidView(Cuboid(keys, applications=frozenset().union(*applications)), slices)
+        self.asked = asked
+        self.cuboids: dict[Cuboid, CuboidNeeds] = {}
+        self.windows: dict[Cuboid, CuboidNeeds] = {}
+        self.views: dict[CuboidView, dict[str, FormulaMeasure | CalculatedMeasure]] = {}
+        self._known = known
+        self._complete = complete
+        self._former = former
+        self.filters = filters
+        self._required: dict[tuple[CuboidView, str], set[int]] = {}
+        self._need(self.top, asked)
+        for name in names:
+            self._require(self.top, name, set(asked))
+
+    def only(self, *names: str) -> CalculationPlan:
+        """Return the plan for the same cells with other measures."""
+        return self._of(self._known, names, self.top.context)
+
+    def measuring(self, others: Mapping[str, Measure], names: Iterable[str]) -> CalculationPlan:
+        """Return the plan with measures replaced by `others` of the same names."""
+        return self._of({**self._known, **others}, names, self.top.context)
+
+    def within(self, slices: tuple[Condition, ...], names: Iterable[str]) -> CalculationPlan:
+        """Return the plan with other defaults of the slicing hierarchies."""
+        return self._of(self._known, names, slices)
+
+    def _of(self, known: Mapping[str, Measure], names: Iterable[str], slices: tuple[Condition, ...]) -> CalculationPlan:
+        keys, filters = self.top.cuboid.keys, self.filters
+        return CalculationPlan(known, keys, self.asked, names, slices, filters, self._complete, self._former)
+
+    def completing(self, cuboid: Cuboid) -> tuple[Cuboid, ...]:
+        """Return the cuboids with the members that a cuboid shows although no row has them, one per hierarchy."""
+        if cuboid.members or cuboid.everything or cuboid.windows or cuboid.apart or cuboid.keys != self.top.cuboid.keys:
+            return ()
+        found: dict[tuple[str, str], Cuboid] = {}
+        for level in self._complete:
+            place = place_of(level)
+            keys = tuple(key for key in cuboid.keys if place_of(key.level) == place)
+            others = (one for one in self.filters if any(place_of(each) != place for each in read_by(one)))
+            without = tuple(dict.fromkeys((*cuboid.without, *others)))
+            found[place] = Cuboid(keys, without=without, members=True, holding=cuboid.holding)
+        return tuple(found.values())
+
+    @property
+    def aggregates(self) -> tuple[AggregateMeasure, ...]:
+        """The aggregated measures, each once even if it is aggregated under several conditions."""
+        found = {name: a for needs in self.cuboids.values() for (_, name), a in needs.aggregates.items()}
+        return tuple(found.values())
+
+    def lines(self) -> Iterator[str]:
+        """Yield the steps of the plan, the last step first."""
+        for view, measures in self.views.items():
+            over = f" where {' and '.join(map(shown, view.context))}" if view.context else ""
+            within = "" if view.cuboid.keys == self.top.cuboid.keys else f" by {_names(view.cuboid.keys)}"
+            within += " without filters" if view.cuboid.without else ""
+            for name, measure in reversed(measures.items()):
+                text = measure.written if isinstance(measure, FormulaMeasure) else f"{measure.kind}({measure.text})"
+                yield f"Compute {name} = {text}{within}{over}"
+        for cuboid, needs in self.cuboids.items():
+            numbers = [
+                f"{name} = {a.kind}({a.text})" + (f" where {' and '.join(map(shown, context))}" if context else "")
+                for (context, name), a in needs.aggregates.items()
+            ]
+            by = f" by {_names(cuboid.keys)}" if cuboid.keys else ""
+            totals = f", {len(needs.groupings)} groupings" if len(needs.groupings) > 1 else ""
+            rows = " of all rows" if cuboid.everything else " with members that no row has" if cuboid.members else ""
+            rows += "".join(f" without the filter {shown(one)}" for one in cuboid.without)
+            rows += "".join(f" where {shown(one)}" for one in cuboid.holding)
+            yield f"Aggregate {', '.join(numbers) or 'nothing'}{by}{totals}{rows}"
+
+    def groupings_of(self, cuboid: Cuboid, context: tuple[Condition, ...], name: str) -> frozenset[int]:
+        """Return the groupings of a cuboid at which one of its aggregates is needed."""
+        views = {view: found for (view, each), found in self._required.items() if each == name}
+        return frozenset(
+            one for view, found in views.items() if (view.cuboid, view.context) == (cuboid, context) for one in found
+        )
+
+    def measure(self, name: str) -> Measure:
+        """Return a measure of the cube, or one that the plan has derived from it."""
+        return self._known[name]
+
+    def valued(self, name: str) -> Measure:
+        """Return a measure with the kind of the one whose values it has: a filtered count is a count."""
+        found = measure = self.measure(name)
+        while isinstance(found, CalculatedMeasure) and isinstance(found.calculation, Filtered | At | Closing | Shift):
+            found = self.measure(found.calculation.of)
+        return replace(measure, kind=found.kind)
+
+    def required_at(self, view: CuboidView, name: str) -> Collection[int]:
+        """Return the groupings of a view at which a measure is needed."""
+        return self._required.get((view, name), ())
+
+    def needs(self, cuboid: Cuboid) -> CuboidNeeds:
+        """Return what a cuboid is needed for."""
+        return self.windows[cuboid] if cuboid.windows else self.cuboids[cuboid]
+
+    @property
+    def lookups(self) -> frozenset[Lookup]:
+        """The lookups, which read tables beside the cells."""
+        return frozenset(calculation for calculation in self._calculated() if isinstance(calculation, Lookup))
+
+    @property
+    def has_functions(self) -> bool:
+        """Return whether Python functions compute some of the measures."""
+        return any(isinstance(calculation, FunctionCall) for calculation in self._calculated())
+
+    def _calculated(self) -> Iterator[AnyCalculation]:
+        for measures in self.views.values():
+            yield from (m.calculation for m in measures.values() if isinstance(m, CalculatedMeasure))
+
+    @property
+    def contexts(self) -> list[tuple[Condition, ...]]:
+        """The sets of conditions under which measures are aggregated, beginning with the empty one."""
+        found = dict.fromkeys(context for needs in self.cuboids.values() for context, _ in needs.aggregates)
+        return [(), *(context for context in found if context)]
+
+    def _need(self, view: CuboidView, groupings: Iterable[int]) -> CuboidNeeds:
+        cuboids = self.windows if view.cuboid.windows else self.cuboids
+        if view.cuboid not in cuboids:
+            for members in self.completing(view.cuboid):
+                self.cuboids.setdefault(members, CuboidNeeds())
+        needs = cuboids.setdefault(view.cuboid, CuboidNeeds())
+        groupings = set(groupings)
+        needs.groupings.update(groupings)
+        if view.cuboid.windows:
+            self._need(*self._rows_of(view, groupings))
+        if view.cuboid.has_vanished:
+            moved, known = self.vanished(view.cuboid)
+            for each in moved:
+                self._need(CuboidView(each), groupings)
+            if known is not None:
+                self._need(CuboidView(known), {view.cuboid.projected(one, known) for one in groupings})
+                if (times := self.times_of_per(view.cuboid, known)) is not None:
+                    self._need(CuboidView(times), {view.cuboid.projected(one, times) for one in groupings})
+        self.views.setdefault(view, {})
+        if len(self.views) > VIEWS_MAX:
+            text = f"these measures filter rows in more than {VIEWS_MAX} different ways; request fewer in one query."
+            raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
+        return needs
+
+    def _require(self, view: CuboidView, name: str, groupings: set[int]) -> None:
+        """Record that a measure of a view is needed at some groupings, after the measures that it uses."""
+        required = self._required.setdefault((view, name), set())
+        new = groupings - required
+        if not new and required:
+            return
+        required |= new
+        needs = self._need(view, new)
+        measure = self.measure(name)
+        if isinstance(measure, AggregateMeasure):
+            needs.aggregates[view.context, name] = measure
+            needs.answered.add((view.context, name))
+            needs.any_value.discard((view.context, name))
+            self._merge(view, name, measure, new)
+            return
+        assert isinstance(measure, FormulaMeasure | CalculatedMeasure)
+        if isinstance(measure, CalculatedMeasure) and self._former:
+            measure = self._formerly(measure)
+        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Shift):
+            measure = self._of_finest(view, measure, measure.calculation)
+        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Closing):
+            measure = self._of_each(measure, measure.calculation)
+        if isinstance(measure, CalculatedMeasure) and (alone := self._alone(view, measure)) is not None:
+            self._require(view.of(alone), name, new)
+            self.views[view].setdefault(name, replace(measure, calculation=alone))
+            return
+        if isinstance(measure, CalculatedMeasure) and (
+            self._require_ends(view, name, measure)
+            or self._require_earlier(view, name, measure)
+            or self._require_latest(view, name, measure)
+        ):
+            return
+        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, OTHER_CELLS):
+            measure = replace(measure, calculation=self._over_own_cells(view.cuboid, measure.calculation))
+        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Per):
+            measure = replace(
+                measure, calculation=replace(measure.calculation, reach=self._reach(measure.calculation.of))
+            )
+        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Ancestor):
+            without = self._without(view.cuboid, measure.calculation.ignored)
+            measure = replace(measure, calculation=replace(measure.calculation, without=without))
+        if isinstance(measure, CalculatedMeasure) and (walk := self._unfiltered(view.cuboid, measure)) is not None:
+            whole = {one for one in new if is_unfiltered(walk, view.cuboid, one)}
+            self._require(view.of(walk), name, whole)
+            if whole != new:
+                self._require_of(view, cast("Calculation", measure.calculation), new - whole)
+                self.views[view].setdefault(walk.of, replace(measure, name=walk.of))
+            self.views[view].setdefault(name, replace(measure, calculation=walk))
+            return
+        if isinstance(measure, FormulaMeasure) or isinstance(measure.calculation, FunctionCall):
+            for used in measure.uses:
+                self._require(view, used, new)
+        elif not isinstance(measure.calculation, Lookup):
+            self._require_of(view, measure.calculation, new)
+        self.views[view].setdefault(name, measure)
+
+    def _merge(self, view: CuboidView, name: str, measure: AggregateMeasure, groupings: set[int]) -> None:
+        """Record that the cells of a cuboid are merged from those of other rows, if they are."""
+        if not view.cuboid.windows:
+            return
+        window = view.cuboid.windows[-1]
+        rows, groupings = self._rows_of(view, groupings)
+        needs = self._need(rows, groupings)
+        needs.aggregates[view.context, name] = measure
+        if not measure.by_element:
+            needs.merged.add((view.context, name))
+        if measure.by_element or (isinstance(window, Cumulative) and window.counts_values):
+            needs.answered.add((view.context, name))
+        self._merge(rows, name, measure, groupings)
+
+    def _rows_of(self, view: CuboidView, groupings: set[int]) -> tuple[CuboidView, set[int]]:
+        """Return the view from which that of a window or of an earlier period is merged, and its groupings."""
+        rows, window = self.rows_of(view.cuboid), view.cuboid.windows[-1]
+        if isinstance(window, DateShift):
+            held = view.cuboid.held(self.filters)
+            groupings = {grouping_before(view.cuboid, window, rows, held, one) for one in groupings}
+            self._need(CuboidView(self.members_of(view.cuboid, window)), {0})
+        if isinstance(window, AtEnd):
+            groupings = {grouping_at_ends(view.cuboid, window.last, rows, one) for one in groupings}
+        return replace(view, cuboid=rows), groupings
+
+    def rows_of(self, cuboid: Cuboid) -> Cuboid:
+        """Return the cuboid from which the cells of a window or of an earlier period are merged."""
+        window = cuboid.windows[-1]
+        if isinstance(window, DateShift):
+            return rows_before(cuboid, window, cuboid.held(self.filters))
+        if isinstance(window, AtEnd):
+            return rows_at_ends(cuboid, window)
+        return replace(cuboid, windows=cuboid.windows[:-1])
+
+    def dates_of(self, cuboid: Cuboid) -> tuple[DateShift, Cuboid] | None:
+        """Return the single dates that an earlier period reads and that also have all members of a cuboid.
+
+        So the rows are read only once. They come with a way that leads nowhere. None if the cuboid needs more.
+        """
+        needs = self.cuboids[cuboid]
+        if needs.aggregates or needs.groupings != {0} or not cuboid.keys or cuboid.applications:
+            return None
+        for each in self.windows:
+            if isinstance(walk := each.windows[-1], DateShift) and replace(each, windows=()) == cuboid:
+                rows = self.rows_of(each)
+                if replace(rows, keys=cuboid.keys) == cuboid:
+                    return replace(walk, period=HERE), rows
+        return None
+
+    def members_of(self, cuboid: Cuboid, walk: DateShift) -> Cuboid:
+        """Return the cuboid with all members of the level along which an earlier period is found.
+
+        Each member of a slicing hierarchy, such as a plan, has its own.
+        """
+        others = tuple(one for one in self.filters if not any(level.slicing for level in read_by(one)))
+        apart = tuple(key for key in cuboid.keys if key.level.slicing)
+        return Cuboid(apart, without=others, apart=1, holding=cuboid.holding).plus((*walk.above, walk.level))
+
+    def _require_earlier(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
+        """Require an earlier period where cells do not show single dates, or filters select some of them.
+
+        Return False if all cells read one other cell.
+        """
+        walk, cuboid = measure.calculation, view.cuboid
+        if not isinstance(walk, DateShift) or Feature.LAST_DAY in self._former:
+            return False
+        if any(is_along(level, walk.level) for one in view.chosen for level in read_by(one)):
+            return False  # `at` reads only the rows of its member, and none of them comes from another period
+        filters = cuboid.held(self.filters)
+        left = tuple(one for one in filters if all(level.full_name in walk.ignored for level in read_by(one)))
+        finer = {level for one in filters for level in read_by(one)}
+
+        def is_joined(grouping: int) -> bool:
+            own = {key.level for _, key in cuboid.shown(grouping)}
+            return bool(cuboid.path(walk.level, grouping)) and not any(
+                divides(each, walk.level) for each in finer | own
+            )
+
+        required = self._required[view, name]
+        shown = set(filter(is_joined, required))
+        moved = required - shown
+        keys = dict.fromkeys(key.level for grouping in sorted(moved) for _, key in cuboid.shown(grouping))
+        why = self._why_apart(walk.of) or why_fixed(walk, keys, [one for one in filters if one not in left])
+        # Totals without a value stay empty, because the rows beside them are right.
+        if not moved or (why and (0 not in moved or all(cuboid.path(walk.level, grouping) for grouping in moved))):
+            return False
+        if why:
+            text = f"{measure.kind}({measure.text}) has no value in cells without level {walk.level.name!r}: {why}."
+            raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
+        earlier = Earlier(f"#each {name}", self._over_own_cells(cuboid, walk).of, walk)
+        if shown:
+            self._derive(replace(measure, name=earlier.of))
+            self._require(view, earlier.of, shown)
+        within = view.of(earlier)
+        within = replace(within, cuboid=replace(within.cuboid, without=(*within.cuboid.without, *left)))
+        self._require(within, earlier.read, moved)
+        self.views[view][name] = replace(measure, calculation=earlier)
+        return True
+
+    def _why_apart(self, name: str) -> str:
+        """Return why a measure cannot be computed from the cells of several dates, "" if it can."""
+        parts = (part for part in built_on([name], self._known) if isinstance(part, AggregateMeasure))
+        apart = (part for part in parts if part.state is None or (part.by_element and part.kind != "sum"))
+        return next((f"{part.kind}({part.text}) cannot be merged over several dates" for part in apart), "")
+
+    def _derive(self, measure: Measure) -> None:
+        """Add a measure that only this plan has."""
+        self._known = {**self._known, measure.name: measure}
+
+    def _alone(self, view: CuboidView, measure: CalculatedMeasure) -> Unfiltered | None:
+        """Return how a measure is read without the cells that exist only for other measures of the query.
+
+        It matters if a measure reads other cells. Defaults of slicing hierarchies that it does not choose itself apply
+        to them, and a window that counts members has only those of its own applications.
+        """
+        if not isinstance(measure.calculation, OTHER_CELLS):
+            return None
+        chosen = lifted_hierarchies(measure.uses, self._known)
+        holding = tuple(one for one in view.context if isinstance(one, Slice) and place_of(one.level) not in chosen)
+        counts = isinstance(measure.calculation, Cumulative) and measure.calculation.counts_members
+        own = self._own(view.cuboid, measure.name) if counts else frozenset[str]()
+        return (
+            Unfiltered(f"#filtered {measure.name}", measure.name, None, (), holding=holding, applications=own)
+            if holding or own
+            else None
+        )
+
+    def _over_own_cells(self, cuboid: Cuboid, calculation: OneMeasure) -> OneMeasure:
+        """Return a calculation that reads its measure only in cells of the applications on which that is built.
+
+        In cells of other applications, most aggregates are null and leave no trace. A count is 0 there, and a formula
+        may have any value.
+        """
+        own, of = self._own(cuboid, calculation.of), self._known[calculation.of]
+        if own and isinstance(calculation, Per | ExtremeMember):
+            return replace(calculation, applications=own)
+        if not own or (isinstance(of, AggregateMeasure) and of.kind not in COUNTS):
+            return calculation
+        name, alone = f"#own {of.name}", Unfiltered(of.name, of.name, None, (), applications=own)
+        measure = CalculatedMeasure(name, of.kind, of.text, of.type, of.partial, calculation=alone)
+        self._derive(measure)
+        return replace(calculation, of=name)
+
+    def _own(self, cuboid: Cuboid, name: str) -> frozenset[str]:
+        """Return the applications on which a measure is built, none if a cuboid has only their cells."""
+        own = applications_of(name, self._known) if cuboid.applications else frozenset[str]()
+        return frozenset() if own == cuboid.applications else own
+
+    def _unfiltered(self, cuboid: Cuboid, measure: CalculatedMeasure) -> Unfiltered | None:
+        """Return a calculation over other cells without the filters that it ignores, None if there are none.
+
+        A calculation that moves along a level ignores the filters on its path.
+        """
+        walk, name = measure.calculation, f"#filtered {measure.name}"
+        if isinstance(walk, Rank):
+            without = self._without(cuboid, walk.ignored)
+            return Unfiltered(name, measure.name, walk.hierarchy, without) if without else None
+        if not isinstance(walk, Shift | Cumulative | DateShift) or not (path := cuboid.path(walk.level)):
+            return None
+        without, instead = self._beyond(cuboid, walk, path)
+        entire = Feature.LAST_DAY in self._former
+        if not without and not instead and cuboid.uncut == cuboid.windows:
+            return None
+        return Unfiltered(name, measure.name, walk.level, without, instead, entire)
+
+    def _beyond(
+        self, cuboid: Cuboid, walk: Walk, path: Iterable[Key]
+    ) -> tuple[tuple[Condition, ...], tuple[tuple[Condition, Condition], ...]]:
+        """Return the filters that do not hold where a measure looks back, and those of which only a part does."""
+        former = frozenset[Feature]() if isinstance(walk, Closing) else self._former  # it never had another meaning
+        left = left_behind(cuboid.held(self.filters), walk, (key.level for key in path), former)
+        return tuple(one for one, end in left.items() if not end), tuple((one, end) for one, end in left.items() if end)
+
+    def _require_ends(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
+        """Require a running measure where cells do not show its level. Return False if all cells show it.
+
+        Such cells have the value of their last member, with the level among their keys.
+        """
+        walk, cuboid = measure.calculation, view.cuboid
+        if not isinstance(walk, Cumulative | Closing | DateShift):
+            return False
+        if Feature.LAST_DAY in self._former and not isinstance(walk, Closing):
+            return False
+        if isinstance(walk, DateShift) and not self._restarts(walk.of):
+            return False
+        required = self._required[view, name]
+        shown = {one for one in required if not isinstance(walk, Closing) and cuboid.path(walk.level, one)}
+        if shown == required:
+            return False
+        path = (*(() if isinstance(walk, DateShift) else walk.coarser), walk.level)
+        if isinstance(walk, DateShift):
+            path = (*walk.above, walk.level)
+        carried, merged = isinstance(walk, Closing), isinstance(walk, Closing) and walk.merged
+        parts = (each.calculation for each in built_on([walk.of], self._known) if isinstance(each, CalculatedMeasure))
+        alone = carried and all(isinstance(each, Filtered) for each in parts)
+        own = walk.own if isinstance(walk, Closing) else ()
+        last = self._last(view, LastMember(path, walk.of, carried=carried, alone=alone, own=own))
+        end = AtEnd(f"#each {name}", self._over_own_cells(cuboid, walk).of if carried else name, last)
+        if carried:
+            without, instead = self._beyond(cuboid, walk, cuboid.plus(path).path(walk.level))
+            end = replace(end, without=without, instead=instead)
+        if merged:
+            self._require_last(cuboid.plus(last.own), last)
+            latest = Earlier("", end.read, replace(end, of="", read=""))
+            self._require(view.of(latest), latest.read, required)
+            self.views[view][name] = replace(measure, calculation=latest)
+            return True
+        self._require_at(view, name, measure, end, shown)
+        return True
+
+    def _require_latest(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
+        """Require a lookup of the latest row where cells do not show the date. Return False if all cells show it.
+
+        Such cells have the value on their last day with rows in the cube.
+        """
+        lookup = measure.calculation
+        if not isinstance(lookup, Lookup) or not lookup.latest or Feature.LAST_DAY in self._former:
+            return False
+        level = next(level for level, column in lookup.by if column.name == lookup.latest)
+        required = self._required[view, name]
+        shown = {one for one in required if view.cuboid.path(level, one)}
+        if shown == required or level.type.family not in TIMES:
+            return False
+        self._derive(ROWS)
+        last = self._last(view, LastMember((level,), ROWS.name))
+        self._require_at(view, name, measure, AtEnd(f"#each {name}", name, last), shown)
+        return True
+
+    def _last(self, view: CuboidView, last: LastMember) -> LastMember:
+        """Return a last member with what else decides which one it is in a view."""
+        context = tuple(one for one in view.context if holds_along(one, last.level))
+        chosen = lifted_hierarchies([last.base], self._known)
+        slicing = [level for key in view.cuboid.keys if (level := key.level).slicing and place_of(level) not in chosen]
+        own = (*last.own, *(level for level in slicing if not is_along(level, last.level)))
+        return replace(last, context=context, own=tuple(dict.fromkeys(own)))
+
+    def _require_last(self, cuboid: Cuboid, last: LastMember) -> None:
+        """Require the members among which the last ones of a cuboid are found."""
+        for each, read in self.last_members(cuboid, last):
+            needs, key = self._need(each, {0}), (each.context, read)
+            is_new = key not in needs.answered
+            if read:
+                self._require(each, read, {0})
+            if is_new and key in needs.answered and self.measure(read).kind == COUNT_DISTINCT.name:
+                needs.any_value.add(key)
+
+    def _require_at(self, view: CuboidView, name: str, measure: CalculatedMeasure, end: AtEnd, shown: set[int]) -> None:
+        """Require a measure at the last member of each cell, except in the groupings that show it themselves."""
+        self._require_last(view.cuboid, end.last)
+        if shown:
+            self._derive(replace(measure, name=end.of))
+            self._require(view, end.of, shown)
+        groupings = self._required[view, name] - shown
+        self._require(view.of(end), end.read, {target(end, view.cuboid, one) for one in groupings})
+        self.views[view][name] = replace(measure, calculation=end)
+
+    def _of_finest(
+        self, view: CuboidView, measure: CalculatedMeasure, shift: Shift
+    ) -> CalculatedMeasure | FormulaMeasure:
+        """Return a shift along the finest level of a hierarchy that each cell shows."""
+        if shift.hierarchy is None:
+            return measure
+        found: dict[Level, list[int]] = {}
+        for grouping in sorted(self._required[view, measure.name]):
+            finest = view.cuboid.finest(shift.hierarchy, grouping)
+            found.setdefault(shift.level if finest is None else finest.level, []).append(grouping)
+        names = {level: f"#{level.name} {measure.name}" for level in found}
+        for level, name in names.items():
+            self._derive(replace(measure, name=name, calculation=replace(shift, level=level, hierarchy=None)))
+        cases = [
+            f"WHEN {quote(GROUPING)} IN ({', '.join(map(str, at))}) THEN {quote(names[level])}"
+            for level, at in found.items()
+        ]
+        self.views[view].pop(measure.name, None)
+        return FormulaMeasure(
+            measure.name, measure.kind, measure.text, measure.type, measure.partial,
+            sql=f"CASE {' '.join(cases)} END", uses=tuple(names.values()),
+        )  # fmt: skip
+
+    def _of_each(self, measure: CalculatedMeasure, closing: Closing) -> CalculatedMeasure:
+        """Return a closing balance, as a sum over members if each of them has its own last day."""
+        if not closing.per:
+            return measure
+        if closing.merged:
+            return replace(measure, calculation=replace(closing, per=(), own=closing.per))
+        name = f"#own {measure.name}"
+        self._derive(replace(measure, name=name, calculation=replace(closing, per=(), own=closing.per)))
+        return replace(measure, calculation=Per(name, closing.per, SUM))
+
+    def _formerly(self, measure: CalculatedMeasure) -> CalculatedMeasure:
+        """Return a measure with the meaning that it has while a node does not know the present one."""
+        walk = measure.calculation
+        if isinstance(walk, Ancestor) and Feature.PARENT_LEVEL in self._former:
+            walk = replace(walk, in_order=False)
+        if Feature.EXACT_HOURS in self._former:
+            if isinstance(walk, DateShift):
+                walk = replace(walk, period=replace(walk.period, local=True))
+            elif isinstance(walk, Cumulative | Siblings) and isinstance(walk.window, TimeWindow):
+                walk = replace(walk, window=walk.window.local)
+        if isinstance(walk, Shift | Cumulative | DateShift) and Feature.LAST_DAY in self._former:
+            walk = replace(walk, former=True)
+            if isinstance(walk, Cumulative):  # some values cannot be added up
+                walk = replace(walk, merged=walk.merged and not self._known[walk.of].type.numeric)
+        return replace(measure, calculation=walk)
+
+    def _reach(self, name: str) -> tuple[DateShift | Cumulative | Closing, ...]:
+        """Return the ways on which a measure reads rows of other times, in an order that does not change."""
+        parts = [part.calculation for part in built_on([name], self._known) if isinstance(part, CalculatedMeasure)]
+        if Feature.LAST_DAY in self._former:
+            parts = [part for part in parts if isinstance(part, Closing)]
+        return tuple(replace(part, of="") for part in parts if isinstance(part, DateShift | Cumulative | Closing))
+
+    def vanished(self, cuboid: Cuboid) -> tuple[list[Cuboid], Cuboid | None]:
+        """Return the cuboids with the members that a cuboid must have, although it may have no rows of theirs.
+
+        These are the cells of earlier periods and, if a measure may read any earlier row, all members of any time.
+        """
+        assert cuboid.reached is not None, "only the cells of `per` have members without rows"
+        moved, plain = [], replace(cuboid, reached=None)
+        levels, filters = [key.level for key in cuboid.keys], cuboid.held(self.filters)
+        for way in cuboid.reached[1].reach:
+            # A day that a month lacks is read from its last day, so the cells of single days have no moved ones.
+            days = isinstance(way, DateShift) and way.period.months and cuboid.path(way.level) and not way.level.part
+            if isinstance(way, DateShift) and not days and not why_fixed(way, levels, filters):
+                moved.append(plain.over(way))
+                continue
+            keys = tuple(key for key in cuboid.keys if not is_along(key.level, way.level))
+            times = tuple(one for one in self.filters if any(is_along(each, way.level) for each in read_by(one)))
+            without = (*cuboid.without, *times)
+            return [], replace(plain, keys=keys, without=without, apart=cuboid.apart + 1, ends=None)
+        return moved, None
+
+    def times_of_per(self, cuboid: Cuboid, members: Cuboid) -> Cuboid | None:
+        """Return the cuboid with the times for which `per` computes a measure, None if it lists other levels only.
+
+        These are all times of the cells, also those on which only other shops have rows.
+
+        Args:
+            cuboid: the cuboid of the finer cells.
+            members: the cuboid with their members of other hierarchies.
+        """
+        assert cuboid.reached is not None, "only the cells of `per` have members without rows"
+        keys = tuple(key for key in cuboid.keys if key not in members.keys)
+        if not {key.level for key in keys} & {*cuboid.reached[1].levels}:
+            return None
+        others = tuple(one for one in self.filters if not holds_along(one, keys[0].level))
+        without = (*cuboid.without, *others)
+        return replace(cuboid, reached=None, keys=keys, without=without, apart=cuboid.apart + 1, ends=None)
+
+    def along_time(self, view: CuboidView, name: str) -> list[str]:
+        """Return the measures of a view with which another one reads rows of other times."""
+        parts = (part for part in built_on([name], self._known) if isinstance(part, CalculatedMeasure))
+        names = [part.name for part in parts if isinstance(part.calculation, DateShift | Cumulative | Closing)]
+        return [each for each in names if each in self.views[view]]
+
+    def _restarts(self, name: str) -> bool:
+        """Return whether a measure is built on a running one that begins again, which it must not do in moved years."""
+        parts = (part.calculation for part in built_on([name], self._known) if isinstance(part, CalculatedMeasure))
+        return any(isinstance(part, Cumulative) and part.partition is not None for part in parts)
+
+    def last_members(self, cuboid: Cuboid, last: LastMember) -> list[tuple[CuboidView, str]]:
+        """Return the views with the members among which the last ones are found, each with the measure that is read.
+
+        These are the members that pass the filters on their hierarchy, whatever else the query shows or filters. If the
+        last one may lie before the cell, a second view has the members without these filters.
+        """
+        way, place = last.level, place_of(last.level)
+        keys = tuple(
+            key
+            for key in cuboid.plus(last.path).keys
+            if is_along(key.level, way) and (place_of(key.level) != place or key.level.ordinal <= way.ordinal)
+        )
+        others = tuple(one for one in self.filters if not holds_along(one, way))
+        each = tuple(key for key in cuboid.keys if key.level in last.own and key not in keys)
+        within = replace(
+            cuboid,
+            keys=keys,
+            without=(*cuboid.without, *others),
+            apart=cuboid.apart + 1,
+            ends=None,
+            reached=None,
+            windows=tuple(window for window in cuboid.windows if isinstance(window, DateShift)),
+        )
+        if not last.carried:
+            return [(CuboidView(replace(within, keys=(*keys, *each)), last.context), last.base)]
+        times = tuple(one for one in self.filters if not any(level.slicing for level in read_by(one)))
+        known = replace(within, keys=(*keys, *each), without=times, instead=())
+        return [(CuboidView(within), ""), (CuboidView(known, last.context), last.base)]
+
+    def _without(self, cuboid: Cuboid, ignored: frozenset[str]) -> tuple[Condition, ...]:
+        """Return the filters of the query that are only on ignored levels."""
+        if not ignored:
+            return ()
+        filters = cuboid.held(self.filters)
+        return tuple(one for one in filters if all(level.full_name in ignored for level in read_by(one)))
+
+    def _require_of(self, view: CuboidView, calculation: Calculation, groupings: set[int]) -> None:
+        inner, cuboid = view.of(calculation), view.cuboid
+        read = {target(calculation, cuboid, grouping) for grouping in groupings}
+        if isinstance(calculation, Ancestor):
+            self._require(view, calculation.of, groupings)
+        self._require(inner, calculation.of, read)
+        if isinstance(calculation, Shift) and calculation.strict and (path := cuboid.path(calculation.level)):
+            members = cuboid.only(path)
+            shown = [grouping for grouping in groupings if cuboid.path(calculation.level, grouping)]
+            self._need(CuboidView(members), {cuboid.projected(grouping, members) for grouping in shown})
+
+
+def asked_groupings(keys: int, totals: str) -> frozenset[int]:
+    """Return the groupings of an answer with this number of keys."""
+    every = (1 << keys) - 1
+    if totals == "all":
+        return frozenset(every >> length << length for length in range(keys + 1))
+    return frozenset({0, every} if totals == "grand" else {0})
+
+
+def _names(keys: Iterable[Key]) -> str:
+    return ", ".join(key.level.full_name for key in keys)

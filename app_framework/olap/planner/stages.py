@@ -1,0 +1,782 @@
+"""The tables in which the measures of a plan are computed, as a chain of which each adds columns to the one before.
+
+`cells` are aggregated once for all filters and totals. A measure that reads neighbouring cells becomes a window over
+the cells of its grouping. A measure that reads another grouping, fewer rows or finer cells becomes a join on the
+members, where null equals null.
+"""
+
+# ruff: noqa: S608 - names are quoted, values are bound
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from types import MappingProxyType
+from typing import Protocol
+
+from app_framework.database.sql import literal, quote
+from app_framework.olap.model.aggregation import (
+    AS_IT_IS,
+    COUNT,
+    COUNTED_BITS,
+    COUNTED_VALUES,
+    COUNTS,
+    PartialState,
+    StatePart,
+    element_wise,
+)
+from app_framework.olap.model.calculation import (
+    Ancestor,
+    AtEnd,
+    Calculation,
+    Closing,
+    Cumulative,
+    DateShift,
+    Earlier,
+    ExtremeMember,
+    Filtered,
+    FunctionCall,
+    LastMember,
+    Lookup,
+    Per,
+    Rank,
+    Shift,
+    Siblings,
+    Unfiltered,
+)
+from app_framework.olap.model.calendar import CALENDAR, TIMES
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, FormulaMeasure, Measure
+from app_framework.olap.model.dimension import (
+    Condition,
+    JoinTree,
+    read_by,
+)
+from app_framework.olap.planner.cells import (
+    COMBINATIONS_MAX,
+    EMPTY,
+    ROW,
+    TOO_MANY_MEMBERS,
+    BaseRows,
+    CalendarDays,
+    ConditionWriter,
+    RowSource,
+    element_cells,
+    in_level_order,
+    indented,
+    join_arrays,
+    key_expressions,
+    listed,
+    select_cells,
+    sort_key,
+    sort_key_columns,
+    with_rowless_members,
+)
+from app_framework.olap.planner.closing_values import (
+    cells_at_ends,
+    is_last,
+    last_join,
+    last_members,
+    members_with_value,
+    up_to,
+    with_ends,
+)
+from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView, Key, is_unfiltered, target
+from app_framework.olap.planner.missing_members import with_all, with_moved
+from app_framework.olap.planner.period_shift import last_time, moved_cells, moved_filters
+from app_framework.olap.planner.requirements import CalculationPlan, CuboidNeeds
+from app_framework.olap.planner.window_distinct import (
+    bitmaps_around,
+    counted_values,
+    places_around,
+    reached,
+    total_join,
+    total_of,
+    with_places,
+)
+from app_framework.olap.planner.windows import (
+    CellReading,
+    by_grouping,
+    cell_join,
+    counts_nothing,
+    cumulative,
+    finer_join,
+    has_value,
+    keys_of,
+    lookup_join,
+    lookup_table,
+    member_joins,
+    members_before,
+    merged_over,
+    only_if,
+    places,
+    rank,
+    shift,
+    siblings,
+    time_of,
+)
+
+Source = Callable[[Cuboid], tuple[str, list[str]]]
+"""Writes the source that a cuboid is aggregated from, and the conditions on its rows."""
+
+
+class RunFunctions(Protocol):
+    """Runs what Python computes. Each method gets a query with its bound values, and keeps the results in a table."""
+
+    def __call__(self, text: str, parameters: Sequence[object], measures: Sequence[CalculatedMeasure]) -> str:
+        """Return a table with the cells of a query and the measures of Python functions."""
+
+    def cells(self, text: str, parameters: Sequence[object]) -> str:
+        """Return a table with the cells of a query, which several statements read."""
+
+    def union_sizes(self, text: str, parameters: Sequence[object]) -> str:
+        """Return a table with the number of values in each window, from the cells with a bitmap each."""
+
+
+AggregateRows = Callable[[str, Sequence[object]], str]
+"""Aggregates rows that are not in tables of this database.
+
+It gets the query for the cells with its bound values, and returns a query that reads them from a table.
+"""
+
+
+@dataclass(slots=True)
+class StatementTable:
+    """A named table of the statement, with the number of tables that read it."""
+
+    name: str
+    sql: str
+    readers: int = 0
+
+    def __str__(self) -> str:
+        once = " MATERIALIZED" if self.readers > 1 else ""
+        return f"{self.name} AS{once} (\n{indented(self.sql)}\n)"
+
+
+class StageWriter:
+    """Writes the tables in which the measures of a plan are computed.
+
+    Args:
+        plan: the measures to compute.
+        where: writes conditions, and keeps their values in the order of the text.
+        facts: returns the rows that a cuboid is aggregated from.
+        source: writes the SQL of these rows.
+        table: returns the SQL that stands for a table of the database.
+        taken: the names of tables of the database, which tables of the statement must not have.
+        run_functions: runs Python functions. Without it the text only shows where they would run.
+        tree: the tables that rows refer to.
+        conditions: returns the conditions on the rows of a cuboid.
+        before: tables that the rows are joined with.
+        aggregate: aggregates rows elsewhere.
+    """
+
+    def __init__(
+        self,
+        plan: CalculationPlan,
+        where: ConditionWriter,
+        facts: Callable[[Cuboid], RowSource],
+        source: Source,
+        table: Callable[[str], str],
+        taken: Iterable[str],
+        run_functions: RunFunctions | None = None,
+        *,
+        tree: JoinTree,
+        conditions: Callable[[Cuboid], Sequence[Condition]],
+        before: Iterable[StatementTable] = (),
+        aggregate: AggregateRows | None = None,
+    ) -> None:
+        self._tree = tree
+        self._aggregated = aggregate
+        self._conditions = conditions
+        self._plan = plan
+        self._where = where
+        self._facts = facts
+        self._source = source
+        self._table_of = table
+        self._lookups: dict[Lookup, str] = {}
+        self._run_functions = run_functions
+        self._applications = 0
+        merged = [needs.aggregates[key].state for needs in plan.cuboids.values() for key in needs.merged]
+        self._merges_bitmaps = any(state is not None and state.answer == COUNTED_BITS for state in merged)
+        self._taken = {name.casefold() for name in taken}
+        self._contexts = {context: i for i, context in enumerate(plan.contexts)}
+        self._tables = {table.name: table for table in before}
+        self._cells_of: dict[Cuboid, str] = {}
+        self._ends: dict[CuboidView, str] = {}
+        self._last: dict[tuple[Cuboid, LastMember, tuple[int, ...]], str] = {}
+        self._states: dict[tuple[Cuboid, str], PartialState] = {}
+
+    def write(self, readers: int) -> tuple[list[str], str]:
+        """Return the tables, and the name of the table with the answer, which is read `readers` times."""
+        name = self._end(self._plan.top)
+        asked, known = self._plan.asked, self._groupings(self._plan.top)
+        if set(known) != asked:
+            kept = f"SELECT * FROM {self._read(name)} WHERE {quote(GROUPING)} IN ({_numbers(asked)})"
+            name = self._table("answer", kept)
+        self._tables[name].readers = readers
+        return [str(table) for table in self._tables.values()], name
+
+    def _end(self, view: CuboidView) -> str:
+        """Write the tables of a view, unless they exist, and return the one with all its measures."""
+        if view not in self._ends:
+            self._ends[view] = self._last_of(view)
+        return self._ends[view]
+
+    def _last_of(self, view: CuboidView) -> str:
+        name = self._start(view)
+        missing = dict(self._plan.views[view])
+        while missing:
+            ready = {n: m for n, m in missing.items() if not self._is_blocked(view, m, missing)}
+            alone = {n: sql for n, m in ready.items() if (sql := self._direct_sql(view, m)) is not None}
+            calculated = {n: m for n, m in ready.items() if n not in alone and isinstance(m, CalculatedMeasure)}
+            joined = {n: m for n, m in calculated.items() if not isinstance(m.calculation, FunctionCall)}
+            done = [*(alone or joined or calculated)]
+            if alone:
+                columns = [f"{sql} AS {quote(n)}" for n, sql in alone.items()]
+                name = self._table("step", f"SELECT{listed(['*', *columns])}\nFROM {self._read(name)}")
+            elif joined:
+                name = self._joined(view, [*joined.values()], name)
+            else:
+                name = self._applied(view, [*calculated.values()], name)
+            missing = {n: m for n, m in missing.items() if n not in done}
+        return name
+
+    def _is_blocked(
+        self, view: CuboidView, measure: FormulaMeasure | CalculatedMeasure, missing: Iterable[str]
+    ) -> bool:
+        """Return whether a measure uses another measure of its view that has not been computed yet."""
+        calculation = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+        own = calculation is None or isinstance(
+            calculation, Lookup | FunctionCall | Unfiltered | Ancestor | AtEnd | Earlier
+        )
+        inner = view if own or not isinstance(calculation, Calculation) else view.of(calculation)
+        return inner == view and any(name in missing for name in measure.uses)
+
+    def _start(self, view: CuboidView) -> str:
+        """Return the table with the aggregates of a view under the names of their measures."""
+        cells = self._with_arrays(view.cuboid)
+        if not view.context:
+            return cells
+        columns = [quote(key.name) for key in view.cuboid.keys] + [quote(GROUPING)]
+        columns += [quote(EMPTY)] if view.cuboid.has_empty else []
+        columns += [quote(sort_key(key.name)) for key in view.cuboid.keys if key.level.order.key]
+        # Filtered measures of this view read columns of other contexts, which keep their names among the cells.
+        read = dict.fromkeys(self._filtered(view, measure) for measure in self._plan.views[view].values())
+        columns += [quote(column) for column in read if column]
+        columns += [
+            f"{quote(self._column(context, name))} AS {quote(name)}"
+            for context, name in self._plan.needs(view.cuboid).aggregates
+            if context == view.context and (context, name) in self._plan.needs(view.cuboid).answered
+        ]
+        return self._table("filtered", f"SELECT{listed(columns)}\nFROM {self._read(cells)}")
+
+    def _with_arrays(self, cuboid: Cuboid) -> str:
+        """Write the cells of a cuboid, including the tables that aggregate arrays."""
+        written = cuboid in self._cells_of
+        cells = self._cells(cuboid)
+        needs = self._plan.needs(cuboid)
+        arrays = {key: measure for key, measure in needs.aggregates.items() if measure.by_element}
+        if written or not arrays or cuboid.windows:
+            return cells
+        facts = self._facts(cuboid)
+        keys, tables = key_expressions(cuboid.keys, facts), {}
+        for (context, name), measure in arrays.items():
+            # The aggregation "as it is" writes the array of a single row, and a filter turns it into null.
+            value = self._aggregate(replace(measure, aggregation=AS_IT_IS), context, facts)
+            sql = element_cells(cuboid, keys, sorted(needs.groupings), measure, value, self._source(cuboid), facts)
+            needed = f"c.{quote(GROUPING)} IN ({_numbers(self._plan.groupings_of(cuboid, context, name)) or 'NULL'})"
+            tables[self._column(context, name)] = measure, self._read(self._table("elements", sql)), needed
+        self._cells_of[cuboid] = self._table("cells", join_arrays(cuboid, self._read(cells), tables))
+        return self._cells_of[cuboid]
+
+    def _cells(self, cuboid: Cuboid) -> str:
+        """Write the cells of a cuboid, unless they exist, with every aggregate that any of its views needs."""
+        if cuboid in self._cells_of:
+            return self._cells_of[cuboid]
+        if cuboid.windows:
+            self._cells_of[cuboid] = self._table("merged", self._merged(cuboid))
+            return self._with_others(cuboid)
+        if (dates := self._plan.dates_of(cuboid)) is not None:
+            cells = moved_cells(cuboid, *dates, [0], [], self._read(self._cells(dates[1])), "", (), self._where)
+            self._cells_of[cuboid] = self._table("cells", cells)
+            return self._with_others(cuboid)
+        needs = self._plan.cuboids[cuboid]
+        facts = self._facts(cuboid)
+        ends, bound = self._only_ends(cuboid, facts), len(self._where.parameters)
+        keys = key_expressions(cuboid.keys, facts)
+        sets = sorted(needs.groupings)
+        details = sets == [0]
+        columns = [f"{sql} AS {quote(key.name)}" for key, sql in zip(cuboid.keys, keys, strict=True)]
+        rolled_up = not details and not facts.grouping
+        columns += sort_key_columns([(key.name, key.level) for key in cuboid.keys], keys, facts, grouped=rolled_up)
+        columns += [
+            f"{self._aggregate(measure, context, facts)} AS {quote(self._column(context, name))}"
+            for (context, name), measure in self._counted_fast(needs, facts).items()
+            if (context, name) in needs.answered
+        ]
+        columns += self._parts(cuboid, needs, facts)
+        if not cuboid.keys and not needs.aggregates:
+            columns.append(f"count(*) AS {quote('#rows')}")  # without aggregates and keys there is still one row
+        bits = facts.grouping or ("0" if details else f"GROUPING({', '.join(reversed(keys))})")
+        columns.append(f"{bits} AS {quote(GROUPING)}")
+        group_by = _grouping_sets(keys, sets) if rolled_up else ", ".join([*keys, *filter(None, [facts.grouping])])
+        source, conditions = self._source(cuboid)
+        if ends:
+            conditions = [*conditions, ends]
+        cells = select_cells(columns, source, conditions, group_by)
+        if cuboid.members:
+            held, zero = self._conditions(cuboid), [f"0 AS {quote(GROUPING)}"]
+            cells = with_rowless_members(cells, cuboid.keys, self._tree, held, self._where, zero)
+        cells = aggregated(cells, self._where.parameters, bound, self._aggregated)
+        if self._run_functions is not None and self._merges_bitmaps:
+            cells = f"SELECT * FROM {self._run_functions.cells(*self._so_far(cells))}"
+            del self._where.parameters[bound:]
+        self._cells_of[cuboid] = self._table("cells", cells)
+        return self._with_others(cuboid)
+
+    def _counted_fast(
+        self, needs: CuboidNeeds, facts: RowSource
+    ) -> Mapping[tuple[tuple[Condition, ...], str], AggregateMeasure]:
+        """Return the aggregates, with a plain count instead of a distinct one where any count but 0 is as good."""
+        plain = {key: replace(needs.aggregates[key], aggregation=COUNT) for key in needs.any_value}
+        return {**needs.aggregates, **plain} if isinstance(facts, BaseRows) else needs.aggregates
+
+    def _with_others(self, cuboid: Cuboid) -> str:
+        """Write the cells of a cuboid together with those that have no rows, if it shows any."""
+        rows_have_them = cuboid.windows and not isinstance(cuboid.windows[-1], DateShift)
+        if cuboid.ends is not None and cuboid.has_ends and not rows_have_them:
+            self._cells_of[cuboid] = self._table("with_ends", self._with_ends(cuboid, *cuboid.ends))
+        if cuboid.reached is not None and cuboid.has_vanished:
+            self._cells_of[cuboid] = self._table("with_vanished", self._with_vanished(cuboid, *cuboid.reached))
+        if completing := self._plan.completing(cuboid):
+            members = [self._with_gaps(each, self._cells(each)) for each in completing]
+            self._cells_of[cuboid] = self._completed(cuboid, self._cells_of[cuboid], completing, members)
+        return self._cells_of[cuboid]
+
+    def _parts(self, cuboid: Cuboid, needs: CuboidNeeds, facts: RowSource) -> list[str]:
+        """Write the partial states that windows merge, as columns of the cells."""
+        columns = []
+        for (context, name), measure in needs.aggregates.items():
+            if (context, name) not in needs.merged:
+                continue
+            column = self._column(context, name)
+            found = facts.parts_within(measure, context)
+            if found is None:
+                before, where = len(self._where.parameters), self._where.over(facts)
+                condition = " AND ".join(where.write(condition) for condition in context)
+                bound = self._where.parameters[before:]
+                found = facts.parts(measure, condition)
+                times = sum(sql.count(condition) for sql in found[1]) if condition else 0
+                self._where.parameters[before:] = bound * times
+            self._states[cuboid, column], parts = found
+            columns += [f"{sql} AS {quote(_part(i, column))}" for i, sql in enumerate(parts)]
+        return columns
+
+    def _merged(self, cuboid: Cuboid) -> str:
+        """Write the cells of a cuboid that have the rows of a window or of an earlier period."""
+        rows, needs, window = self._plan.rows_of(cuboid), self._plan.needs(cuboid), cuboid.windows[-1]
+        cells, groupings = self._with_arrays(rows), sorted(needs.groupings)
+        if isinstance(window, DateShift):
+            columns = self._merged_columns(cuboid, rows, needs, lambda part, read: part.merged(read))
+            # The nodes of a query cube have not applied the filters on dates, because these hold after the move.
+            held = moved_filters(window, cuboid.held(self._plan.filters))
+            self._tables[cells].readers += len(groupings)
+            end = ""
+            if window.cut:
+                members = self._plan.members_of(cuboid, window)
+                self._tables[self._cells(members)].readers += len(groupings)
+                end = last_time(window, members, self._cells(members))
+            return moved_cells(cuboid, window, rows, groupings, columns, cells, end, held, self._where)
+        if isinstance(window, AtEnd):
+            coarse = replace(cuboid, windows=cuboid.windows[:-1], ends=None, reached=None).plus(window.last.own)
+            columns = self._merged_columns(cuboid, rows, needs, lambda part, read: part.merged(read))
+            pairs = [(one, one & ~coarse.bits(window.last.own)) for one in groupings]
+            ends = self._last_members(coarse, window.last, {to for _, to in pairs})
+            for name in (cells, ends):
+                self._tables[name].readers += len(groupings)
+            return cells_at_ends(cuboid, window.last, rows, pairs, columns, (cells, ends))
+        there = ""
+        if window.counts_values:
+            found = [replace(measure, name=self._column(*key)) for key, measure in needs.aggregates.items()]
+            there = f"({' OR '.join(map(has_value, found))})"
+        columns = [column for key in cuboid.keys for column in _columns_of(key)]
+        columns += [quote(EMPTY)] if cuboid.has_empty else []
+        source, counted = self._counted(rows, needs, lambda: places(window, cuboid, groupings, there))
+        columns += self._merged_columns(
+            cuboid,
+            rows,
+            needs,
+            lambda part, read: merged_over(part, read, window, cuboid, groupings, there),
+            counted,
+            there,
+        )
+        return f"SELECT{listed([*columns, quote(GROUPING)])}\nFROM {source}"
+
+    def _counted(
+        self, rows: Cuboid, needs: CuboidNeeds, write_places: Callable[[], tuple[str, str, str]]
+    ) -> tuple[str, Mapping[str, str]]:
+        """Count the distinct values in windows whose cells have all of them, unless the merged values are needed.
+
+        Returns:
+            The source of the cells, and the counts as SQL by the column of their measure.
+        """
+        cells = self._read(self._cells(rows))
+        alone = (self._column(*key) for key in needs.aggregates.keys() - needs.merged)
+        functions, answers = self._run_functions, (COUNTED_VALUES, COUNTED_BITS if self._run_functions else "")
+        names = sorted(name for name in alone if self._states[rows, name].answer in answers)
+        if not names:
+            return cells, {}
+        own, first, last = write_places()
+        values = {name: quote(_part(0, name)) for name in names}
+        placing = with_places(cells, own, values.values())
+        if functions is not None and any(self._states[rows, name].answer == COUNTED_BITS for name in names):
+            # Several statements read the places, and each would number the cells in another order.
+            placing = f"SELECT * FROM {functions.cells(*self._so_far(placing))}"
+        placed = self._read(self._table("placed", placing))
+        around = self._table("around", places_around(self._read(placed), first, last))
+        same = [
+            f"c.{name} IS NOT DISTINCT FROM p.{name}"
+            for name in map(quote, [GROUPING, *(key.name for key in rows.keys)])
+        ]
+        source = f"{self._read(cells)} AS c JOIN {self._read(placed)} AS p ON {' AND '.join(same)}"
+        reach, counts = "", {}
+        for name in names:
+            if functions is not None and self._states[rows, name].answer == COUNTED_BITS:
+                windows = bitmaps_around(source, self._read(around), values[name])
+                counted = f"SELECT * FROM {functions.union_sizes(*self._so_far(windows))}"
+            else:
+                reach = reach or self._table("reach", reached(self._read(around)))
+                counted = counted_values(source, self._read(reach), values[name])
+            counts[name] = self._read(self._table("counted", counted))
+        self._tables[around].readers += 2
+        joined = "\n".join([placed, *(total_join(placed, counted) for counted in counts.values())])
+        return joined, {name: total_of(counted) for name, counted in counts.items()}
+
+    def _merged_columns(
+        self,
+        cuboid: Cuboid,
+        rows: Cuboid,
+        needs: CuboidNeeds,
+        merge: Callable[[StatePart, Mapping[str, str]], str],
+        known: Mapping[str, str] = MappingProxyType({}),
+        there: str = "",
+    ) -> list[str]:
+        """Write the measures of a cuboid over the merged partial states of other cells, and these states if needed.
+
+        The SQL of `known` ones is written already. Measures are null where the condition `there` fails.
+        """
+        columns = []
+        for key, measure in needs.aggregates.items():
+            name = self._column(*key)
+            if measure.by_element:
+                columns.append(f"{element_wise('list_sum', quote(name), measure.type)} AS {quote(name)}")
+                continue
+            state = self._states[cuboid, name] = self._states[rows, name]
+            read = {part.sql: quote(_part(i, name)) for i, part in enumerate(state.sent)}
+            parts = [merge(part, read) for part in state.sent]
+            if key in needs.answered:
+                value = known.get(name) or state.answer.format(*parts)
+                columns.append(f"{only_if(there, value)} AS {quote(name)}")
+            if key in needs.merged:
+                columns += [f"{sql} AS {quote(_part(i, name))}" for i, sql in enumerate(parts)]
+        return columns
+
+    def _last_members(self, coarse: Cuboid, last: LastMember, groupings: Iterable[int] = ()) -> str:
+        """Write the last member of a level within each time that coarse cells show, unless it exists."""
+        groupings = tuple(sorted(groupings or self._plan.needs(coarse).groupings))
+        if (coarse, last, groupings) not in self._last:
+            views = self._plan.last_members(coarse, last)
+            members, base = views[-1][0], self._plan.valued(last.base)
+            source = self._table(
+                "valued", members_with_value(last, members.cuboid, base, self._read(self._end(members)))
+            )
+            if last.carried:
+                shown = self._read(self._end(views[0][0]))
+                source = self._table("valued", up_to(last, members.cuboid, coarse, shown, self._read(source)))
+            sql = last_members(last, members.cuboid, coarse, groupings, source)
+            self._tables[source].readers += len(groupings)
+            self._last[coarse, last, groupings] = self._table("last", sql)
+        return self._last[coarse, last, groupings]
+
+    def _only_ends(self, cuboid: Cuboid, facts: RowSource) -> str:
+        """Write the condition that leaves out rows of which no cell has the last day, if a cuboid needs no others."""
+        if self._aggregated is not None:  # rows elsewhere cannot be compared with a table of this statement
+            return ""
+        if cuboid.ends is None or not cuboid.ends[1].alone or cuboid.ends[1].level.type.family not in TIMES:
+            return ""
+        last = cuboid.ends[1]
+        return is_last(last, facts.level(last.level), self._read(self._last_members(*cuboid.ends)))
+
+    def _with_vanished(self, cuboid: Cuboid, coarse: Cuboid, per: Per) -> str:
+        """Write the cells of a cuboid with those of members of which a measure reads only rows of other times."""
+        own, needs = self._cells_of[cuboid], self._plan.needs(cuboid)
+        counts = [
+            self._column(*key)
+            for key, measure in needs.aggregates.items()
+            if measure.kind in COUNTS and key in needs.answered
+        ]
+        moved, members = self._plan.vanished(cuboid)
+        parts = [with_moved(cuboid, self._read(own), self._read(self._cells(each)), counts) for each in moved]
+        if members is not None:
+            groupings = sorted(self._plan.needs(coarse).groupings)
+            pairs = [(one, target(per, coarse, one)) for one in groupings]
+            known = [(one, to, cuboid.projected(to, members)) for one, to in pairs if to in needs.groupings]
+            if (times := self._plan.times_of_per(cuboid, members)) is not None:
+                coarse = times
+                known = [(cuboid.projected(to, times), to, one) for _, to, one in known]
+            tables = own, self._cells(coarse), self._cells(members)
+            for name in tables:
+                self._tables[name].readers += max(1, len(known))
+            parts.append(with_all(coarse, cuboid, members, known, tables, counts))
+        others = "\nUNION BY NAME\n".join(parts)
+        return f"SELECT * FROM {self._read(own)}\nUNION ALL BY NAME\n({others})"
+
+    def _with_ends(self, cuboid: Cuboid, coarse: Cuboid, last: LastMember) -> str:
+        end, known = AtEnd("", "", last), self._plan.needs(cuboid).groupings
+        pairs = [
+            (one, to) for one in sorted(self._plan.needs(coarse).groupings) if (to := target(end, coarse, one)) in known
+        ]
+        names = self._cells_of[cuboid], self._cells(coarse), self._last_members(coarse, last)
+        for name in names:
+            self._tables[name].readers += max(1, len(pairs))
+        return with_ends(last, coarse, pairs, cuboid, names)
+
+    def _with_gaps(self, cuboid: Cuboid, members: str) -> str:
+        """Write the members of a date hierarchy with the years, months or days between them that have no rows."""
+        part = cuboid.keys[-1].level.part
+        filters = cuboid.held(self._plan.filters)
+        time = time_of(sorted(cuboid.keys, key=lambda key: key.level.ordinal))
+        read = [*(key.level for key in cuboid.keys), *(level for one in filters for level in read_by(one))]
+        if not time or part is None or any(level.part is None or level.part[1] != part[1] for level in read):
+            return members
+        days = CalendarDays()
+        where = self._where.over(days)
+        columns = [f"{days.level(key.level)} AS {quote(key.name)}" for key in cuboid.keys]
+        span = f"generate_series(min({time}), max({time}), INTERVAL 1 {part[0]})"
+        series = f'(SELECT unnest({span}) AS "#day" FROM {self._read(members)}) AS {CALENDAR}'
+        conditions = [where.write(one) for one in filters]
+        between = select_cells([*columns, f"0 AS {quote(GROUPING)}"], series, conditions, "")
+        return self._table("members", f"SELECT * FROM {self._read(members)}\nUNION\n{between}")
+
+    def _completed(self, cuboid: Cuboid, cells: str, completing: Sequence[Cuboid], members: Sequence[str]) -> str:
+        """Write cells together with those of members without rows. Their measures are null, and counts are 0."""
+        known = {key for each in completing for key in each.keys}
+        rest = [key for key in cuboid.keys if key not in known]
+        if rest:
+            names = ", ".join(column for key in rest for column in _columns_of(key))
+            shown = f"SELECT DISTINCT {names} FROM {self._read(cells)} WHERE {quote(GROUPING)} = 0"
+            members = [*members, self._table("shown", shown)]
+        sources = [f"{self._read(name)} AS m{i}" for i, name in enumerate(members)]
+        sizes = " * ".join(f"(SELECT count(*)::DOUBLE FROM {self._read(name)})" for name in members)
+        few = f"CASE WHEN {sizes} > {COMBINATIONS_MAX} THEN error({literal(TOO_MANY_MEMBERS)}) ELSE true END"
+        all_cells = self._table("all_cells", f"SELECT * FROM {' CROSS JOIN '.join(sources)}\nWHERE {few}")
+        parts = [f"SELECT * FROM {self._read(cells)}"]
+        needs = self._plan.cuboids[cuboid]
+        for grouping in sorted(needs.groupings):
+            keys = [key for _, key in cuboid.shown(grouping)]
+            if not keys:
+                continue
+            columns = [column for key in keys for column in _columns_of(key)]
+            same = [f"c.{quote(GROUPING)} = {grouping}"]
+            same += [f"c.{quote(key.name)} IS NOT DISTINCT FROM a.{quote(key.name)}" for key in keys]
+            counts = [
+                f"0 AS {quote(self._column(context, name))}"
+                for (context, name), measure in needs.aggregates.items()
+                if measure.kind in COUNTS and (context, name) in needs.answered
+            ]
+            parts.append(
+                f"SELECT DISTINCT {', '.join([*columns, *counts, f'{grouping} AS {quote(GROUPING)}'])}"
+                f"\nFROM {self._read(all_cells)} AS a"
+                f"\nWHERE NOT EXISTS (SELECT 1 FROM {self._read(cells)} AS c WHERE {' AND '.join(same)})"
+            )
+        return self._table("completed", "\nUNION ALL BY NAME\n".join(parts))
+
+    def _aggregate(self, measure: AggregateMeasure, context: Sequence[Condition], facts: RowSource) -> str:
+        if not context:
+            return facts.measure(measure)
+        if (apart := facts.within(measure, context)) is not None:
+            return apart
+        before, where = len(self._where.parameters), self._where.over(facts)
+        condition = " AND ".join(where.write(condition) for condition in context)
+        bound = self._where.parameters[before:]
+        sql, times = facts.filtered(measure, condition)
+        # An aggregation may contain its argument several times, so the values are bound as often.
+        self._where.parameters[before:] = bound * times
+        return sql
+
+    def _column(self, context: tuple[Condition, ...], name: str) -> str:
+        return f"#{self._contexts[context]} {name}" if context else name
+
+    def _direct_sql(self, view: CuboidView, measure: FormulaMeasure | CalculatedMeasure) -> str | None:
+        """Return the SQL of a measure that reads only one table of its view, None if it needs other tables."""
+        if isinstance(measure, FormulaMeasure):
+            return measure.sql
+        calculation, cuboid, groupings = measure.calculation, view.cuboid, self._groupings(view)
+        if isinstance(calculation, Lookup):
+            return None if keys_of(calculation, cuboid) else f"CAST(NULL AS {measure.type.sql})"
+        if isinstance(calculation, FunctionCall | Unfiltered | AtEnd | Earlier):
+            return None
+        assert not isinstance(calculation, Closing), "it is read at the last member of each cell"
+        of = self._plan.valued(calculation.of)
+        if isinstance(calculation, Shift | DateShift) and not cuboid.path(calculation.level):
+            return f"CAST(NULL AS {measure.type.sql})"
+        if isinstance(calculation, Rank):
+            return rank(calculation, of, cuboid, groupings)
+        if isinstance(calculation, Siblings):
+            return siblings(calculation, of, measure.type, cuboid, groupings)
+        if isinstance(calculation, Cumulative):
+            if calculation.merged:
+                return None
+            return cumulative(calculation, of, measure.type, cuboid, groupings)
+        if isinstance(calculation, Shift) and not calculation.strict:
+            return shift(calculation, of, cuboid, groupings)
+        column = self._filtered(view, measure)
+        return quote(column) if column else None
+
+    def _filtered(self, view: CuboidView, measure: FormulaMeasure | CalculatedMeasure) -> str:
+        """Return the column of the cells for a filter over an aggregate, or "" for other measures."""
+        if not isinstance(measure, CalculatedMeasure) or not isinstance(measure.calculation, Filtered):
+            return ""
+        of = self._plan.measure(measure.calculation.of)
+        inner = view.of(measure.calculation).context
+        return self._column(inner, of.name) if isinstance(of, AggregateMeasure) else ""
+
+    def _applied(self, view: CuboidView, measures: Sequence[CalculatedMeasure], name: str) -> str:
+        """Write the table with the measures that Python functions compute from the cells of another table."""
+        terms = [quote(GROUPING), *(t for key in view.cuboid.keys for t in in_level_order(key.name, key.level))]
+        row = f"row_number() OVER (ORDER BY {', '.join(terms)}) AS {quote(ROW)}"
+        text, parameters = self._so_far(f"SELECT *, {row} FROM {self._read(name)}")
+        self._applications += 1
+        applied = quote(f"#applied {self._applications}")
+        if self._run_functions is not None:
+            applied = self._run_functions(text, parameters, measures)
+        return self._table("applied", f"SELECT * FROM {applied}")
+
+    def _so_far(self, query: str) -> tuple[str, list[object]]:
+        """Return a query over the tables that are written already as a statement of its own, and its bound values."""
+        tables = f"WITH {', '.join(map(str, self._tables.values()))}\n" if self._tables else ""
+        return f"{tables}{query}", [*self._where.parameters]
+
+    def _joined(self, view: CuboidView, measures: Sequence[CalculatedMeasure], name: str) -> str:
+        """Write the table with the measures that join others."""
+        joins, columns = [], ["c.*"]
+        for i, measure in enumerate(measures, 1):
+            join, value = self._join(view, measure, name, f"j{i}")
+            joins.append(join)
+            columns.append(f"{value} AS {quote(measure.name)}")
+        source = "\n".join([f"{self._read(name)} AS c", *joins])
+        return self._table("step", f"SELECT{listed(columns)}\nFROM {source}")
+
+    def _join(self, view: CuboidView, measure: CalculatedMeasure, own: str, alias: str) -> tuple[str, str]:
+        """Write the join with the table that a measure reads, and the value of the measure."""
+        calculation, cuboid, groupings = measure.calculation, view.cuboid, self._groupings(view)
+        if isinstance(calculation, Lookup):
+            return lookup_join(calculation, measure.type, self._read(self._lookup(calculation)), alias, cuboid)
+        assert not isinstance(calculation, FunctionCall)
+        inner = view.of(calculation)
+        table = self._read(own if inner == view else self._end(inner))
+        if isinstance(calculation, Per | ExtremeMember):
+            of = self._plan.measure(calculation.of)
+            there = ""
+            if inner.cuboid.has_vanished and (looking := self._plan.along_time(inner, of.name)):
+                known = (f"{quote(name)} IS NOT NULL" for name in looking)
+                there = f"{quote(EMPTY)} IS NULL OR {' OR '.join(known)}"
+            return finer_join(calculation, of, table, alias, cuboid, inner.cuboid, groupings, there)
+        if isinstance(calculation, AtEnd):
+            ends = self._read(self._last_members(cuboid, calculation.last))
+            join = last_join(calculation, table, ends, alias, cuboid, inner.cuboid, groupings)
+            return join, self._at_end(view, calculation, measure, alias, groupings)
+        if isinstance(calculation, Shift):
+            members = cuboid.only(cuboid.path(calculation.level))
+            before = self._table("members", members_before(calculation, members, self._read(self._cells(members))))
+            return member_joins(calculation, table, self._read(before), alias, cuboid, members, groupings)
+        assert isinstance(calculation, CellReading)
+        join = cell_join(calculation, table, alias, cuboid, groupings)
+        if isinstance(calculation, Unfiltered):
+            return join, self._walked(view, calculation, measure, alias, groupings)
+        value = f"{alias}.{quote(calculation.of)}"
+        if isinstance(calculation, Cumulative):
+            return join, f"CAST({value} AS {measure.type.sql})"
+        if isinstance(calculation, Earlier):
+            value = f"{alias}.{quote(calculation.read)}"
+            return join, self._or_own(view, calculation.of, value, groupings)
+        if isinstance(calculation, Ancestor) and calculation.share:
+            part = f"CAST(c.{quote(calculation.of)} AS DOUBLE)"
+            return join, f"{part} / nullif(CAST({value} AS DOUBLE), 0)"
+        return join, value
+
+    def _at_end(self, view: CuboidView, end: AtEnd, measure: Measure, alias: str, groupings: Sequence[int]) -> str:
+        """Write the value at the last member, or in the cell itself where it shows the level."""
+        found = f"{alias}.{quote(end.read)}"
+        if counts_nothing(self._plan.measure(measure.name), self._plan.valued(end.last.base)):
+            found = f"CASE WHEN {alias}.{quote(GROUPING)} IS NULL THEN 0 ELSE {found} END"
+        return self._or_own(view, end.of, found, groupings)
+
+    def _or_own(self, view: CuboidView, name: str, found: str, groupings: Sequence[int]) -> str:
+        """Write a value found elsewhere, or that of a measure of the cell itself at the groupings that need it."""
+        own = self._plan.required_at(view, name)
+        return by_grouping(groupings, lambda one: f"c.{quote(name)}" if one in own else found, "c.")
+
+    def _walked(
+        self, view: CuboidView, walk: Unfiltered, measure: CalculatedMeasure, alias: str, groupings: Sequence[int]
+    ) -> str:
+        """Write the value found without filters. Filters apply where the path of the level is rolled up."""
+        found, filtered = f"{alias}.{quote(walk.walk)}", f"CAST(NULL AS {measure.type.sql})"
+        if walk.of in self._plan.views[view]:
+            filtered = f"c.{quote(walk.of)}"
+        return by_grouping(groupings, lambda one: found if is_unfiltered(walk, view.cuboid, one) else filtered, "c.")
+
+    def _lookup(self, lookup: Lookup) -> str:
+        """Write the table of a lookup, unless it exists."""
+        if lookup not in self._lookups:
+            sql = lookup_table(lookup, self._table_of(lookup.table))
+            self._lookups[lookup] = self._table("lookup", sql)
+        return self._lookups[lookup]
+
+    def _groupings(self, view: CuboidView) -> list[int]:
+        return sorted(self._plan.needs(view.cuboid).groupings)
+
+    def _table(self, name: str, sql: str) -> str:
+        unique, number = name, 1
+        while unique in self._tables or unique in self._taken:
+            number += 1
+            unique = f"{name}_{number}"
+        self._tables[unique] = StatementTable(unique, sql)
+        return unique
+
+    def _read(self, name: str) -> str:
+        self._tables[name].readers += 1
+        return name
+
+
+def _part(place: int, column: str) -> str:
+    return f"#part {place} {column}"
+
+
+def _columns_of(key: Key) -> list[str]:
+    """Return the columns of a level among the cells: its member and, if it has one, its sort key."""
+    return [quote(key.name), *([quote(sort_key(key.name))] if key.level.order.key else [])]
+
+
+def _grouping_sets(keys: Sequence[str], groupings: Iterable[int]) -> str:
+    sets = [", ".join(key for i, key in enumerate(keys) if not grouping >> i & 1) for grouping in groupings]
+    return f"GROUPING SETS ({', '.join(f'({one})' for one in sets)})"
+
+
+def _numbers(groupings: Iterable[int]) -> str:
+    return ", ".join(map(str, sorted(groupings)))
+
+
+def aggregated(cells: str, parameters: list[object], first: int, aggregate: AggregateRows | None) -> str:
+    """Return the query for cells, or the one that reads them if the rows are elsewhere.
+
+    Args:
+        cells: the query.
+        parameters: the bound values of the statement.
+        first: the position of the first value of the query.
+        aggregate: aggregates the rows elsewhere.
+    """
+    if aggregate is None:
+        return cells
+    own = parameters[first:]
+    del parameters[first:]
+    return aggregate(cells, own)

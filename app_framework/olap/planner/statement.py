@@ -1,0 +1,334 @@
+"""SQL of plans: one statement with its parameters. It is pure, so that golden files can contain the results.
+
+Calculated measures are a chain of named tables, each of which adds columns to the previous one. `cells` are aggregated
+once for all filters and totals. A measure that reads neighbouring cells becomes a window over the cells of its
+grouping. A measure that reads another grouping, fewer rows or finer cells becomes a join on the members, where null
+equals null.
+"""
+
+# ruff: noqa: S608 - names are quoted, values are bound
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+
+from app_framework.database.datatype import DataType
+from app_framework.database.sql import quote
+from app_framework.olap.model.cube_model import FormulaMeasure, Measure
+from app_framework.olap.model.dimension import (
+    MEMBER,
+    AnyOf,
+    AnyPath,
+    Predicate,
+    table_of,
+)
+from app_framework.olap.planner.cells import (
+    BaseRows,
+    ConditionWriter,
+    in_level_order,
+    indented,
+    key_expressions,
+    listed,
+    select_cells,
+    sort_key_columns,
+)
+from app_framework.olap.planner.cuboids import GROUPING, Cuboid
+from app_framework.olap.planner.measure_levels import key_of
+from app_framework.olap.planner.plan import QueryPlan, TopPerGroup
+from app_framework.olap.planner.requirements import asked_groupings
+from app_framework.olap.planner.stages import AggregateRows, RunFunctions, StageWriter, StatementTable, aggregated
+
+ROWS = "#rows"
+KEPT = "#kept"
+"""The table of the cells that pass the conditions on measures."""
+PASSES = "#passes"
+
+
+@dataclass(frozen=True, slots=True)
+class Statement:
+    """The text of a statement, its bound values, and whether its last column has the grouping bits."""
+
+    text: str
+    parameters: tuple[object, ...]
+    grouped: bool
+
+    def __str__(self) -> str:
+        return self.text
+
+
+def write_sql(
+    plan: QueryPlan,
+    rows_max: int | None = None,
+    *,
+    counted: bool = False,
+    run_functions: RunFunctions | None = None,
+    aggregate: AggregateRows | None = None,
+) -> Statement:
+    """Return the statement that answers a plan.
+
+    The cells are aggregated in one pass, with totals by GROUPING SETS. Formulas, order and limit are added around it
+    only if the query needs them, and the limit does not apply to totals. With `rows_max`, the statement returns at most
+    one row more, which shows that the answer is too large. With `counted`, the last column of each row has the number
+    of rows before limit and offset. `run_functions` computes the measures of Python functions, and `aggregate` the
+    cells of rows that are elsewhere.
+    """
+    writer = _Writer(plan, rows_max, counted, run_functions, aggregate)
+    return Statement(writer.statement(), tuple(writer.parameters), writer.grouped)
+
+
+def utc_sql(sql: str, time_zone: str) -> str:
+    """Return the SQL of a time with a zone as UTC without one, while the session uses `time_zone`."""
+    return f"timezone('UTC', {sql})" if time_zone else f"CAST({sql} AS TIMESTAMP)"
+
+
+class _Writer:
+    """Writes the SQL of one plan."""
+
+    def __init__(
+        self,
+        plan: QueryPlan,
+        rows_max: int | None,
+        counted: bool,
+        run_functions: RunFunctions | None,
+        aggregate: AggregateRows | None = None,
+    ) -> None:
+        self._aggregate = aggregate
+        self._where = ConditionWriter(plan.facts_of(Cuboid(plan.keys)))
+        self.grouped = plan.totals != "none" and bool(plan.keys)
+        self._plan = plan
+        self._rows_max = rows_max
+        self._counted = counted
+        self._run_functions = run_functions
+        self._source = "cells"
+
+    @property
+    def parameters(self) -> list[object]:
+        return self._where.parameters
+
+    def statement(self) -> str:
+        """Write the statement that answers the plan."""
+        return self._statement(self._outer)
+
+    def members(self) -> str:
+        """Write the table with the members of a level from a measure, by the levels of the plan."""
+        keys = [f"{quote(key.name)} AS {key_of(i)}" for i, key in enumerate(self._plan.keys)]
+        columns = listed([*keys, f"{self._value(self._plan.measures[0])} AS {MEMBER}"])
+        return self._statement(lambda: f"SELECT{columns}\nFROM {self._source}")
+
+    def _statement(self, outer: Callable[[], str]) -> str:
+        measured = measured_tables(self._plan, self._where.parameters)
+        # Details and totals are read separately from the same cells, which are aggregated once.
+        twice = self.grouped and (self._plan.bounded or self._plan.top is not None)
+        once = " MATERIALIZED" if twice else ""
+        if self._plan.calculations is None:
+            having, bound = self._plan.having, len(self.parameters)
+            cells = aggregated(self._cells(), self.parameters, bound, self._aggregate)
+            tables = [*map(str, measured), f"cells AS{'' if having else once} (\n{indented(cells)}\n)"]
+            tables += [f"{quote(KEPT)} AS{once} (\n{indented(self._having())}\n)"] if having else []
+            return f"WITH {', '.join(tables)}\n{outer()}"
+        beside = [lookup.table for lookup in self._plan.calculations.lookups]
+        taken = [*(join.table.name for join in self._plan.tree.joins.values()), *beside]
+        stages = StageWriter(
+            self._plan.calculations,
+            self._where,
+            self._plan.facts_of,
+            self._source_of,
+            self._plan.tree.source,
+            taken,
+            run_functions=self._run_functions,
+            tree=self._plan.tree,
+            conditions=lambda cuboid: cuboid.held(self._plan.conditions),
+            before=measured,
+            aggregate=self._aggregate,
+        )
+        tables, self._source = stages.write(2 if twice and not self._plan.having else 1)
+        tables += [f"{quote(KEPT)} AS{once} (\n{indented(self._having())}\n)"] if self._plan.having else []
+        return f"WITH {', '.join(tables)}\n{outer()}"
+
+    def _having(self) -> str:
+        """Write the cells without the detail rows whose measures do not pass their conditions.
+
+        A subtotal is kept if any of its detail rows is, the grand total always.
+        """
+        plan, source, where = self._plan, self._source, self._where.over(BaseRows(self._plan.tree))
+        self._source = quote(KEPT)
+        conditions = [where.write(each.over(self._finite(each.measure))) for each in plan.having]
+        passes = " AND ".join(conditions)
+        if not self.grouped:
+            return f"SELECT * FROM {source}\nWHERE {passes}"
+        every, bits = (1 << len(plan.keys)) - 1, quote(GROUPING)
+        cases = [f"WHEN 0 THEN {quote(PASSES)}"]
+        subtotals = sorted(asked_groupings(len(plan.keys), plan.totals) - {0, every})
+        for grouping in subtotals:
+            shown = ", ".join(quote(key.name) for _, key in Cuboid(plan.keys).shown(grouping))
+            cases.append(f"WHEN {grouping} THEN bool_or({quote(PASSES)}) OVER (PARTITION BY {shown})")
+        marked = f"SELECT *, {bits} = 0 AND coalesce({passes}, false) AS {quote(PASSES)} FROM {source}"
+        clause = "QUALIFY" if subtotals else "WHERE"
+        return f"SELECT * FROM (\n{indented(marked)}\n)\n{clause} CASE {bits} {' '.join(cases)} ELSE true END"
+
+    def _cells(self) -> str:
+        """Write the aggregation, with one row per combination of members and per total."""
+        plan = self._plan
+        cuboid = Cuboid(plan.keys)
+        facts = plan.facts_of(cuboid)
+        keys = key_expressions(plan.keys, facts)
+        columns = [f"{sql} AS {quote(key.name)}" for key, sql in zip(plan.keys, keys, strict=True)]
+        columns += sort_key_columns([(key.name, key.level) for key in plan.keys], keys, facts, grouped=self.grouped)
+        columns += [f"{facts.measure(aggregate)} AS {quote(aggregate.name)}" for aggregate in plan.aggregates]
+        if self.grouped:
+            # GROUPING reads its arguments from the highest bit down. In answers, bit i stands for level i.
+            columns.append(f"GROUPING({', '.join(reversed(keys))}) AS {quote(GROUPING)}")
+        if not plan.keys and not plan.aggregates:
+            columns.append(f"count(*) AS {quote(ROWS)}")  # a formula over constants still needs one row
+        source, conditions = self._source_of(cuboid)
+        return select_cells(columns, source, conditions, self._grouping_sets(keys) if keys else "")
+
+    def _source_of(self, cuboid: Cuboid) -> tuple[str, list[str]]:
+        """Write the source of a cuboid, with only the tables that this cuboid reads."""
+        plan, facts = self._plan, self._plan.facts_of(cuboid)
+        where = self._where.over(facts)
+        conditions = [where.write(condition) for condition in cuboid.held(plan.conditions)]
+        return facts.source(join.path for join in plan.joins_of(cuboid)), conditions
+
+    def _grouping_sets(self, keys: Sequence[str]) -> str:
+        if self._plan.totals == "all":
+            return f"ROLLUP ({', '.join(keys)})"
+        if self._plan.totals == "grand":
+            return f"GROUPING SETS (({', '.join(keys)}), ())"
+        return ", ".join(keys)
+
+    def _outer(self) -> str:
+        plan = self._plan
+        columns = [self._output(key.shown, quote(key.name), key.level.type) for key in plan.keys]
+        columns += [self._measure(measure) for measure in plan.measures]
+        if self.grouped:
+            columns.append(quote(GROUPING))
+        if self._counted:
+            columns.append(f"count(*) OVER () AS {quote(ROWS)}")
+        select = f"SELECT{listed(columns or ['*'])}"
+        if not plan.keys:
+            return f"{select}\nFROM {self._source}"
+        order, limit = self._order(), self._limit(plan.limit, plan.offset)
+        if not self.grouped:
+            source = self._source if plan.top is None else f"(\n{indented(self._best(plan.top))}\n) AS best"
+            return f"{select}\nFROM {source}\nORDER BY {order}{limit}"
+        if not plan.bounded and plan.top is None:
+            return f"{select}\nFROM {self._source}\nORDER BY {order}{limit}"
+        details = f"SELECT * FROM {self._source} WHERE {quote(GROUPING)} = 0"
+        details = f"{details if plan.top is None else self._best(plan.top)}\nORDER BY {order}{limit}"
+        totals = f"SELECT * FROM {self._source} WHERE {quote(GROUPING)} <> 0"
+        # The limit applies to detail rows. Totals are added.
+        kept = f"(\n{indented(f'({details})')}\n  UNION ALL\n{indented(f'({totals})')}\n) AS kept"
+        return f"{select}\nFROM {kept}\nORDER BY {self._order()}{self._limit(None, 0)}"
+
+    def _best(self, top: TopPerGroup) -> str:
+        """Write the first detail rows of each combination of members."""
+        details = f"\nWHERE {quote(GROUPING)} = 0" if self.grouped else ""
+        per = ", ".join(quote(key.name) for key in top.keys)
+        place = f"row_number() OVER (PARTITION BY {per} ORDER BY {self._order()})"
+        return f"SELECT * FROM {self._source}{details}\nQUALIFY {place} <= {top.count}"
+
+    def _order(self) -> str:
+        """Write the order: details before totals, then the requested columns, then the levels. Null comes last."""
+        plan = self._plan
+        parts = [quote(GROUPING)] if self.grouped else []
+        keys = {key.shown: key for key in plan.keys}
+        # A number after ORDER BY would mean the position of a column. Constants do not affect the order.
+        constants = {formula.name for formula in plan.formulas if not formula.uses}
+        for order in plan.order:
+            if order.by in keys:
+                parts += in_level_order(keys[order.by].name, keys[order.by].level, reverse=order.descending)
+            elif order.by not in constants:
+                parts.append(f"{self._sorted_by(order.by)}{' DESC' if order.descending else ''} NULLS LAST")
+        parts += [term for key in plan.keys for term in in_level_order(key.name, key.level)]
+        return ", ".join(parts)
+
+    def _sorted_by(self, name: str) -> str:
+        """Write the sort expression of a measure. A double that JSON writes as null is sorted as null."""
+        found = next((measure for measure in self._plan.measures if measure.name == name), None)
+        return quote(name) if found is None else self._finite(found)
+
+    def _finite(self, measure: Measure) -> str:
+        sql = self._value(measure)
+        return f"CASE WHEN isfinite({sql}) THEN {sql} END" if measure.type.family == "float" else sql
+
+    def _limit(self, limit: int | None, offset: int) -> str:
+        bounds = [bound for bound in (limit, self._rows_max and self._rows_max + 1) if bound is not None]
+        return (f"\nLIMIT {min(bounds)}" if bounds else "") + (f"\nOFFSET {offset}" if offset else "")
+
+    def _measure(self, measure: Measure) -> str:
+        return self._output(measure.name, self._value(measure), measure.type)
+
+    def _value(self, measure: Measure) -> str:
+        """Write a measure over the cells: its column, or the formula if no table has computed it yet."""
+        if isinstance(measure, FormulaMeasure) and self._plan.calculations is None:
+            return measure.sql
+        return quote(measure.name)
+
+    def _output(self, name: str, sql: str, kind: DataType) -> str:
+        if kind.family == "zoned":
+            # Return a time with a zone as UTC without one, for which Python needs no time zone library.
+            return f"{utc_sql(sql, self._plan.time_zone)} AS {quote(name)}"
+        if kind.answered != kind:
+            return f"CAST({sql} AS {kind.answered.sql}) AS {quote(name)}"
+        return sql if sql == quote(name) else f"{sql} AS {quote(name)}"
+
+
+def measured_tables(plan: QueryPlan, parameters: list[object]) -> list[StatementTable]:
+    """Return the tables with the members of levels from measures, and add their values to `parameters`.
+
+    They come first in a statement.
+    """
+    tables = []
+    for level, members in plan.measured:
+        writer = _Writer(members, None, False, None)
+        tables.append(StatementTable(table_of(level.full_name), writer.members(), 2))
+        parameters += writer.parameters
+    return tables
+
+
+def tables_read(plan: QueryPlan) -> frozenset[str]:
+    """Return the tables whose rows may affect an answer.
+
+    Measures that read other cells, and defaults that must be looked up, may read any table of the cube.
+    """
+    joins = plan.joins if _rows_decide(plan) else plan.tree.joins.values()
+    return plan.tables | {join.table.name for join in joins}
+
+
+def may_be_untouched(plan: QueryPlan, changed: frozenset[str]) -> bool:
+    """Return whether it is useful to look at the changed rows. Without a filter, every row changes the answer."""
+    read = changed & tables_read(plan)
+    return not read or (read == {plan.tree.base.name} and bool(plan.conditions) and _rows_decide(plan))
+
+
+def write_touched(plan: QueryPlan, rows: Mapping[str, str]) -> Statement:
+    """Return the statement that tells whether an answer may have changed.
+
+    Plain aggregates depend only on the base rows that pass the filters, and on the rows that these refer to. If only
+    the base table has changed, the answer is the same unless an added or removed row passes the filters.
+
+    Args:
+        plan: the plan of the answer.
+        rows: for each changed table, the SQL source of its added and removed rows.
+    """
+    base, writer = plan.tree.base.name, ConditionWriter(BaseRows(plan.tree))
+    touched = []
+    for table in sorted(tables_read(plan) & rows.keys()):
+        if table == base and _rows_decide(plan):
+            source = plan.tree.at({base: rows[base]}).from_clause(plan.joins)
+            conditions = " AND ".join(writer.write(condition) for condition in plan.conditions) or "true"
+            touched.append(f"EXISTS (SELECT 1 FROM {source} WHERE {conditions})")
+        else:
+            touched.append(f"EXISTS (SELECT 1 FROM {rows[table]} AS changed)")
+    return Statement(f"SELECT {' OR '.join(touched) or 'false'}", tuple(writer.parameters), False)
+
+
+def _rows_decide(plan: QueryPlan) -> bool:
+    """Return whether each row alone determines its cells and whether it passes the filters."""
+    return (
+        plan.calculations is None
+        and not plan.measured
+        and all(isinstance(each, Predicate | AnyPath | AnyOf) for each in plan.conditions)
+    )

@@ -1,0 +1,462 @@
+"""Calculations over other cells: neighbouring ones as window functions, all others as joins.
+
+A window has only cells of one grouping. If a grouping rolls up the levels that a calculation moves along, the window
+has only the cell itself. Joins treat null as equal to null.
+"""
+
+# ruff: noqa: S608 - names are quoted, values are bound
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+
+from app_framework.database.datatype import DataType
+from app_framework.database.equality import equals, not_before
+from app_framework.database.sql import literal, quote
+from app_framework.olap.model.aggregation import COUNTS, Argument, StatePart
+from app_framework.olap.model.calculation import (
+    Ancestor,
+    At,
+    Cumulative,
+    DateShift,
+    Earlier,
+    ExtremeMember,
+    Filtered,
+    Lookup,
+    Per,
+    Rank,
+    Shift,
+    Siblings,
+    Unfiltered,
+)
+from app_framework.olap.model.calendar import ABOVE, TIMES, WEEKS, TimeWindow
+from app_framework.olap.model.cube_model import CalculatedMeasure, Measure
+from app_framework.olap.model.dimension import Hierarchy
+from app_framework.olap.planner.cells import EMPTY, in_level_order
+from app_framework.olap.planner.cuboids import GROUPING, Cuboid, Key, target
+from app_framework.olap.planner.window_distinct import PLACE, place_in
+
+Groupings = Sequence[int]
+
+
+def rank(calculation: Rank, of: Measure, cuboid: Cuboid, groupings: Groupings) -> str:
+    """Write a rank such as 1, 2, 2, 4. It is null if the value is null or not a finite number."""
+    value = finite(of)
+    direction = "" if calculation.ascending else " DESC"
+
+    def ranked(grouping: int) -> str:
+        hierarchy = calculation.hierarchy
+        among = partition(cuboid, cuboid.keys) if hierarchy is None else _among_siblings(cuboid, hierarchy, grouping)
+        window = f"{among} ORDER BY {value}{direction} NULLS LAST"
+        return f"rank() OVER ({window})"
+
+    return f"CASE WHEN {value} IS NOT NULL THEN {by_grouping(groupings, ranked)} END"
+
+
+def siblings(calculation: Siblings, of: Measure, kind: DataType, cuboid: Cuboid, groupings: Groupings) -> str:
+    """Write an aggregate over siblings."""
+    others = " ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING EXCLUDE CURRENT ROW"
+
+    def aggregated(grouping: int) -> str:
+        time = calculation.window and _time_of(calculation.hierarchy, cuboid, grouping)
+        if calculation.window and time:
+            kept = cuboid.path(calculation.hierarchy.levels[0], grouping) if calculation.hierarchy.slicing else ()
+            path = cuboid.path(time.level, grouping)
+            window = " ".join(_near(calculation.window, cuboid, path, [key for key in path if key not in kept]))
+            exclude = " EXCLUDE CURRENT ROW"
+        else:
+            alone = calculation.window is not None
+            window = partition(cuboid, ()) if alone else _among_siblings(cuboid, calculation.hierarchy, grouping)
+            exclude = others
+        return _over(calculation.aggregation.name, of, f"{window}{exclude if calculation.exclude_self else ''}")
+
+    return f"CAST({by_grouping(groupings, aggregated)} AS {kind.sql})"
+
+
+def cumulative(calculation: Cumulative, of: Measure, kind: DataType, cuboid: Cuboid, groupings: Groupings) -> str:
+    """Write an aggregate of the values of the cells around each cell."""
+    there = has_value(of) if calculation.counts_values else ""
+    if there and cuboid.has_empty:
+        there = f"({there} AND {quote(EMPTY)} IS NULL)"
+
+    def aggregated(grouping: int) -> str:
+        window = " ".join(_around(calculation, cuboid, grouping, there))
+        return _over(calculation.aggregation.name, of, window, with_empty=cuboid.has_empty)
+
+    value = by_grouping(groupings, aggregated)
+    if not calculation.former and of.kind in COUNTS and calculation.aggregation.name == "sum":
+        value = f"coalesce({value}, 0)"  # the number of rows in a window without cells
+    return f"CAST({only_if(there, value)} AS {kind.sql})"
+
+
+def only_if(condition: str, value: str) -> str:
+    """Write a value that is null where a condition fails, if there is one."""
+    return f"CASE WHEN {condition} THEN {value} END" if condition else value
+
+
+def merged_over(
+    part: StatePart, columns: Mapping[str, str], window: Cumulative, cuboid: Cuboid, groupings: Groupings, there: str
+) -> str:
+    """Write a part of a partial state, merged over the cells around each cell.
+
+    Args:
+        part: the part.
+        columns: the columns of all parts of the state.
+        window: the window.
+        cuboid: the cuboid of the cells.
+        groupings: the groupings of the cells.
+        there: the condition for cells with a value, for a window that counts members.
+    """
+
+    def merged(grouping: int) -> str:
+        return part.merged(columns, window=" ".join(_around(window, cuboid, grouping, there)))
+
+    return only_if(there, by_grouping(groupings, merged))
+
+
+def places(window: Cumulative, cuboid: Cuboid, groupings: Groupings, there: str) -> tuple[str, str, str]:
+    """Write the place of a cell in the order of its window, and the first and the last place in its window."""
+
+    def bound(function: str) -> str:
+        return by_grouping(
+            groupings,
+            lambda grouping: f"{function}({PLACE}) OVER ({' '.join(_around(window, cuboid, grouping, there))})",
+        )
+
+    own = by_grouping(groupings, lambda grouping: place_in(_around(window, cuboid, grouping, there)[0]))
+    return own, bound("min"), bound("max")
+
+
+def _around(calculation: Cumulative, cuboid: Cuboid, grouping: int, there: str) -> tuple[str, str]:
+    """Write the partition and the order of the cells around each cell, and which of them are in its window.
+
+    A cell without a time is near only itself.
+    """
+    if isinstance(calculation.window, TimeWindow):
+        path, kept = cuboid.path(calculation.level, grouping), _within(calculation, cuboid, grouping)
+        left = _left(calculation, cuboid, path, kept)
+        return _near(calculation.window, cuboid, path, left, *_own_period(calculation, path, kept))
+    first, last = calculation.window
+    rows = f"ROWS BETWEEN {_bound(first, 'PRECEDING')} AND {_bound(last, 'FOLLOWING')}"
+    return _along(calculation, cuboid, grouping, *filter(None, [there])), rows
+
+
+def counts_nothing(measure: Measure, of: Measure) -> bool:
+    """Return whether a running measure over another one is 0 where there is nothing."""
+    calculation = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+    if not isinstance(calculation, Cumulative):
+        return False
+    return calculation.aggregation.name == "count" or (calculation.aggregation.name == "sum" and of.kind in COUNTS)
+
+
+def has_value(measure: Measure) -> str:
+    """Write the condition that a measure has a value. For counts, 0 is none."""
+    value = quote(measure.name)
+    return f"({value} IS NOT NULL AND {value} <> 0)" if measure.kind in COUNTS else f"{value} IS NOT NULL"
+
+
+def shift(calculation: Shift, of: Measure, cuboid: Cuboid, groupings: Groupings) -> str:
+    """Write a shift that is not strict. It skips cells without a value, and is null for them."""
+    value, there = quote(calculation.of), f"{quote(of.name)} IS NOT NULL" if calculation.former else has_value(of)
+    function = (
+        f"lag({value}, {calculation.offset})" if calculation.offset >= 0 else f"lead({value}, {-calculation.offset})"
+    )
+
+    def shifted(grouping: int) -> str:
+        if not cuboid.path(calculation.level, grouping):
+            return "NULL"
+        return f"{function} OVER ({_along(calculation, cuboid, grouping, there)})"
+
+    return only_if(there, by_grouping(groupings, shifted))
+
+
+def finite(measure: Measure) -> str:
+    """Write the value for comparing a measure. A double that JSON writes as null is compared as null."""
+    value = quote(measure.name)
+    return f"CASE WHEN isfinite({value}) THEN {value} END" if measure.type.family == "float" else value
+
+
+def by_grouping(groupings: Iterable[int], write: Callable[[int], str], table: str = "") -> str:
+    """Write an expression that may differ between groupings, as a CASE only if it does."""
+    written: dict[str, list[int]] = {}
+    for grouping in groupings:
+        written.setdefault(write(grouping), []).append(grouping)
+    if len(written) == 1:
+        return next(iter(written))
+    column = f"{table}{quote(GROUPING)}"
+    cases = [f"WHEN {column} IN ({', '.join(map(str, at))}) THEN {sql}" for sql, at in written.items()]
+    return f"CASE {' '.join(cases)} END"
+
+
+def in_order(path: Iterable[Key]) -> str:
+    """Write the order of cells by the levels of a path, null last."""
+    return ", ".join(term for key in path for term in in_level_order(key.name, key.level))
+
+
+def partition(cuboid: Cuboid, walked: Iterable[Key], *more: str) -> str:
+    """Write the window of the cells that differ only in the keys that a calculation moves along."""
+    left = set(walked)
+    return "PARTITION BY " + ", ".join(
+        [quote(GROUPING), *(quote(key.name) for key in cuboid.keys if key not in left), *more]
+    )
+
+
+def _among_siblings(cuboid: Cuboid, hierarchy: Hierarchy, grouping: int) -> str:
+    finest = cuboid.finest(hierarchy, grouping)
+    return partition(cuboid, () if finest is None else (finest,))
+
+
+def _time_of(hierarchy: Hierarchy, cuboid: Cuboid, grouping: int) -> Key | None:
+    """Return the time of a cell in a hierarchy, None if its finest level has no times."""
+    finest = cuboid.finest(hierarchy, grouping)
+    return finest if finest is not None and finest.level.type.family in TIMES else None
+
+
+def _near(window: TimeWindow, cuboid: Cuboid, path: Sequence[Key], left: Sequence[Key], *more: str) -> tuple[str, str]:
+    """Write the window of the cells near the time of each cell, the last key of a path. They differ only in `left`."""
+    time = time_of(path)
+    if not time:
+        return partition(cuboid, ()), ""
+    if path[-1].level.type.family == "zoned" and all(period.is_exact for period in window.periods):
+        # An hour is an hour also in the night in which the clocks change, so the local time does not matter.
+        time = f"make_timestamp(epoch_us({quote(path[-1].name)}))"
+    cells = partition(cuboid, left, f"{time} IS NULL", *more)
+    return f"{cells} ORDER BY {time}", window.cuboid
+
+
+def time_of(path: Sequence[Key], table: str = "") -> str:
+    """Write the time of a path of keys, for a year, quarter or month its first moment; "" if the path has no time."""
+    if not path:
+        return ""
+    if path[-1].level.type.family in TIMES:
+        return f"CAST({table}{quote(path[-1].name)} AS TIMESTAMP)"
+    parts = {key.level.part[0]: f"{table}{quote(key.name)}" for key in path if key.level.part}
+    above = None if path[-1].level.part is None else ABOVE.get(path[-1].level.part[0])
+    if above is None or not {*above} <= parts.keys():
+        return ""
+    month = parts.get("month") or (f"3 * {parts['quarter']} - 2" if "quarter" in parts else "1")
+    return f"CAST(make_date({parts['year']}, {month}, {parts.get('day', '1')}) AS TIMESTAMP)"
+
+
+def _along(calculation: Shift | Cumulative, cuboid: Cuboid, grouping: int, *more: str) -> str:
+    path, kept = cuboid.path(calculation.level, grouping), _within(calculation, cuboid, grouping)
+    window = partition(cuboid, _left(calculation, cuboid, path, kept), *more, *_own_period(calculation, path, kept))
+    return f"{window} ORDER BY {in_order(path)}" if path else window
+
+
+def _own_period(calculation: Shift | Cumulative, path: Sequence[Key], kept: Sequence[Key]) -> tuple[str, ...]:
+    """Write the month that a measure does not leave, if the cells show December without its year."""
+    within, part = calculation.partition, calculation.partition and calculation.partition.part
+    if not within or not part or not path or path[-1].level.type.family not in TIMES or calculation.former:
+        return ()
+    needed = ("isoyear",) if part[0] in WEEKS else ABOVE.get(part[0], ())
+    if {*needed} <= {key.level.part[0] for key in kept if key.level.part} or within.date != path[-1].level.date:
+        return ()
+    return (f"date_trunc('{'week' if part[0] in WEEKS else part[0]}', {quote(path[-1].name)})",)
+
+
+def _left(calculation: Shift | Cumulative, cuboid: Cuboid, path: Sequence[Key], kept: Sequence[Key]) -> list[Key]:
+    """Return the keys whose members a calculation leaves."""
+    beside = () if calculation.former else cuboid.beside(path)
+    return [key for key in (*path, *beside) if key not in kept]
+
+
+def _within(calculation: Shift | Cumulative, cuboid: Cuboid, grouping: int) -> tuple[Key, ...]:
+    """Return the keys whose members a calculation does not leave."""
+    if calculation.partition is not None:
+        return cuboid.path(calculation.partition, grouping)
+    slicing = (key for key in cuboid.path(calculation.level, grouping) if key.level.slicing)
+    return tuple(slicing) if isinstance(calculation, Cumulative) else ()
+
+
+def _over(function: str, of: Measure, window: str, *, with_empty: bool = False) -> str:
+    value = quote(of.name)
+    if of.type.family == "boolean" and function in ("sum", "avg"):
+        value = f"CAST({value} AS INTEGER)"
+    rows = f" FILTER (WHERE {quote(EMPTY)} IS NULL)" if with_empty else ""
+    return f"{function}({value}){rows} OVER ({window})"
+
+
+def _bound(steps: int | None, beyond: str) -> str:
+    if steps is None:
+        return f"UNBOUNDED {beyond}"
+    if steps == 0:
+        return "CURRENT ROW"
+    return f"{-steps} PRECEDING" if steps < 0 else f"{steps} FOLLOWING"
+
+
+CellReading = Ancestor | At | Cumulative | DateShift | Earlier | Filtered | Unfiltered
+"""A calculation that reads one other cell."""
+
+
+def cell_join(calculation: CellReading, table: str, alias: str, cuboid: Cuboid, groupings: Groupings) -> str:
+    """Write the join with the one cell that a calculation reads, which may have another grouping."""
+    level = calculation.level if isinstance(calculation, DateShift) else None
+    path = cuboid.path(level) if level is not None and level.part is not None else ()
+
+    def read(grouping: int) -> str:
+        if level is not None and not time_of(cuboid.path(level, grouping)):
+            return "NULL"
+        to = target(calculation, cuboid, grouping)
+        return f"c.{quote(GROUPING)}" if to == grouping else str(to)
+
+    conditions = [f"{alias}.{quote(GROUPING)} = {by_grouping(groupings, read, 'c.')}"]
+    if path:
+        assert isinstance(calculation, DateShift)
+        conditions.append(f"{time_of(path, f'{alias}.')} = {calculation.period.before(time_of(path, 'c.'))}")
+    for i, key in enumerate(cuboid.keys):
+        if key in path:
+            continue
+        if level is not None and key.level.full_name == level.full_name:
+            conditions.append(f"{alias}.{quote(key.name)} = {_shifted(calculation, key)}")
+        elif kept := _kept(calculation, cuboid, groupings, i):
+            conditions.append(f"{alias}.{quote(key.name)} IS NOT DISTINCT FROM {kept}")
+    return left_join(table, alias, conditions)
+
+
+def _kept(calculation: CellReading, cuboid: Cuboid, groupings: Groupings, i: int) -> str:
+    """Write the value of a key in the cell that is read: the same member, or null if that cell rolls the level up."""
+    shown = [grouping for grouping in groupings if not grouping >> i & 1]
+    kept = [grouping for grouping in shown if not target(calculation, cuboid, grouping) >> i & 1]
+    if not kept:
+        return ""
+    name = f"c.{quote(cuboid.keys[i].name)}"
+    if kept == shown:
+        return name
+    return f"CASE WHEN c.{quote(GROUPING)} IN ({', '.join(map(str, kept))}) THEN {name} END"
+
+
+def _shifted(calculation: CellReading, key: Key) -> str:
+    assert isinstance(calculation, DateShift)
+    name = f"c.{quote(key.name)}"
+    if key.level.type.family == "zoned" and not calculation.period.is_exact:
+        # Calendars differ between time zones. Answers use UTC, so periods do as well.
+        return f"CAST({calculation.period.before(f'CAST({name} AS TIMESTAMP)')} AS {key.level.type.sql})"
+    return f"CAST({calculation.period.before(name)} AS {key.level.type.sql})"
+
+
+def finer_join(
+    calculation: Per | ExtremeMember,
+    of: Measure,
+    table: str,
+    alias: str,
+    cuboid: Cuboid,
+    finer: Cuboid,
+    groupings: Groupings,
+    there: str,
+) -> tuple[str, str]:
+    """Write the join with finer cells, aggregated to the cells of the cuboid, and the value.
+
+    `there` is the condition for the finer cells that count, if there is one.
+    """
+    pairs = [(grouping, target(calculation, cuboid, grouping)) for grouping in groupings]
+    columns = [f"up.{quote('#cell')} AS {quote(GROUPING)}"]
+    for i, key in enumerate(cuboid.keys):
+        name = quote(key.name)
+        hidden = any(cell >> i & 1 and not read >> i & 1 for cell, read in pairs)
+        columns.append(f"CASE WHEN up.{quote('#cell')} & {1 << i} = 0 THEN {name} END AS {name}" if hidden else name)
+    columns.append(f"{_put_together(calculation, of, finer)} AS {quote('#value')}")
+    values = ", ".join(f"({cell}, {read})" for cell, read in pairs)
+    pairing = f"(VALUES {values}) AS up({quote('#cell')}, {quote('#finer')}) ON {quote(GROUPING)} = {quote('#finer')}"
+    kept = f"\n  WHERE {there}" if there else ""
+    cells = f"(\n  SELECT {', '.join(columns)}\n  FROM {table}\n  JOIN {pairing}{kept}\n  GROUP BY ALL\n)"
+    names = [GROUPING, *(key.name for key in cuboid.keys)]
+    conditions = [f"{alias}.{quote(name)} IS NOT DISTINCT FROM c.{quote(name)}" for name in names]
+    empty = isinstance(calculation, Per) and calculation.aggregation.name in COUNTS
+    value = f"{alias}.{quote('#value')}"
+    return left_join(cells, alias, conditions), f"coalesce({value}, 0)" if empty else value
+
+
+def _put_together(calculation: Per | ExtremeMember, of: Measure, finer: Cuboid) -> str:
+    if isinstance(calculation, Per):
+        return calculation.aggregation.render([Argument(quote(of.name), of.type)], ())
+    key = next(key for key in finer.keys if key.level.full_name == calculation.level.full_name)
+    best = finite(of)
+    order = ", ".join([f"{best}{' DESC' if calculation.largest else ''}", *in_level_order(key.name, key.level)])
+    return f"first({quote(key.name)} ORDER BY {order}) FILTER (WHERE {best} IS NOT NULL)"
+
+
+def members_before(calculation: Shift, members: Cuboid, cells: str) -> str:
+    """Write all members of a level, each with the member that the shift reads."""
+    path = members.path(calculation.level)
+    offset = calculation.offset
+    columns = []
+    for name in [*(key.name for key in path), ""]:
+        value, step = quote(name) if name else "true", f"{abs(offset)}"
+        function = "lag" if offset >= 0 else "lead"
+        columns.append(f"{function}({value}, {step}) OVER steps AS {quote(_before(name))}")
+    kept = () if calculation.partition is None else members.path(calculation.partition)
+    window = partition(members, [key for key in path if key not in kept], *_own_period(calculation, path, kept))
+    return f"SELECT *, {', '.join(columns)}\nFROM {cells}\nWINDOW steps AS ({window} ORDER BY {in_order(path)})"
+
+
+def member_joins(
+    calculation: Shift, table: str, before: str, alias: str, cuboid: Cuboid, members: Cuboid, groupings: Groupings
+) -> tuple[str, str]:
+    """Write the joins with the member that a strict shift reads and with the cell of that member, and the value."""
+
+    def place(grouping: int) -> str:
+        return str(cuboid.projected(grouping, members)) if cuboid.path(calculation.level, grouping) else "NULL"
+
+    step = f"{alias}m"
+    to_member = [f"{step}.{quote(GROUPING)} = {by_grouping(groupings, place, 'c.')}"]
+    to_member += [f"{step}.{quote(key.name)} IS NOT DISTINCT FROM c.{quote(key.name)}" for key in members.keys]
+    to_cell = [f"{alias}.{quote(GROUPING)} = CASE WHEN {step}.{quote(_before(''))} THEN c.{quote(GROUPING)} END"]
+    beside = cuboid.beside(members.path(calculation.level))
+    for key in (key for key in cuboid.keys if key not in beside):
+        there = f"{step}.{quote(_before(key.name))}" if key in members.keys else f"c.{quote(key.name)}"
+        to_cell.append(f"{alias}.{quote(key.name)} IS NOT DISTINCT FROM {there}")
+    joins = [left_join(before, step, to_member), left_join(table, alias, to_cell)]
+    return "\n".join(joins), f"{alias}.{quote(calculation.of)}"
+
+
+def lookup_table(lookup: Lookup, source: str) -> str:
+    """Return the query for the values of a lookup and the columns that they are found by."""
+    keys = [quote(column.name) for _, column in lookup.by]
+    columns = [f"{key} AS {quote(_key(i))}" for i, key in enumerate(keys)]
+    columns += [f"first({quote(lookup.column)}) AS {quote('#value')}", f"count(*) AS {quote('#rows')}"]
+    return f"SELECT {', '.join(columns)}\nFROM {source}\nWHERE {found_by(lookup)}\nGROUP BY {', '.join(keys)}"
+
+
+def lookup_join(lookup: Lookup, kind: DataType, table: str, alias: str, cuboid: Cuboid) -> tuple[str, str]:
+    """Return the join with the row found by the members of a cell, and the value. A missing member finds no row."""
+    keys = keys_of(lookup, cuboid)
+    columns = [column for _, column in lookup.by]
+    same = [
+        not_before(f"c.{quote(key.name)}", key.level.type, f"{alias}.{quote(_key(i))}", column.type)
+        if column.name == lookup.latest
+        else equals(f"{alias}.{quote(_key(i))}", column.type, f"c.{quote(key.name)}", key.level.type)
+        for i, (column, key) in enumerate(zip(columns, keys, strict=True))
+    ]
+    members = ", ', ', ".join(f"c.{quote(key.name)}" for key in keys)
+    start = literal(f"table {lookup.table} has several rows with ({', '.join(c.name for c in columns)}) = (")
+    value = (
+        f"CASE WHEN {alias}.{quote('#rows')} > 1 THEN error(concat({start}, {members}, ').'))"
+        f" ELSE CAST({alias}.{quote('#value')} AS {kind.sql}) END"
+    )
+    return f"{'ASOF ' if lookup.latest else ''}{left_join(table, alias, same)}", value
+
+
+def keys_of(lookup: Lookup, cuboid: Cuboid) -> tuple[Key, ...]:
+    """Return the keys of a cuboid that a lookup reads, or none of them if one is missing."""
+    known = {key.level.full_name: key for key in cuboid.keys}
+    keys = [known.get(level.full_name) for level, _ in lookup.by]
+    return tuple(key for key in keys if key is not None) if None not in keys else ()
+
+
+def found_by(lookup: Lookup) -> str:
+    """Return the condition on the rows that a lookup may find."""
+    return " AND ".join([*(f"{quote(column.name)} IS NOT NULL" for _, column in lookup.by), *lookup.fixed])
+
+
+def _key(position: int) -> str:
+    return f"#key {position + 1}"
+
+
+def _before(name: str) -> str:
+    return f"#before {name}".strip()
+
+
+def left_join(table: str, alias: str, conditions: Sequence[str]) -> str:
+    """Write a join that keeps cells without a partner."""
+    return f"LEFT JOIN {table} AS {alias} ON " + "\n  AND ".join(conditions)

@@ -1,0 +1,94 @@
+"""The cube that somebody sees who may read only a part of a cube."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import TYPE_CHECKING, cast
+
+from app_framework.olap.access.restricted_model import readable_model
+from app_framework.olap.cube import Cells, Cube
+from app_framework.olap.model.cube_model import MaterializationPolicy
+from app_framework.security.cube_rules import ReadablePart
+
+if TYPE_CHECKING:
+    from app_framework.olap.aggregates import AggregateStore
+    from app_framework.olap.query import CubeQuery
+
+MASK = "…"
+"""Stands for a text that may contain members or hidden names."""
+
+_BLANKS = {"base": "", "expression": "", "default": None, "order": MASK}
+"""The parts of a description that quote the model, with their replacements."""
+
+
+class ReadableCube(Cube):
+    """A cube that answers as if its database had only the rows, and its model only the names, of a readable part.
+
+    It shares the data and the aggregates of the whole cube.
+
+    Args:
+        whole: the whole cube.
+        part: the readable part.
+
+    Raises:
+        ModelError: the part does not fit the cube.
+    """
+
+    is_part = True
+
+    def __init__(self, whole: Cube, part: ReadablePart) -> None:
+        self._whole = whole
+        self._part = part
+        model = replace(readable_model(whole.model, part), keeping=MaterializationPolicy(automatic=False))
+        super().__init__(
+            model,
+            whole.database,
+            node=whole.node,
+            rows_max=whole.rows_max,
+            bitmaps_from=whole._bitmaps_from,
+            aggregations=whole._aggregations,
+            cluster=whole._cluster,
+            outside=whole.outside,
+        )
+
+    @property
+    def aggregates(self) -> AggregateStore:
+        """The aggregates of the whole cube. Those with the levels of the rule answer queries of the readable part."""
+        return self._whole.aggregates
+
+    @property
+    def _answering(self) -> AggregateStore | None:
+        return self._whole._answering
+
+    def _with_left_out(self, cells: Cells) -> Cells:
+        """Return an answer without the number of documents that the tables lack. Most may belong to other users."""
+        return cells
+
+    def discovery(self) -> dict[str, object]:
+        """Describe dimensions, hierarchies, levels and measures, without their definitions."""
+        return without_definitions(super().discovery())
+
+    async def explain(self, query: CubeQuery) -> dict[str, object]:
+        """Run a query and return how long it took, without the rule and the definitions of the model."""
+        return without_statement(await super().explain(query), query)
+
+
+def without_definitions(described: dict[str, object]) -> dict[str, object]:
+    """Return the description of a cube without the texts of its model, which may name members and hidden columns."""
+
+    def strip(part: object) -> object:
+        if isinstance(part, Mapping):
+            return {
+                key: _BLANKS[key] if key in _BLANKS and each is not None else strip(each) for key, each in part.items()
+            }
+        return [strip(each) for each in part] if isinstance(part, list) else part
+
+    return cast("dict[str, object]", strip(described))
+
+
+def without_statement(explained: dict[str, object], query: CubeQuery) -> dict[str, object]:
+    """Return an explanation without plan and SQL, which have the members of the rule and those in the model."""
+    levels = f" by {', '.join(query.levels)}" if query.levels else ""
+    plan = f"{', '.join(query.measures)}{levels}. Cube rules hide the rest of the plan."
+    return {**explained, "plan": plan, "sql": MASK, "parameters": []}
