@@ -16,7 +16,7 @@ from statistics import median
 
 from app_framework.cluster.local_store import LocalConsensusStore
 from app_framework.documents import DocumentDatabases, change_of
-from app_framework.documents.database_file import Change, DatabaseFile
+from app_framework.documents.storage.database_file import Change, DatabaseFile
 from benchmarks.bare_rows import created, inserted_ms, written_ms
 from benchmarks.cluster_nodes import NAMES, Trio
 from benchmarks.comparison import Case, Side, Target

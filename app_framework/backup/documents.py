@@ -14,12 +14,12 @@ from pathlib import Path
 from typing import Any
 
 from app_framework.backup.repository import BackupContent
-from app_framework.documents.attachments import PART_BYTES, ArrivingContent, ContentReader, hashes_in
-from app_framework.documents.change_vector import ChangeVector
-from app_framework.documents.database_file import DatabaseFile
 from app_framework.documents.errors import OutdatedReplicaError
-from app_framework.documents.page_lines import page_chunks, read_page
+from app_framework.documents.model.change_vector import ChangeVector
+from app_framework.documents.replication.wire import page_chunks, read_page
 from app_framework.documents.settings import DocumentDatabaseSettings
+from app_framework.documents.storage.attachments import PART_BYTES, ArrivingContent, ContentReader, hashes_in
+from app_framework.documents.storage.database_file import DatabaseFile
 
 _CHANGES = """
 CREATE TABLE changes(number INTEGER PRIMARY KEY, lines BLOB NOT NULL);  -- a page of changes, see `page_lines`

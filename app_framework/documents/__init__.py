@@ -11,13 +11,8 @@ from typing import TYPE_CHECKING
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.documents.change_vector import ChangeVector as ChangeVector
-    from app_framework.documents.cluster_transactions import ClusterTransactions as ClusterTransactions
-    from app_framework.documents.compare_exchange import CompareExchange as CompareExchange
     from app_framework.documents.database import DocumentDatabase as DocumentDatabase
-    from app_framework.documents.database_file import Change as Change
     from app_framework.documents.databases import DocumentDatabases as DocumentDatabases
-    from app_framework.documents.document import change_of as change_of, document_text as document_text
     from app_framework.documents.errors import (
         ConcurrencyError as ConcurrencyError,
         DatabaseUnavailableError as DatabaseUnavailableError,
@@ -26,13 +21,18 @@ if TYPE_CHECKING:
         UnknownDatabaseError as UnknownDatabaseError,
         UnknownDocumentError as UnknownDocumentError,
     )
-    from app_framework.documents.ongoing_task import (
+    from app_framework.documents.model.change_vector import ChangeVector as ChangeVector
+    from app_framework.documents.settings import ConflictResolver as ConflictResolver
+    from app_framework.documents.storage.database_file import Change as Change
+    from app_framework.documents.storage.document import change_of as change_of, document_text as document_text
+    from app_framework.documents.tasks.ongoing_task import (
         OngoingTask as OngoingTask,
         OngoingTasks as OngoingTasks,
         TaskSource as TaskSource,
     )
-    from app_framework.documents.settings import ConflictResolver as ConflictResolver
-    from app_framework.documents.subscriptions import Subscriptions as Subscriptions
+    from app_framework.documents.tasks.subscriptions import Subscriptions as Subscriptions
+    from app_framework.documents.transactions.cluster_transactions import ClusterTransactions as ClusterTransactions
+    from app_framework.documents.transactions.compare_exchange import CompareExchange as CompareExchange
 
 
 __getattr__, __dir__ = lazy_exports(globals())

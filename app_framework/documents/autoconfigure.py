@@ -48,15 +48,15 @@ if TYPE_CHECKING:
     from app_framework.client.documents.store import DocumentStore
     from app_framework.cluster.node import ClusterNode
     from app_framework.database.database import Database
-    from app_framework.documents.cluster_transactions import ClusterTransactions
-    from app_framework.documents.database_tasks import DatabaseTasks
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.documents.errors import DatabaseFileError, DatabaseSettingsError
     from app_framework.documents.node_access import DocumentAccessService
-    from app_framework.documents.ongoing_task import OngoingTasks, TaskSource
     from app_framework.documents.settings import ConflictResolver
-    from app_framework.documents.subscriptions import Subscriptions
-    from app_framework.documents.table_tasks import TableTasks
+    from app_framework.documents.tasks.ongoing_task import OngoingTasks, TaskSource
+    from app_framework.documents.tasks.runner import DatabaseTasks
+    from app_framework.documents.tasks.subscriptions import Subscriptions
+    from app_framework.documents.tasks.table_tasks import TableTasks
+    from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
 
 __getattr__, __dir__ = lazy_exports(globals())
 
@@ -354,7 +354,7 @@ class DocumentsAutoConfiguration:
     @bean(late=UNUSED)
     def cluster_transactions(self, databases: DocumentDatabases, node: ClusterNode | None) -> ClusterTransactions:
         """Compare-exchange values, and transactions that the whole cluster agrees on."""
-        from app_framework.documents.cluster_transactions import ClusterTransactions
+        from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
 
         lacking = (lambda: node.lacking(Feature.SPREAD_VALUES)) if node else tuple
         return ClusterTransactions(databases, lacking=lacking)
@@ -362,7 +362,7 @@ class DocumentsAutoConfiguration:
     @bean(late=UNUSED)
     def subscriptions(self, databases: DocumentDatabases) -> Subscriptions:
         """Subscriptions to the documents of all databases."""
-        from app_framework.documents.subscriptions import Subscriptions
+        from app_framework.documents.tasks.subscriptions import Subscriptions
 
         return Subscriptions(databases)
 
@@ -371,8 +371,8 @@ class DocumentsAutoConfiguration:
         self, databases: DocumentDatabases, environment: Environment, metrics: Metrics | None
     ) -> DatabaseTasks:
         """The tasks that send documents to other systems."""
-        from app_framework.documents.database_tasks import DatabaseTasks
-        from app_framework.documents.outgoing_http import OutgoingHttp
+        from app_framework.documents.tasks.outgoing_http import OutgoingHttp
+        from app_framework.documents.tasks.runner import DatabaseTasks
 
         def verify() -> ssl.SSLContext:
             context = environment.bind(SslProperties).files().client_context()
@@ -395,7 +395,7 @@ class DocumentsAutoConfiguration:
         environment: Environment,
     ) -> TableTasks:
         """The tables that follow documents, as ongoing tasks."""
-        from app_framework.documents.table_tasks import TableTasks
+        from app_framework.documents.tasks.table_tasks import TableTasks
 
         return TableTasks(
             tables.feeds if tables else (),
@@ -414,7 +414,7 @@ class DocumentsAutoConfiguration:
     @bean(late=UNUSED)
     def ongoing_tasks(self, sources: list[TaskSource]) -> OngoingTasks:
         """The ongoing tasks of all databases, from every component that has some."""
-        from app_framework.documents.ongoing_task import OngoingTasks
+        from app_framework.documents.tasks.ongoing_task import OngoingTasks
 
         return OngoingTasks(sources)
 

@@ -10,10 +10,10 @@ import asyncio
 from collections.abc import AsyncGenerator
 
 from app_framework.client.documents.access import DocumentChange as DocumentChange
-from app_framework.documents.change_vector import ChangeVector
 from app_framework.documents.database import DocumentDatabase
-from app_framework.documents.database_file import CONFLICTED, PARTITION
 from app_framework.documents.errors import ForgottenChangesError
+from app_framework.documents.model.change_vector import ChangeVector
+from app_framework.documents.storage.database_file import CONFLICTED, PARTITION
 
 ROWS_AT_ONCE = 1_000
 

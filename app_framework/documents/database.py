@@ -20,17 +20,6 @@ from app_framework.background import wait_briefly
 from app_framework.client.documents.errors import ConflictingVersion
 from app_framework.clock import Clock, SystemClock
 from app_framework.deprecation import deprecated
-from app_framework.documents.attachments import (
-    PART_BYTES,
-    ArrivingContent,
-    ContentReader,
-    has_content,
-    remove_unused,
-)
-from app_framework.documents.change_vector import EMPTY, ChangeVector
-from app_framework.documents.commit_queue import CommitQueue
-from app_framework.documents.database_file import Change, DatabaseFile, Page, Pull, StoredDocument
-from app_framework.documents.document import time_text
 from app_framework.documents.errors import (
     AttachmentTooLargeError,
     DatabaseUnavailableError,
@@ -41,16 +30,27 @@ from app_framework.documents.errors import (
     TooManyWritesError,
     UnknownDocumentError,
 )
-from app_framework.documents.index_file import DocumentIndexes
-from app_framework.documents.index_updates import IndexUpdates
 from app_framework.documents.limits import DocumentLimits
-from app_framework.documents.query import DocumentQuery
-from app_framework.documents.query_answer import DocumentAnswer
-from app_framework.documents.record import DatabaseRecord
-from app_framework.documents.reports import ReplicaReport
-from app_framework.documents.resolution import own_logs
+from app_framework.documents.model.change_vector import EMPTY, ChangeVector
+from app_framework.documents.model.query import DocumentQuery
+from app_framework.documents.model.resolution import own_logs
+from app_framework.documents.model.versions import Version
+from app_framework.documents.placement.record import DatabaseRecord
+from app_framework.documents.placement.reports import ReplicaReport
+from app_framework.documents.search.index_file import DocumentIndexes
+from app_framework.documents.search.index_updates import IndexUpdates
+from app_framework.documents.search.results import DocumentAnswer
 from app_framework.documents.settings import DocumentDatabaseSettings
-from app_framework.documents.versions import Version
+from app_framework.documents.storage.attachments import (
+    PART_BYTES,
+    ArrivingContent,
+    ContentReader,
+    has_content,
+    remove_unused,
+)
+from app_framework.documents.storage.commit_queue import CommitQueue
+from app_framework.documents.storage.database_file import Change, DatabaseFile, Page, Pull, StoredDocument
+from app_framework.documents.storage.document import time_text
 from app_framework.json_text import parse
 from app_framework.storage.free_space import release_space
 

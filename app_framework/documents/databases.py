@@ -29,9 +29,7 @@ from app_framework.cluster.records import KnownEntries
 from app_framework.cluster.store import FollowedStore
 from app_framework.cluster.view import Decision
 from app_framework.deprecation import deprecated
-from app_framework.documents.change_vector import EMPTY, ChangeVector
 from app_framework.documents.database import DocumentDatabase
-from app_framework.documents.database_file import Page, Pull
 from app_framework.documents.errors import (
     DatabaseExistsError,
     DatabaseNameError,
@@ -40,16 +38,18 @@ from app_framework.documents.errors import (
     UnclearRestoreError,
 )
 from app_framework.documents.limits import DocumentLimits
-from app_framework.documents.link import received_page
-from app_framework.documents.local_replicas import LocalReplicas
-from app_framework.documents.nodes import DatabaseNodes
-from app_framework.documents.record import NAME, PREFIX, DatabaseRecord, DatabaseReplica
-from app_framework.documents.registry import ENTRIES, RETRY_S, DatabaseRegistry
-from app_framework.documents.replica_service import SENDING
-from app_framework.documents.reports import request_report
-from app_framework.documents.resolver_versions import ResolverVersions
+from app_framework.documents.model.change_vector import EMPTY, ChangeVector
+from app_framework.documents.placement.nodes import DatabaseNodes
+from app_framework.documents.placement.record import NAME, PREFIX, DatabaseRecord, DatabaseReplica
+from app_framework.documents.placement.registry import ENTRIES, RETRY_S, DatabaseRegistry
+from app_framework.documents.placement.reports import request_report
+from app_framework.documents.placement.supervisor import ReplicaProposal
+from app_framework.documents.replication.link import received_page
+from app_framework.documents.replication.local_replicas import LocalReplicas
+from app_framework.documents.replication.resolver_versions import ResolverVersions
+from app_framework.documents.replication.service import SENDING
 from app_framework.documents.settings import ConflictResolver, DocumentDatabaseSettings
-from app_framework.documents.supervisor import ReplicaProposal
+from app_framework.documents.storage.database_file import Page, Pull
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.messaging.messenger import Messenger

@@ -17,15 +17,15 @@ from app_framework.client.documents.access import Document, DocumentChange, Docu
 from app_framework.client.documents.errors import AllNodesDownError, DocumentConflictError, ReplicationTimeoutError
 from app_framework.client.documents.outcome import CONCURRENCY_CODES, already_written, error_of
 from app_framework.documents.change_stream import changes_after, check_position, position_of
-from app_framework.documents.change_vector import EMPTY, ChangeVector
 from app_framework.documents.database import DocumentDatabase
-from app_framework.documents.database_file import Change
 from app_framework.documents.databases import DocumentDatabases
-from app_framework.documents.document import change_of, document_text
 from app_framework.documents.errors import DatabaseUnavailableError, UnknownDocumentError
-from app_framework.documents.query import DocumentQuery
+from app_framework.documents.model.change_vector import EMPTY, ChangeVector
+from app_framework.documents.model.query import DocumentQuery
+from app_framework.documents.storage.database_file import Change
+from app_framework.documents.storage.document import change_of, document_text
 from app_framework.documents.subjects import subject_of
-from app_framework.documents.subscriptions import Subscriptions, answer_worker
+from app_framework.documents.tasks.subscriptions import Subscriptions, answer_worker
 from app_framework.errors import UserError
 from app_framework.json_text import parse, write
 from app_framework.messaging.errors import DeadlineExceededError, MessengerError, NoRespondersError, RemoteError

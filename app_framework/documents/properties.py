@@ -11,7 +11,7 @@ from app_framework.boot import ConfigProperties, DataSize, Duration, Field
 from app_framework.documents.limits import DocumentLimits
 
 if TYPE_CHECKING:
-    from app_framework.documents.supervisor import ReplicaRules
+    from app_framework.documents.placement.supervisor import ReplicaRules
 
 _LIMITS = DocumentLimits()
 Named = TypeVar("Named", bound=Mapping[str, object])
@@ -25,7 +25,7 @@ def check_names(declared: Named, kind: str) -> Named:
     """
     if declared:
         from app_framework.documents.errors import explain_name  # not needed before anything is declared
-        from app_framework.documents.record import NAME
+        from app_framework.documents.placement.record import NAME
 
         for name in declared:
             if not NAME.match(name):
@@ -93,7 +93,7 @@ class SupervisorProperties(ConfigProperties):
     @property
     def rules(self) -> ReplicaRules:
         """The times of the supervisor."""
-        from app_framework.documents.supervisor import ReplicaRules
+        from app_framework.documents.placement.supervisor import ReplicaRules
 
         times = (self.report_interval, self.preferred_after, self.rehab_after, self.replace_after)
         return ReplicaRules(*(time.total_seconds() for time in times))

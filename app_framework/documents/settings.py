@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from app_framework.documents.errors import DatabaseSettingsError, DocumentQueryError
-from app_framework.documents.index_file import TEXT
-from app_framework.documents.query import parse_path
-from app_framework.documents.resolution import Strategy, latest, merged_by, of_node, union_of
+from app_framework.documents.model.query import parse_path
+from app_framework.documents.model.resolution import Strategy, latest, merged_by, of_node, union_of
+from app_framework.documents.search.index_file import TEXT
 from app_framework.errors import did_you_mean, near_matches
 
 DEFAULT = "default"

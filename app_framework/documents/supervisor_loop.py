@@ -8,8 +8,8 @@ from collections.abc import Callable, Sequence
 
 from app_framework.clock import Clock, SystemClock
 from app_framework.documents.databases import DocumentDatabases
-from app_framework.documents.reports import TIMEOUT_S, NodeReport, request_report
-from app_framework.documents.supervisor import ReplicaRules, supervise
+from app_framework.documents.placement.reports import TIMEOUT_S, NodeReport, request_report
+from app_framework.documents.placement.supervisor import ReplicaRules, supervise
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.messaging.messenger import Messenger

@@ -107,7 +107,7 @@ class TablesAutoConfiguration:
         self, databases: DocumentDatabases, tables: KeyedTables, database: Database, environment: Environment
     ) -> DocumentTables:
         """The tables that follow collections of documents or keyed tables."""
-        from app_framework.documents.table_feed import DocumentSource, DocumentTableFeed
+        from app_framework.documents.tasks.table_feed import DocumentSource, DocumentTableFeed
         from app_framework.tables.feed import KeyedTableFeed, KeyedTableSource
 
         feeds: list[TableFeed] = []

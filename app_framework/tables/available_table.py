@@ -15,9 +15,7 @@ from contextlib import suppress
 from typing import Any
 
 from app_framework.background import wait_briefly
-from app_framework.documents.change_vector import EMPTY, ChangeVector
 from app_framework.documents.database import DocumentDatabase
-from app_framework.documents.database_file import CONFLICTED, Change, ChangedDocument, DatabaseFile, Item
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import (
     DatabaseExistsError,
@@ -27,9 +25,11 @@ from app_framework.documents.errors import (
     ReplicationTimeoutError,
     UnknownDatabaseError,
 )
-from app_framework.documents.resolution import own_logs, resolve
+from app_framework.documents.model.change_vector import EMPTY, ChangeVector
+from app_framework.documents.model.resolution import own_logs, resolve
+from app_framework.documents.model.versions import Version
+from app_framework.documents.storage.database_file import CONFLICTED, Change, ChangedDocument, DatabaseFile, Item
 from app_framework.documents.subjects import ROOT
-from app_framework.documents.versions import Version
 from app_framework.messaging.errors import MessengerError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service

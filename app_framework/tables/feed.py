@@ -14,7 +14,7 @@ from app_framework.database.changes import Condition, IncomingRow
 from app_framework.database.database import Database
 from app_framework.database.properties import ENTRY_KEY
 from app_framework.database.table_feed import RETRY_S
-from app_framework.documents.table_feed import FieldTableFeed
+from app_framework.documents.tasks.table_feed import FieldTableFeed
 from app_framework.tables.keyed_tables import DEFAULT, KeyedTables
 from app_framework.tables.operations import REQUEST_MARK, EntryRow
 from app_framework.tables.partition import FeedPosition, PartitionChanges, Row

@@ -26,7 +26,7 @@ from app_framework.cluster.records import KnownEntries, wait_for_records
 from app_framework.cluster.store import ConsensusStore, Entry
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import DatabaseChangeError, DatabaseExistsError, explain_name
-from app_framework.documents.record import NAME
+from app_framework.documents.placement.record import NAME
 from app_framework.documents.subjects import ROOT
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.json_text import parse

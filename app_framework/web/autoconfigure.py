@@ -611,7 +611,7 @@ def _source_finder(context: ApplicationContext, kind: str) -> Callable[[str], Co
         every: list[Sequence[TableFeed]] = []
         if not context.is_late(DOCUMENTS):
             from app_framework.documents.autoconfigure import DocumentTables
-            from app_framework.documents.table_tasks import TableTasks
+            from app_framework.documents.tasks.table_tasks import TableTasks
 
             every += [each.feeds for each in context.all(DocumentTables)]
             every += [each.feeds for each in context.all(TableTasks)]

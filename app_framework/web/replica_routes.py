@@ -19,7 +19,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from app_framework.documents.databases import DocumentDatabases
-from app_framework.documents.record import DatabaseRecord, DatabaseReplica
+from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
 from app_framework.web.autowired import REQUEST_CONTEXT, Resolver
 from app_framework.web.database_forwarder import FORWARDED_BY, DatabaseForwarder, NodeUnavailableError, may_forward
 from app_framework.web.errors import InvalidBodyError, NoReplicaAnswersError, WrongNodeError

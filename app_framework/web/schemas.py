@@ -16,7 +16,7 @@ from pydantic import BaseModel, ConfigDict, Field, create_model
 from typing_extensions import TypeAliasType, TypedDict
 
 from app_framework import olap
-from app_framework.documents.query import LIMIT, LIMIT_MAX
+from app_framework.documents.model.query import LIMIT, LIMIT_MAX
 from app_framework.web import query_address
 from app_framework.web.openapi import TEXT, Problem, about
 

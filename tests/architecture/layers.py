@@ -101,7 +101,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "cluster.peers",
         "login.provider",
         "web.database_forwarder",
-        "documents.outgoing_http",
+        "documents.tasks.outgoing_http",
     ),
     "joserfc": ("login.provider", "login.tokens"),
     "nats": ("messaging.nats_bus", "messaging.nats_client"),

@@ -15,7 +15,7 @@ from app_framework.backup.node import NodeBackups
 from app_framework.backup.schedule import BackupSchedule
 from app_framework.boot.schedule import Schedule
 from app_framework.cluster.task_claims import ClusterTaskClaims
-from app_framework.documents.document import change_of
+from app_framework.documents.storage.document import change_of
 from app_framework.testing.virtual_time import LoopClock
 from tests.tables.hive import Hive, hive, simulate
 

@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from app_framework.cli.program import program
-from app_framework.documents.database_tasks import DatabaseTasks
+from app_framework.documents.tasks.runner import DatabaseTasks
 from tests.web.document_nodes import DocumentCluster, document_nodes, until
 
 

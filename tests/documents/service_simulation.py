@@ -24,15 +24,15 @@ from app_framework.cluster.local_store import LocalConsensusStore
 from app_framework.cluster.registry import KEY, Member, Registry
 from app_framework.cluster.store import Change, ConsensusStore
 from app_framework.database.engine_pool import EnginePool
-from app_framework.documents.cluster_transactions import TRANSACTIONS, ClusterTransactions
-from app_framework.documents.compare_exchange import CompareExchange, TransactionLog
 from app_framework.documents.database import DocumentDatabase
-from app_framework.documents.database_file import DatabaseFile, Page
 from app_framework.documents.databases import DocumentDatabases
-from app_framework.documents.document import change_of
 from app_framework.documents.errors import DatabaseChangeError, DocumentConflictError
-from app_framework.documents.supervisor import ReplicaRules
+from app_framework.documents.placement.supervisor import ReplicaRules
+from app_framework.documents.storage.database_file import DatabaseFile, Page
+from app_framework.documents.storage.document import change_of
 from app_framework.documents.supervisor_loop import DatabaseSupervisor
+from app_framework.documents.transactions.cluster_transactions import TRANSACTIONS, ClusterTransactions
+from app_framework.documents.transactions.compare_exchange import CompareExchange, TransactionLog
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 from app_framework.json_text import parse, write
 from app_framework.messaging import MemoryNetwork

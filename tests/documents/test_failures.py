@@ -12,18 +12,19 @@ import pytest
 
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.local_store import LocalConsensusStore
-from app_framework.documents import local_replicas, outgoing_http
 from app_framework.documents.autoconfigure import DocumentService
 from app_framework.documents.database import DocumentDatabase
-from app_framework.documents.database_file import Change
-from app_framework.documents.database_tasks import DatabaseTasks
 from app_framework.documents.databases import DocumentDatabases
-from app_framework.documents.document import change_of
+from app_framework.documents.replication import local_replicas
+from app_framework.documents.storage.database_file import Change
+from app_framework.documents.storage.document import change_of
+from app_framework.documents.tasks import outgoing_http
+from app_framework.documents.tasks.runner import DatabaseTasks
 from app_framework.tables import owned_tables
 from app_framework.tables.file import TableFile
 from app_framework.tables.keyed_tables import KeyedTables
 from app_framework.testing.virtual_time import run_virtually, until
-from tests.documents.test_records import ADA, Nodes, body, virtually
+from tests.documents.placement.test_records import ADA, Nodes, body, virtually
 from tests.tables.hive import do, hive, value
 
 

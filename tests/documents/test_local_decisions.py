@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import httpx
 
-from app_framework.documents.cluster_transactions import ClusterTransactions
-from app_framework.documents.compare_exchange import CompareExchange
-from app_framework.documents.database_tasks import DatabaseTasks
 from app_framework.documents.databases import DocumentDatabases
-from app_framework.documents.document import change_of
-from app_framework.documents.outgoing_http import OutgoingHttp
-from app_framework.documents.subscriptions import Subscriptions
+from app_framework.documents.storage.document import change_of
+from app_framework.documents.tasks.outgoing_http import OutgoingHttp
+from app_framework.documents.tasks.runner import DatabaseTasks
+from app_framework.documents.tasks.subscriptions import Subscriptions
+from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
+from app_framework.documents.transactions.compare_exchange import CompareExchange
 from app_framework.testing.virtual_time import until
-from tests.documents.test_records import Nodes, virtually
+from tests.documents.placement.test_records import Nodes, virtually
 
 HOOK = {"webhook": {"url": "http://billing/orders"}}
 

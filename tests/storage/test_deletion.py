@@ -8,7 +8,7 @@ import pytest
 
 from app_framework.cluster.errors import ConflictError
 from app_framework.cluster.local_store import LocalConsensusStore
-from app_framework.documents.record import DatabaseRecord, DatabaseReplica
+from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
 from app_framework.storage.deletion import confirm_deletion, write_new
 from app_framework.tables.record import TableRecord, TableSettings
 

@@ -22,15 +22,15 @@ import httpx
 from app_framework.boot import ApplicationContext, auto_configuration, bean
 from app_framework.cluster.local_store import LocalConsensusStore
 from app_framework.documents.autoconfigure import DocumentService, DocumentStoreService, TaskService
-from app_framework.documents.cluster_transactions import ClusterTransactions
-from app_framework.documents.database_tasks import DatabaseTasks
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.limits import DocumentLimits
 from app_framework.documents.node_access import DocumentAccessService
 from app_framework.documents.node_store import NodeDocumentStore
-from app_framework.documents.ongoing_task import OngoingTasks, TaskSource
-from app_framework.documents.outgoing_http import OutgoingHttp
-from app_framework.documents.subscriptions import Subscriptions
+from app_framework.documents.tasks.ongoing_task import OngoingTasks, TaskSource
+from app_framework.documents.tasks.outgoing_http import OutgoingHttp
+from app_framework.documents.tasks.runner import DatabaseTasks
+from app_framework.documents.tasks.subscriptions import Subscriptions
+from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.messaging.messenger import Messenger
 from app_framework.security.autoconfigure import SecurityAutoConfiguration

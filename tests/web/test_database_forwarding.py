@@ -15,8 +15,8 @@ import pytest
 
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.local_store import LocalConsensusStore
-from app_framework.documents import local_replicas
-from app_framework.documents.registry import READY_TIMEOUT_S
+from app_framework.documents.placement.registry import READY_TIMEOUT_S
+from app_framework.documents.replication import local_replicas
 from app_framework.documents.subjects import subject_of
 from app_framework.testing import ContextRunner
 from app_framework.web import WebApp, database_forwarder

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.documents.attachments import KEPT_MS, remove_unused
-from app_framework.documents.database_file import DatabaseFile
+from app_framework.documents.storage.attachments import KEPT_MS, remove_unused
+from app_framework.documents.storage.database_file import DatabaseFile
 from tests.web.document_nodes import DocumentCluster, document_nodes, until
 
 LARGE = random.Random(1).randbytes(3 << 20)  # larger than other bodies may be

@@ -12,8 +12,8 @@ from app_framework.boot import ApplicationContext
 from app_framework.client import connect
 from app_framework.database import Database, Insert
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.documents import local_replicas
 from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
+from app_framework.documents.replication import local_replicas
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.web.document_nodes import DocumentCluster, DocumentNode, document_nodes, until

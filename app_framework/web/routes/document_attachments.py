@@ -17,11 +17,11 @@ from fastapi import APIRouter, Path, Query
 from starlette.requests import Request
 from starlette.responses import Response
 
-from app_framework.documents.attachments import Attachment, attachments_of, check_name
 from app_framework.documents.database import DocumentDatabase
-from app_framework.documents.database_file import Change
 from app_framework.documents.errors import DatabaseUnavailableError, UnknownAttachmentError
-from app_framework.documents.query_answer import QUERY_THREADS
+from app_framework.documents.search.results import QUERY_THREADS
+from app_framework.documents.storage.attachments import Attachment, attachments_of, check_name
+from app_framework.documents.storage.database_file import Change
 from app_framework.errors import near_matches
 from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.disconnect import PulledResponse

@@ -15,9 +15,9 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from app_framework.documents.batch import changes_of
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.errors import DocumentTooLargeError
+from app_framework.documents.storage.batch import changes_of
 from app_framework.errors import FrameworkError, UserError
 from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.encoding import dumps

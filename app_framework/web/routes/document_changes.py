@@ -17,9 +17,9 @@ from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
 from app_framework.documents.change_stream import DocumentChange, changes_after, check_position, position_of
-from app_framework.documents.change_vector import EMPTY, ChangeVector
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases
+from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.web.autowired import Autowired
 from app_framework.web.encoding import dumps
 from app_framework.web.errors import TooManyFollowedError

@@ -15,7 +15,7 @@ from starlette.responses import Response
 from typing_extensions import TypedDict
 
 from app_framework.documents.databases import DocumentDatabases
-from app_framework.documents.record import DatabaseRecord
+from app_framework.documents.placement.record import DatabaseRecord
 from app_framework.web.access import access_of
 from app_framework.web.database_forwarder import DatabaseForwarder
 from app_framework.web.errors import InvalidBodyError

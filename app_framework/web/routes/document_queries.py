@@ -19,9 +19,9 @@ from starlette.responses import Response
 from typing_extensions import TypedDict
 
 from app_framework.documents.database import DocumentDatabase
-from app_framework.documents.document import time_text
-from app_framework.documents.query import DocumentQuery
-from app_framework.documents.query_answer import QUERY_THREADS
+from app_framework.documents.model.query import DocumentQuery
+from app_framework.documents.search.results import QUERY_THREADS
+from app_framework.documents.storage.document import time_text
 from app_framework.web.disconnect import PulledResponse, while_connected
 from app_framework.web.encoding import dumps, read_json
 from app_framework.web.openapi import JSON, about, answers

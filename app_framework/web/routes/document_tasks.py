@@ -17,14 +17,14 @@ from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
-from app_framework.documents.database_tasks import DatabaseTasks
 from app_framework.documents.errors import DocumentTooLargeError
-from app_framework.documents.ongoing_task import OngoingTasks
-from app_framework.documents.replication_receiver import check_replica, take_page
-from app_framework.documents.task_definition import ATTEMPTS, ATTEMPTS_MAX, SIZE, SIZE_MAX, hide_secrets
-from app_framework.documents.task_errors import ReplicationPageError
-from app_framework.documents.task_record import TaskRecord
-from app_framework.documents.undelivered import Undelivered
+from app_framework.documents.tasks.dead_letters import Undelivered
+from app_framework.documents.tasks.definition import ATTEMPTS, ATTEMPTS_MAX, SIZE, SIZE_MAX, hide_secrets
+from app_framework.documents.tasks.errors import ReplicationPageError
+from app_framework.documents.tasks.ongoing_task import OngoingTasks
+from app_framework.documents.tasks.record import TaskRecord
+from app_framework.documents.tasks.replication_receiver import check_replica, take_page
+from app_framework.documents.tasks.runner import DatabaseTasks
 from app_framework.json_text import parse, write
 from app_framework.web.autowired import Autowired
 from app_framework.web.database_forwarder import DatabaseForwarder

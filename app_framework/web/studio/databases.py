@@ -26,15 +26,15 @@ from starlette.responses import Response
 from app_framework.boot import ApplicationContext
 from app_framework.cluster.service import ClusterService
 from app_framework.documents.database import DocumentDatabase
-from app_framework.documents.database_file import StoredDocument
-from app_framework.documents.database_tasks import DatabaseTasks
 from app_framework.documents.databases import DocumentDatabases
-from app_framework.documents.document import document_text, time_text
 from app_framework.documents.errors import UnknownDatabaseError
-from app_framework.documents.listing import list_documents
-from app_framework.documents.ongoing_task import OngoingTasks
-from app_framework.documents.record import DatabaseRecord
-from app_framework.documents.versions import Version
+from app_framework.documents.model.versions import Version
+from app_framework.documents.placement.record import DatabaseRecord
+from app_framework.documents.storage.database_file import StoredDocument
+from app_framework.documents.storage.document import document_text, time_text
+from app_framework.documents.storage.listing import list_documents
+from app_framework.documents.tasks.ongoing_task import OngoingTasks
+from app_framework.documents.tasks.runner import DatabaseTasks
 from app_framework.web.access import AccessCheck, access_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.database_forwarder import FORWARDED_BY

@@ -16,7 +16,7 @@ from app_framework.security.access_rules import VIEWS_DATABASE
 
 if TYPE_CHECKING:
     from app_framework.documents.databases import DocumentDatabases
-    from app_framework.documents.record import DatabaseRecord
+    from app_framework.documents.placement.record import DatabaseRecord
 
 COPIES = 3
 SETTINGS = {"conflicts": {"default": "latest"}}

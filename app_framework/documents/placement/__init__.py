@@ -1,0 +1,4 @@
+"""Records and decides which node has which replica.
+
+Start reading at `registry.py`. `supervisor.py` has the decisions as pure functions.
+"""

@@ -1,0 +1,70 @@
+"""File with the records that a node knew last, so that it can start while the consensus store cannot be reached."""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from app_framework.disk import replace_file
+from app_framework.documents.placement.record import DatabaseRecord
+
+_logger = logging.getLogger("app_framework.documents.record_file")
+
+NAME = "databases.json"
+FORMAT = 1
+
+
+@dataclass(slots=True)
+class KnownRecords:
+    """The records that a node knows."""
+
+    cluster: str = ""  # the id of the cluster to which their revisions belong
+    records: dict[str, DatabaseRecord] = field(default_factory=dict)  # the records of the cluster
+    # Databases of this node that the cluster does not have, because it has others with their names.
+    strangers: dict[str, DatabaseRecord] = field(default_factory=dict)
+    # The folders of databases that were deleted and created again while this node was away.
+    obsolete: set[str] = field(default_factory=set)
+
+    def copy(self) -> KnownRecords:
+        """Return a copy for another thread. Records themselves never change."""
+        return KnownRecords(self.cluster, dict(self.records), dict(self.strangers), set(self.obsolete))
+
+
+def read_records(folder: Path) -> KnownRecords:
+    """Return the records in the folder of a node; none if it has no such file."""
+    path = folder / NAME
+    if not path.exists():
+        return KnownRecords()
+    try:
+        stored = json.loads(path.read_bytes())
+    except ValueError:
+        _logger.warning("%s is damaged; the databases are opened when the consensus store answers", path)
+        return KnownRecords()
+    return KnownRecords(
+        stored["cluster"], _records(stored["records"]), _records(stored["strangers"]), set(stored["obsolete"])
+    )
+
+
+def write_records(folder: Path, known: KnownRecords) -> None:
+    """Replace the file. It is always complete, also after a power failure."""
+    stored = {
+        "format": FORMAT,
+        "cluster": known.cluster,
+        "records": _stored(known.records.values()),
+        "strangers": _stored(known.strangers.values()),
+        "obsolete": sorted(known.obsolete),
+    }
+    replace_file(folder / NAME, json.dumps(stored).encode())
+
+
+def _stored(records: Iterable[DatabaseRecord]) -> list[dict[str, Any]]:
+    return [{"revision": record.revision, "record": json.loads(record.to_bytes())} for record in records]
+
+
+def _records(stored: Iterable[Mapping[str, Any]]) -> dict[str, DatabaseRecord]:
+    records = [DatabaseRecord.from_bytes(json.dumps(each["record"]).encode(), each["revision"]) for each in stored]
+    return {record.name: record for record in records}

@@ -1,0 +1,193 @@
+"""Files of the replicas that this node has.
+
+The file of a replica is created, copied from another node, or made from an older copy of itself. The record of its
+database names it by its log id, so a file that replaces another one first gets its id there.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import shutil
+from collections.abc import Awaitable, Callable
+from contextlib import aclosing, suppress
+from pathlib import Path
+
+from app_framework.documents.errors import DatabaseUnavailableError
+from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
+from app_framework.documents.storage.database_file import DatabaseFile
+from app_framework.documents.subjects import subject_of
+from app_framework.messaging.errors import MessengerError, RemoteError
+from app_framework.messaging.messenger import Messenger
+
+_logger = logging.getLogger("app_framework.documents.replica_files")
+
+COPY_TIMEOUT_S = 6 * 3600.0
+COPY_IDLE_S = 60.0
+RENAMED = ".renamed"
+"""The ending of a file whose new log id the record does not have yet."""
+
+
+class ReplicaFiles:
+    """Opens, makes and deletes the files of replicas.
+
+    Args:
+        node: the name of this node.
+        folder: the folder of the databases.
+        messenger: communicates with other nodes; None on a node that is alone.
+        new_log: returns a new log id for a file of this node.
+        change: changes the record of a database, see `DocumentDatabases.change`.
+        is_durable: see `DatabaseFile`.
+    """
+
+    def __init__(
+        self,
+        node: str,
+        folder: Path,
+        messenger: Messenger | None,
+        new_log: Callable[[], str],
+        change: Callable[[str, Callable[[DatabaseRecord], DatabaseRecord]], Awaitable[DatabaseRecord]],
+        *,
+        is_durable: bool,
+    ) -> None:
+        self._node = node
+        self._folder = folder
+        self._messenger = messenger
+        self._new_log = new_log
+        self._change = change
+        self._is_durable = is_durable
+
+    async def open(self, record: DatabaseRecord, member: DatabaseReplica) -> DatabaseFile:
+        """Return the file of a replica. If it does not exist, create it, or copy it from another node.
+
+        Raises:
+            DatabaseUnavailableError: the file is lost, or no node can send a copy now.
+        """
+        path = self._folder / record.folder / f"{member.log}.db"
+        await asyncio.to_thread(_take_renamed, path)
+        if path.exists():
+            file = await self._open(path)
+            return await self._rename(record, member, file) if file.is_restored else file
+        if member.exists:
+            raise await self._report_lost(record, path)
+        if not record.is_founded and member == record.members[0]:
+            return await asyncio.to_thread(DatabaseFile.create, path, log=member.log, is_durable=self._is_durable)
+        return await self._copy(record, member, path)
+
+    async def open_former(self, path: Path) -> DatabaseFile:
+        """Return a file that its database does not have any more, to hand its changes over."""
+        file = await self._open(path)
+        if not file.is_restored:
+            return file
+        # The other replicas would ignore changes whose numbers they know.
+        renamed = await asyncio.to_thread(_renamed_copy, file, self._new_log(), is_durable=self._is_durable)
+        return await self._replace(path, renamed)
+
+    async def begin_again(self, name: str, former: str, why: str) -> bool:
+        """Give this node a new file in the record, which is a copy. Return whether that was possible.
+
+        Args:
+            name: the name of the database.
+            former: the log id of the present file.
+            why: the reason, for people.
+        """
+        log, reason = self._new_log(), f"{why}; it copies the documents again"
+        record = await self._change(name, lambda newest: newest.copy_again(self._node, former, log, reason))
+        return record.logs.get(self._node) == log
+
+    async def _open(self, path: Path) -> DatabaseFile:
+        return await asyncio.to_thread(DatabaseFile, path, is_durable=self._is_durable)
+
+    async def _replace(self, former: Path, path: Path) -> DatabaseFile:
+        """Open a renamed copy, and delete the file from which it was made."""
+        await asyncio.to_thread(_take_renamed, path)
+        await asyncio.to_thread(delete_replica, former)
+        return await self._open(path)
+
+    async def _rename(self, record: DatabaseRecord, member: DatabaseReplica, former: DatabaseFile) -> DatabaseFile:
+        """Go on with an older copy of the file of this node under a new log id, like with the copy of another one.
+
+        Its next changes would have numbers that other replicas know already, and they would ignore them.
+        """
+        log = self._new_log()
+        record = await self._change(record.name, lambda newest: newest)  # that of an earlier folder is an earlier one
+        is_alone = not any(each.exists for each in record.members if each != member)
+        path = await asyncio.to_thread(_renamed_copy, former, log, is_durable=self._is_durable, is_alone=is_alone)
+        reason = "an older copy of its file was restored; it catches up"
+        record = await self._change(record.name, lambda newest: newest.rename_file(self._node, member.log, log, reason))
+        if record.logs.get(self._node) != log:
+            raise DatabaseUnavailableError(record.name, "its record has changed meanwhile")
+        _logger.warning("the file %s was an older copy; database %r goes on as %s", former.path, record.name, path.name)
+        return await self._replace(former.path, path)
+
+    async def _report_lost(self, record: DatabaseRecord, path: Path) -> DatabaseUnavailableError:
+        """Begin a new copy instead of a lost file, if another node has the documents."""
+        if not any(each.exists and each.node != self._node for each in record.members):
+            return DatabaseUnavailableError(
+                record.name, f"its only file {path} is missing; restore it from a backup, or delete the database"
+            )
+        _logger.warning("the file %s is missing; database %r is copied from another node", path, record.name)
+        await self.begin_again(record.name, path.stem, "its file was lost")
+        return DatabaseUnavailableError(record.name, "its file was lost, and it is copied again")
+
+    async def _copy(self, record: DatabaseRecord, member: DatabaseReplica, path: Path) -> DatabaseFile:
+        """Copy the file of another replica."""
+        others = [each.node for each in record.members if each.node != self._node and each.exists]
+        if self._messenger is None or not others:
+            raise DatabaseUnavailableError(record.name, "the node that has the first copy has not made it yet")
+        path.parent.mkdir(parents=True, exist_ok=True)
+        arriving = path.with_suffix(".copy")
+        request = json.dumps({"id": record.id, "node": self._node, "log": member.log}).encode()
+        trouble: Exception | None = None
+        for other in others:
+            try:
+                stream = self._messenger.stream(
+                    subject_of(other, "copy"), request, timeout_s=COPY_TIMEOUT_S, idle_s=COPY_IDLE_S
+                )
+                with arriving.open("wb") as file:
+                    async with aclosing(stream) as chunks:
+                        async for chunk in chunks:
+                            await asyncio.to_thread(file.write, chunk)
+            except (MessengerError, RemoteError) as error:
+                trouble = error
+            else:
+                copy = await asyncio.to_thread(
+                    DatabaseFile.adopt, arriving, path, log=member.log, is_durable=self._is_durable
+                )
+                _logger.info("database %r was copied from %s", record.name, other)
+                return copy
+        raise DatabaseUnavailableError(record.name, f"no copy of it can be made now: {trouble}", tuple(others))
+
+
+def delete_replica(path: Path) -> None:
+    """Delete the file of a replica and everything that belongs to it, and its folder if it is empty then."""
+    for each in path.parent.glob(f"{path.stem}*"):
+        if each.is_dir():
+            shutil.rmtree(each)
+        else:
+            each.unlink()
+    with suppress(OSError):  # another replica of this node is there already
+        path.parent.rmdir()
+
+
+def _renamed_copy(former: DatabaseFile, log: str, *, is_durable: bool, is_alone: bool = False) -> Path:
+    """Copy an older copy of a file under a new log id, and close it. Returns the path for `_take_renamed`."""
+    path = former.path.with_name(f"{log}.db")
+    known = former.end if former.unconfirmed is None else former.unconfirmed
+    try:
+        former.copy_to(path.with_suffix(".copy"))
+    finally:
+        former.close()
+    copy, renamed = path.with_suffix(".copy"), path.with_suffix(RENAMED)
+    DatabaseFile.adopt(copy, renamed, log=log, is_durable=is_durable, known=known, is_alone=is_alone).close()
+    return path
+
+
+def _take_renamed(path: Path) -> None:
+    """Finish the renaming of a file when the record has its new log id, and delete what was left of others."""
+    for renamed in path.parent.glob(f"*{RENAMED}"):
+        if renamed.stem == path.stem:
+            renamed.replace(path)
+        else:
+            delete_replica(renamed)

@@ -1,0 +1,123 @@
+"""Answers of a node to the other replicas of its databases, and to the supervisor."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from pathlib import Path
+
+from app_framework.documents.database import DocumentDatabase
+from app_framework.documents.errors import DatabaseUnavailableError
+from app_framework.documents.placement.reports import report_bytes
+from app_framework.documents.replication.link import LinkState, pull_page
+from app_framework.documents.replication.wire import CHUNK_BYTES, page_chunks, read_pull
+from app_framework.documents.subjects import subject_of
+from app_framework.messaging.messenger import Messenger
+from app_framework.messaging.service import Call, Service
+
+SENDING = ".sending"
+"""The ending of a copy for another node. Such a file is outdated when the node starts."""
+
+
+class ReplicaService:
+    """Sends the changes, copies and reports that other nodes request.
+
+    Args:
+        node: the name of this node.
+        replicas: the replicas of this node by database, also those that are being removed.
+        messenger: communicates with the other nodes.
+        folder: the folder for files that are on their way.
+        until_open: waits for the first files of new databases, which records name before they are open.
+    """
+
+    def __init__(
+        self,
+        node: str,
+        replicas: Mapping[str, DocumentDatabase],
+        messenger: Messenger,
+        folder: Path,
+        until_open: Callable[[], Awaitable[None]],
+    ) -> None:
+        self._node = node
+        self._replicas = replicas
+        self._messenger = messenger
+        self._folder = folder
+        self._until_open = until_open
+        self._services: list[Service] = []
+
+    async def open(self) -> None:
+        """Answer requests from now on."""
+        serve, node = self._messenger.serve, self._node
+        self._services = [
+            await serve(subject_of(node, "news"), self._answer_news),
+            await serve(subject_of(node, "pull"), self._answer_pull, direct=True),
+            await serve(subject_of(node, "copy"), self._answer_copy, direct=True),
+            await serve(subject_of(node, "attachment"), self._answer_attachment, direct=True),
+            await serve(subject_of(node, "collect"), self._answer_collect),
+            await serve(subject_of(node, "report"), self._answer_report),
+        ]
+
+    async def close(self) -> None:
+        """Answer no more requests."""
+        for service in self._services:
+            await service.stop()
+            await service.unsubscribe()
+        self._services.clear()
+
+    async def _answer_report(self, call: Call) -> bytes:
+        return report_bytes({database.record.id: database.report() for database in self._replicas.values()})
+
+    async def _answer_news(self, call: Call) -> bytes:
+        """Return the changes that another replica lacks, or nothing if they are many and need a stream."""
+        id_, _, request = call.data.partition(b"\n")
+        async with self._database(id_.decode()).answer(read_pull(request)) as page:
+            chunk = next(page_chunks(page))
+            return chunk if len(chunk) < CHUNK_BYTES else b""
+
+    async def _answer_pull(self, call: Call) -> AsyncIterator[bytes]:
+        """Send the changes that another replica lacks."""
+        id_, _, request = call.data.partition(b"\n")
+        async with self._database(id_.decode()).answer(read_pull(request)) as page:
+            chunks = page_chunks(page)
+            chunk: bytes | None = next(chunks)  # most pages are one short chunk, read faster than a thread is started
+            while chunk:
+                yield chunk
+                chunk = await asyncio.to_thread(next, chunks, None) if len(chunk) >= CHUNK_BYTES else None
+
+    async def _answer_copy(self, call: Call) -> AsyncIterator[bytes]:
+        """Send the whole file to a new replica."""
+        await self._until_open()
+        request = json.loads(call.data)
+        database = self._database(request["id"])
+        if database.record.logs.get(request["node"]) != request["log"]:
+            # Traces of deleted documents must stay here from now on, until the new replica has them.
+            raise DatabaseUnavailableError(database.name, f"this node does not know yet that {request['node']} has it")
+        await database.confirm_with_others()
+        copy = self._folder / f"{request['log']}{SENDING}"
+        try:
+            await asyncio.to_thread(database.file.copy_to, copy)
+            with copy.open("rb") as file:
+                while chunk := await asyncio.to_thread(file.read, CHUNK_BYTES):
+                    yield chunk
+        finally:
+            copy.unlink(missing_ok=True)
+
+    def _answer_attachment(self, call: Call) -> AsyncIterator[bytes]:
+        """Send the content of an attachment; nothing if it is not here."""
+        id_, _, digest = call.data.decode().partition("\n")
+        return self._database(id_).stream_content(digest)
+
+    async def _answer_collect(self, call: Call) -> bytes:
+        """Take over the changes of a replica that was removed, and return everything that this one knows."""
+        request = json.loads(call.data)
+        database = self._database(request["id"])
+        while await pull_page(database, LinkState(request["node"]), self._messenger, self._folder):
+            pass
+        return str(database.pull().seen).encode()
+
+    def _database(self, id_: str) -> DocumentDatabase:
+        for database in self._replicas.values():
+            if database.record.id == id_:
+                return database
+        raise DatabaseUnavailableError(id_, "this node does not have it")

@@ -1,0 +1,96 @@
+"""Pages of changes as lines of JSON, for the messages between replicas.
+
+The first line has the positions, each further line one document or revision, and the last line their number. So a page
+that was cut off is recognised.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from app_framework.documents.model.change_vector import ChangeVector
+from app_framework.documents.model.versions import Version
+from app_framework.documents.storage.database_file import ChangedDocument, Item, Page, Pull, Revision
+from app_framework.errors import FrameworkError
+
+CHUNK_BYTES = 256 << 10
+_encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode  # `json.dumps` makes a new one each time
+
+
+class BrokenPageError(FrameworkError):
+    """Raised when a page of changes is not complete."""
+
+
+def pull_bytes(pull: Pull) -> bytes:
+    """Return a request for changes as bytes."""
+    return _line([pull.node, pull.log, dict(pull.cursors), str(pull.seen)])
+
+
+def read_pull(data: bytes) -> Pull:
+    """Return the request that another node sent."""
+    node, log, cursors, seen = json.loads(data)
+    return Pull(node, log, cursors, ChangeVector.parse(seen))
+
+
+def page_chunks(page: Page) -> Iterator[bytes]:
+    """Yield a page as bytes. A chunk ends after `CHUNK_BYTES`, but never within a line."""
+    chunk = bytearray(_line([page.log, page.end, str(page.seen)]))
+    count = 0
+    for item in page.items:
+        count += 1
+        chunk += _line(_item_list(item))
+        if len(chunk) >= CHUNK_BYTES:
+            yield bytes(chunk)
+            chunk.clear()
+    yield bytes(chunk + _line(["end", count]))
+
+
+def read_page(lines: Iterable[bytes]) -> Page:
+    """Return the page of some lines. Its items are read from the lines one by one.
+
+    Raises:
+        BrokenPageError: the end is missing. The iterator of the items raises it, too.
+    """
+    remaining = iter(lines)
+    try:
+        log, end, seen = json.loads(next(remaining))
+    except (StopIteration, ValueError):
+        raise BrokenPageError("a page of changes has no beginning") from None
+    return Page(log, end, ChangeVector.parse(seen), _items(remaining))
+
+
+def _items(lines: Iterator[bytes]) -> Iterator[Item]:
+    count = 0
+    for line in lines:
+        kind, *parts = json.loads(line.decode())  # bytes would be searched for their encoding
+        if kind == "end":
+            if parts[0] != count:
+                break
+            return
+        count += 1
+        if kind == "d":
+            yield ChangedDocument(parts[0], tuple(_version(each) for each in parts[1]))
+        else:
+            yield Revision(parts[0], _version(parts[1]), ChangeVector.parse(parts[2]), parts[3])
+    raise BrokenPageError(f"a page of changes ends after {count:,} items")
+
+
+def _item_list(item: Item) -> list[Any]:
+    if isinstance(item, Revision):
+        return ["r", item.key, _version_list(item.version), str(item.origin), item.reason]
+    return ["d", item.key, [_version_list(each) for each in item.versions]]
+
+
+def _version_list(version: Version) -> list[Any]:
+    return [str(version.vector), version.modified_ms, version.collection, version.body, version.metadata]
+
+
+def _version(parts: list[Any]) -> Version:
+    vector, modified_ms, collection, body, metadata = parts
+    return Version(ChangeVector.parse(vector), body, modified_ms, collection, metadata)
+
+
+def _line(value: object) -> bytes:
+    return _encode(value).encode() + b"\n"

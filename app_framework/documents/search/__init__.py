@@ -1,0 +1,4 @@
+"""Answers queries over documents, and maintains their indexes.
+
+Start reading at `plan.py`.
+"""

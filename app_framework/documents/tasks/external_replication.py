@@ -1,0 +1,213 @@
+"""External replication: sends the documents of a database to another database, usually of another cluster.
+
+The documents arrive with their change vectors, deletions, conflicts, revisions and attachments, as a replica of the
+same cluster gets them. So the other side finds conflicts, and resolves them by its own settings. What it knows already
+is not sent, so two databases can replicate to each other.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+from urllib.parse import quote
+
+from app_framework.documents.database import DocumentDatabase
+from app_framework.documents.model.change_vector import EMPTY, ChangeVector
+from app_framework.documents.model.query import DocumentQuery
+from app_framework.documents.replication.wire import page_chunks
+from app_framework.documents.search.results import QUERY_THREADS
+from app_framework.documents.storage.database_file import ChangedDocument, DatabaseFile, Item, Page, Pull
+from app_framework.documents.tasks.definition import ReplicationTarget
+from app_framework.documents.tasks.errors import DeliveryError
+from app_framework.documents.tasks.outgoing_http import HttpAnswer, OutgoingHttp
+from app_framework.documents.tasks.record import TaskRecord
+from app_framework.documents.tasks.subscription import ReadDocuments
+from app_framework.documents.tasks.subscription_reader import NewDocuments, Wanted
+
+DOCUMENTS_MAX = 5_000
+CHARS_MAX = 8 << 20
+"""The number and the size of the documents in one request."""
+REVISIONS_MAX = 10_000
+"""The number of revisions of one document that are sent."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReplicationBatch:
+    """Documents for another database."""
+
+    content: bytes  # the page, as replicas get it
+    documents: int
+    progress: ReadDocuments  # the progress when they are stored there
+    is_last: bool  # whether there are no further ones
+
+
+@dataclass(frozen=True, slots=True)
+class DestinationState:
+    """The state that the replica at the destination reports."""
+
+    url: str  # the node that answered
+    replica: str  # the log id of the replica
+    known: ChangeVector  # every change that it knows
+
+
+@dataclass(frozen=True, slots=True)
+class NextBatch:
+    """Documents that are being read."""
+
+    file: DatabaseFile
+    progress: ReadDocuments  # the progress after which they come
+    replica: str  # the log id of the replica that gets them
+    content: asyncio.Future[ReplicationBatch]
+
+
+@dataclass(eq=False, repr=False)
+class ReplicationSender:
+    """Sends documents to another database, one batch at a time. While one is on its way, the next one is read."""
+
+    target: ReplicationTarget  # the database
+    query: DocumentQuery  # the documents; an empty query for all
+    http: OutgoingHttp  # sends the requests
+    _position: DestinationState | None = field(default=None, init=False)
+    _next: NextBatch | None = field(default=None, init=False)
+
+    async def send(self, database: DocumentDatabase, record: TaskRecord, now: str) -> tuple[TaskRecord, bool]:
+        """Send the next documents. Returns the record after them, and whether these were all.
+
+        Raises:
+            DeliveryError: no node of the destination takes them.
+        """
+        position = self._position or await self._find()
+        self._position = None  # after a failure, another node may answer
+        await database.admit(Pull("", "", {}, position.known))  # notices that this file is an older copy of itself
+        progress, former, self._next = self._continued(record, position), self._next, None
+        if former is None or (former.file, former.progress, former.replica) != (
+            database.file,
+            progress,
+            position.replica,
+        ):
+            former = self._read(database.file, progress, position)
+        batch = await former.content
+        if not batch.is_last:
+            self._next = self._read(database.file, batch.progress, position)
+        known = batch.progress.known if self.query == DocumentQuery() else EMPTY
+        if batch.documents or not position.known.covers(known):
+            answer = await self._store(database, position, batch.content)
+            position = DestinationState(position.url, position.replica, ChangeVector.parse(str(answer["known"])))
+        # While there is more, its answer is the newest position. Later, others may have sent the same documents.
+        self._position = None if batch.is_last else position
+        return record.sent(batch.progress, batch.documents, now, replica=position.replica), batch.is_last
+
+    def _read(self, file: DatabaseFile, progress: ReadDocuments, position: DestinationState) -> NextBatch:
+        """Begin to read documents. What the destination gets meanwhile is at most sent twice."""
+        content = asyncio.get_running_loop().run_in_executor(
+            QUERY_THREADS, read_for_replica, file, self.query, progress, position.known
+        )
+        content.add_done_callback(lambda read: read.cancelled() or read.exception())  # it may not be needed any more
+        return NextBatch(file, progress, position.replica, content)
+
+    def _continued(self, record: TaskRecord, position: DestinationState) -> ReadDocuments:
+        """Return the progress from which to continue.
+
+        A replica may lack documents that another one of its database had accepted, before it was lost.
+        """
+        if self.query != DocumentQuery():
+            return record.progress
+        known = record.progress.known
+        if position.known.covers(known) and position.replica == record.replica:
+            return record.progress
+        return ReadDocuments.begin(known.common(position.known))
+
+    async def _find(self) -> DestinationState:
+        """Return the position of the first node that answers."""
+        reasons = []
+        for url in self.target.urls:
+            try:
+                answer = await self._request("GET", url, "")
+                found = _accepted(url, answer)
+                return DestinationState(url, str(found["replica"]), ChangeVector.parse(str(found["known"])))
+            except (DeliveryError, KeyError) as error:
+                reasons.append(str(error) if isinstance(error, DeliveryError) else f"{url} is not a node")
+        raise DeliveryError("; ".join(reasons))
+
+    async def _store(self, database: DocumentDatabase, position: DestinationState, content: bytes) -> Mapping[str, Any]:
+        """Write a page of changes into the other database, after the attachments that it does not have yet."""
+        path = f"?replica={quote(position.replica, safe='')}"
+        answer = _accepted(position.url, await self._request("POST", position.url, path, content))
+        sent: set[str] = set()
+        while missing := set(map(str, answer.get("missing", ()))) - sent:  # one answer names only some of them
+            for digest in missing:
+                place = f"/attachments/{quote(digest, safe='')}"
+                late = DeliveryError("the content of an attachment has not arrived on this node yet")
+                parts = database.stream_content(digest, if_missing=late)
+                _accepted(position.url, await self._request("PUT", position.url, place + path, parts))
+            sent |= missing
+            answer = _accepted(position.url, await self._request("POST", position.url, path, content))
+        if "known" not in answer:
+            raise DeliveryError(f"{position.url} lacks attachments, although they were sent")
+        return answer
+
+    async def _request(
+        self, method: str, url: str, path: str, content: bytes | AsyncIterator[bytes] = b""
+    ) -> HttpAnswer:
+        target = self.target
+        return await self.http.send(
+            method,
+            f"{url}/databases/{target.database}/replication{path}",
+            content=content,
+            headers={"Authorization": f"Bearer {target.token}"} if target.token else {},
+            auth=(target.user, target.password) if target.user else None,
+        )
+
+
+def _accepted(url: str, answer: HttpAnswer) -> Mapping[str, Any]:
+    """Return the content of an answer.
+
+    Raises:
+        DeliveryError: the other side refuses.
+    """
+    if not answer.is_success:
+        raise DeliveryError(f"{url} refuses: {answer}")
+    return answer.json()
+
+
+def read_for_replica(
+    file: DatabaseFile, query: DocumentQuery, progress: ReadDocuments, known_there: ChangeVector
+) -> ReplicationBatch:
+    """Return the next documents for another database. This reads the file, so call it in a thread.
+
+    Args:
+        file: the file of a replica.
+        query: the documents.
+        progress: the documents that were sent.
+        known_there: every change that the other database knows.
+    """
+    # Revisions and open conflicts may have content that does not fulfil the conditions.
+    is_selective = bool(query.where or query.any)
+    items: list[Item] = []
+    count, chars, last = 0, 0, None
+    with file.snapshot() as connection:
+        wanted: Wanted = "deletions" if is_selective else "conflicts"
+        reader = NewDocuments(connection, file.log, query, wanted=wanted, known=known_there)
+        has_revisions = not is_selective and connection.execute("SELECT 1 FROM revisions").fetchone() is not None
+        rows = (row for _, row in reader.rows(progress) if row is not None)
+        for id_, versions in file.versions_in(connection, rows):
+            count += 1
+            items.append(ChangedDocument(id_, versions))
+            chars += sum(len(each.body or "") for each in versions)
+            for revision in (
+                file.revisions(id_, limit=REVISIONS_MAX, chars_max=CHARS_MAX, connection=connection)
+                if has_revisions
+                else ()
+            ):
+                if not progress.covers(id_, revision.origin) and not known_there.covers(revision.origin):
+                    items.append(revision)
+                    chars += len(revision.version.body or "")
+            if count >= DOCUMENTS_MAX or chars >= CHARS_MAX:
+                last = id_
+                break
+        after = progress.after(last, reader.known)
+    seen = after.known if query == DocumentQuery() else EMPTY
+    content = b"".join(page_chunks(Page(file.log, 0, seen, items)))
+    return ReplicationBatch(content, count, after, is_last=last is None)

@@ -1,0 +1,226 @@
+"""Reads the next documents of a subscription from the file of a replica, in the order of their ids."""
+
+# ruff: noqa: S608 - all values are bound
+
+from __future__ import annotations
+
+import sqlite3
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Literal
+
+from app_framework.documents.model.change_vector import EMPTY, ChangeVector
+from app_framework.documents.model.query import DocumentQuery
+from app_framework.documents.search.sql import Parameters, add_functions, fulfils, in_collection
+from app_framework.documents.storage.database_file import CONFLICTED, PARTITION, SINGLE, DatabaseFile
+from app_framework.documents.storage.document import metadata_text, with_metadata
+from app_framework.documents.storage.number_gaps import NumberGaps
+from app_framework.documents.tasks.subscription import IdRange, ReadDocuments
+
+Wanted = Literal["documents", "deletions", "conflicts"]
+"""The documents that a reader gets: those that people see, also deleted ones, or also those in an open conflict."""
+
+CHANGES_MAX = 10_000
+"""The number of changes up to which the change log finds documents. Beyond it, all documents are visited."""
+STEPS_AT_ONCE = 10_000
+"""The number of SQLite's steps after which the time limit of a count is checked."""
+VISITED_AT_ONCE = 5_000
+"""The number of documents after which the time limit is checked."""
+
+_DOCUMENT = "SELECT key, collection, vector, modified, metadata, body FROM documents WHERE id=?"
+_VISITED = """SELECT max(key) FROM (
+SELECT key FROM documents WHERE partition=:partition AND key>:first AND key<=:last ORDER BY key LIMIT :count)"""
+DELETED = '{"@deleted":true}'
+"""The metadata of a deleted document in a batch."""
+_AFTER_ALL_IDS = "\U0010ffff" * 129
+"""A text after every id: ids have at most 512 bytes."""
+
+
+@dataclass(frozen=True, slots=True)
+class SubscriptionBatch:
+    """Some documents of a subscription."""
+
+    documents: tuple[str, ...]  # the documents with their `@metadata`, as JSON texts
+    progress: ReadDocuments  # the progress when they are processed
+    is_last: bool  # whether the replica has no further ones
+
+
+def read_batch(
+    file: DatabaseFile,
+    query: DocumentQuery,
+    progress: ReadDocuments,
+    *,
+    size: int,
+    chars_max: int,
+    time_s: float,
+    wanted: Wanted = "documents",
+) -> SubscriptionBatch:
+    """Return the next documents. This reads the file, so call it in a thread.
+
+    Args:
+        file: the file of a replica.
+        query: the documents that belong to the subscription.
+        progress: the documents that were processed.
+        size: the largest number of documents.
+        chars_max: the size of all documents after which the batch ends early.
+        time_s: the time after which the search ends, also without a document.
+        wanted: whether deletions belong to it, too. A deleted document is an object with only `@metadata`, in which
+            `@deleted` is true.
+    """
+    until_s = time.monotonic() + time_s
+    with file.snapshot() as connection:
+        reader = NewDocuments(connection, file.log, query, wanted=wanted)
+        documents: list[str] = []
+        for id_, text in reader.documents(progress):
+            if text:
+                documents.append(text)
+                chars_max -= len(text)
+            if len(documents) >= size or chars_max <= 0 or time.monotonic() > until_s:
+                return SubscriptionBatch(tuple(documents), progress.after(id_, reader.known), is_last=False)
+        return SubscriptionBatch(tuple(documents), progress.after(None, reader.known), is_last=True)
+
+
+def count_new(
+    file: DatabaseFile, query: DocumentQuery, progress: ReadDocuments, *, time_s: float, wanted: Wanted = "documents"
+) -> int | None:
+    """Return the number of documents that are not processed; None if counting takes longer than `time_s`.
+
+    Among many changes, it also counts those that came from other nodes and are processed. This reads the file, so call
+    it in a thread. See `read_batch`.
+    """
+    until_s = time.monotonic() + time_s
+    with file.snapshot() as connection:
+        connection.set_progress_handler(lambda: time.monotonic() > until_s, STEPS_AT_ONCE)
+        try:
+            return NewDocuments(connection, file.log, query, wanted=wanted).count(progress)
+        except sqlite3.OperationalError:  # the time is over
+            return None
+        finally:
+            connection.set_progress_handler(None, 0)
+
+
+class NewDocuments:
+    """Finds the documents of a query that are not processed, in one snapshot of a file.
+
+    Args:
+        connection: the snapshot.
+        log: the log id of the file.
+        query: the documents.
+        wanted: what belongs to them beside the documents that readers see.
+        known: further changes that are processed, whatever the progress is.
+
+    Attributes:
+        known: every change that the file knew at this moment.
+    """
+
+    def __init__(
+        self,
+        connection: sqlite3.Connection,
+        log: str,
+        query: DocumentQuery,
+        *,
+        wanted: Wanted = "documents",
+        known: ChangeVector = EMPTY,
+    ) -> None:
+        add_functions(connection)
+        meta = dict(connection.execute("SELECT name, value FROM meta"))
+        self.known = ChangeVector.parse(meta["seen"]).advance(log, int(meta["end"]))
+        base, _, base_known = meta["base"].partition(" ")
+        self._base, self._base_known = int(base), ChangeVector.parse(base_known)
+        self._gaps = NumberGaps.parse(meta.get("gaps", ""))
+        self._connection = connection
+        self._log = log
+        parameters = Parameters()
+        self._processed = known
+        self._is_for_replicas = wanted == "conflicts"
+        without_body = {"documents": "0", "deletions": f"d.state != {CONFLICTED}", "conflicts": "1"}[wanted]
+        is_wanted = f"d.body IS NOT NULL AND {fulfils(query, parameters)}"
+        self._condition = f"{in_collection(query, parameters)} AND ({is_wanted} OR d.body IS NULL AND {without_body})"
+        self._values = parameters.values
+
+    def documents(self, progress: ReadDocuments) -> Iterator[tuple[str, str]]:
+        """Yield the id and the text of each new document, and ids without a text up to which there is none."""
+        for id_, row in self.rows(progress):
+            if row is None:
+                yield id_, ""
+                continue
+            key, collection, text, modified, own, body = self._connection.execute(_DOCUMENT, (row,)).fetchone()
+            if body is None:
+                own = DELETED
+            yield id_, with_metadata(body or "{}", metadata_text(key, collection, text, modified, own))
+
+    def count(self, progress: ReadDocuments) -> int:
+        """Return the number of new documents, see `count_new`."""
+        count, first = 0, ""
+        for span in progress.spans:
+            last, after = _AFTER_ALL_IDS if span.last is None else span.last, self._after(span)
+            if self._is_in_log(after):
+                count += sum(1 for _ in self._new_rows(span, first, last, after))
+            else:
+                values = {**self._values, "partition": PARTITION, "first": first, "last": last, "after": after}
+                count += self._connection.execute(
+                    "SELECT count(*) FROM documents d WHERE d.partition=:partition AND d.sequence>:after "
+                    f"AND d.key>:first AND d.key<=:last AND {self._condition}",
+                    values,
+                ).fetchone()[0]
+            first = last
+        return count
+
+    def _is_in_log(self, after: int) -> bool:
+        """Return whether the change log finds the documents after a position faster than a visit of all documents."""
+        return self._gaps.count(after, self.known[self._log]) <= CHANGES_MAX
+
+    def _after(self, span: IdRange) -> int:
+        """Return the place in the log up to which everything in a range is processed."""
+        after = span.known[self._log]
+        if after < self._base and span.known.covers(self._base_known):
+            return self._base  # the file began as a copy, and everything in it is processed
+        return after
+
+    def _new_rows(self, span: IdRange, first: str, last: str, after: int) -> Iterator[tuple[str, int]]:
+        """Yield the id and the row of each new document in a range of ids."""
+        for row, id_, vector, state, is_news in self._rows(first, last, after):
+            # A strategy may show a document of a conflict without a new version.
+            is_new = state != SINGLE or (is_news and self._is_for_replicas)
+            version = ChangeVector.parse(vector)
+            if is_new or not (span.known.covers(version) or self._processed.covers(version)):
+                yield id_, row
+
+    def rows(self, progress: ReadDocuments) -> Iterator[tuple[str, int | None]]:
+        """Yield the id and the row of each new document, and ids without a row up to which there is none."""
+        first = ""
+        for span in progress.spans:
+            last, after = _AFTER_ALL_IDS if span.last is None else span.last, self._after(span)
+            for start, end in self._ranges(first, last, after):
+                yield from self._new_rows(span, start, end, after)
+                if end != _AFTER_ALL_IDS:
+                    yield end, None
+            first = last
+
+    def _ranges(self, first: str, last: str, after: int) -> Iterator[tuple[str, str]]:
+        """Yield ranges of ids that are visited at once."""
+        if self._is_in_log(after):
+            yield first, last
+            return
+        values = {"partition": PARTITION, "last": last, "count": VISITED_AT_ONCE}
+        while (end := self._connection.execute(_VISITED, {**values, "first": first}).fetchone()[0]) is not None:
+            yield first, end
+            first = end
+        yield first, last
+
+    def _rows(self, first: str, last: str, after: int) -> Iterator[tuple[int, str, str, int, int]]:
+        """Yield row, id, vector, state and `is_news` of the documents in a range that have changed after a position."""
+        values = {**self._values, "partition": PARTITION, "first": first, "last": last, "after": after}
+        if self._is_in_log(after):
+            tables = (
+                "log l CROSS JOIN documents d ON d.partition=l.partition AND d.key=l.key AND d.sequence=l.sequence "
+                "WHERE l.partition=:partition AND l.sequence>:after"
+            )
+        else:
+            tables = "documents d WHERE d.partition=:partition AND d.sequence>:after"
+        yield from self._connection.execute(
+            f"SELECT d.id, d.key, d.vector, d.state, d.is_news FROM {tables} AND d.key>:first AND d.key<=:last "
+            f"AND {self._condition} ORDER BY d.key",
+            values,
+        )

@@ -1,0 +1,147 @@
+"""Webhooks: send the documents of a query to an address by POST, in batches of JSON.
+
+An address that does not answer, or that refuses every request, keeps the task waiting. A single document that the
+receiver refuses is set aside, so that the others arrive.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from app_framework.documents.database import DocumentDatabase
+from app_framework.documents.errors import DocumentConflictError
+from app_framework.documents.model.query import DocumentQuery
+from app_framework.documents.search.results import in_query_thread
+from app_framework.documents.storage.document import document_text, metadata_text, with_metadata
+from app_framework.documents.tasks.dead_letters import RefusedDocument
+from app_framework.documents.tasks.definition import WebhookTarget
+from app_framework.documents.tasks.errors import DeliveryError
+from app_framework.documents.tasks.outgoing_http import HttpAnswer, OutgoingHttp
+from app_framework.documents.tasks.record import TaskRecord
+from app_framework.documents.tasks.subscription_reader import DELETED, read_batch
+from app_framework.json_text import parse, quoted
+
+CHARS_MAX = 4 << 20
+"""The size of its documents after which a request ends. It always has one document."""
+READING_S = 2.0
+_BUSY = frozenset({408, 425, 429, 502, 503, 504})
+"""Answers of a receiver that is away or overloaded. They say nothing about the documents."""
+_OF_THE_ADDRESS = frozenset({401, 402, 403, 404, 405, 407, 410, 421, 426, 451, 511})
+"""Answers that every request to the address gets."""
+REASON_CHARS_MAX = 200
+
+
+@dataclass(frozen=True, slots=True)
+class WebhookStep:
+    """The result of one request."""
+
+    record: TaskRecord  # the record after it
+    is_last: bool  # whether there are no further documents
+    refused: tuple[str, RefusedDocument] | None = None  # the document that is set aside, and why
+
+
+@dataclass(eq=False, repr=False)
+class WebhookSender:
+    """Sends documents to an address."""
+
+    target: WebhookTarget  # the address
+    query: DocumentQuery  # the documents
+    http: OutgoingHttp  # sends the requests
+    _failures: int = field(default=0, init=False)
+    _singles: int = field(default=0, init=False)  # the number of documents that are sent alone, to find a refused one
+
+    async def send(self, database: DocumentDatabase, record: TaskRecord, now: str) -> WebhookStep:
+        """Send the next documents.
+
+        Raises:
+            DeliveryError: the receiver takes no documents now.
+        """
+        size = 1 if self._singles else self.target.size
+        batch = await in_query_thread(
+            read_batch,
+            database.file,
+            self.query,
+            record.progress,
+            size=size,
+            chars_max=CHARS_MAX,
+            time_s=READING_S,
+            wanted="deletions",
+        )
+        count = len(batch.documents)
+        if not count:
+            return WebhookStep(record.sent(batch.progress, 0, now), batch.is_last)
+        answer = await self._post(database.name, record.name, batch.documents)
+        if not answer.is_success:
+            self._check(answer)
+            if count > 1:
+                self._singles = count
+                return WebhookStep(record, is_last=False)
+        else:
+            self._failures = 0
+        self._singles = max(0, self._singles - count)
+        if answer.is_success:
+            return WebhookStep(record.sent(batch.progress, count, now), batch.is_last)
+        id_ = str(parse(batch.documents[0])["@metadata"]["@id"])
+        return WebhookStep(record.sent(batch.progress, 0, now), batch.is_last, (id_, _refusal(answer, now)))
+
+    async def send_again(
+        self, database: DocumentDatabase, record: TaskRecord, id_: str, now: str
+    ) -> RefusedDocument | None:
+        """Send the present version of a document that was set aside. Returns why it is refused; None if it is not.
+
+        Raises:
+            DeliveryError: the receiver takes no documents now.
+        """
+        try:
+            text = _text_of(database, id_)
+        except DocumentConflictError as error:
+            return RefusedDocument(str(error)[:REASON_CHARS_MAX], now)
+        answer = await self._post(database.name, record.name, [text])
+        if answer.is_success:
+            return None
+        if answer.status in _BUSY | _OF_THE_ADDRESS:
+            raise DeliveryError(f"{self.target.shown_url}: {answer}")
+        return _refusal(answer, now)
+
+    def _check(self, answer: HttpAnswer) -> None:
+        """Decide whether the documents are to blame for an answer.
+
+        Raises:
+            DeliveryError: they are not, or the receiver gets another attempt.
+        """
+        is_of_the_address = answer.status in _BUSY | _OF_THE_ADDRESS or answer.status < 400
+        if not is_of_the_address and answer.status >= 500:
+            self._failures += 1
+            is_of_the_address = self._failures < self.target.attempts
+        if is_of_the_address:
+            raise DeliveryError(f"{self.target.shown_url}: {answer}")
+
+    async def _post(self, database: str, task: str, documents: Sequence[str]) -> HttpAnswer:
+        """Send documents. The same documents have the same key, from which a receiver sees that they come again."""
+        content = (
+            f'{{"database":{quoted(database)},"task":{quoted(task)},"documents":[{",".join(documents)}]}}'.encode()
+        )
+        headers = {
+            **self.target.headers,
+            "Content-Type": "application/json",
+            "Idempotency-Key": hashlib.sha256(content).hexdigest()[:32],
+        }
+        return await self.http.send("POST", self.target.urls[0], content=content, headers=headers)
+
+
+def _refusal(answer: HttpAnswer, now: str) -> RefusedDocument:
+    return RefusedDocument(str(answer)[:REASON_CHARS_MAX], now)
+
+
+def _text_of(database: DocumentDatabase, id_: str) -> str:
+    """Return a document as JSON text; only its `@metadata` if it was deleted.
+
+    Raises:
+        DocumentConflictError: it has an open conflict.
+    """
+    if database.read(id_) is None:
+        vector = str(database.file.vector_of(id_))
+        return with_metadata("{}", metadata_text(id_, "", vector, 0, DELETED))
+    return document_text(id_, database.load(id_))

@@ -1,0 +1,442 @@
+"""Cluster transactions: they write documents of one database only if compare-exchange values are as expected.
+
+A transaction counts when the consensus store has it whole. Every node of the database then writes its documents, with
+the change vectors that were decided with it, so that it does not matter how many nodes write them.
+
+async def reserve(transactions: ClusterTransactions) -> None:
+    name = CompareExchange("names/ada", index=0, value="users/1")
+    await transactions.execute("Spade", [name], [change_of("users/1", '{"Name": "ada"}')])
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import secrets
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from app_framework.clock import Clock, SystemClock
+from app_framework.cluster.errors import ConflictError, NoQuorumError, UnknownOutcomeError
+from app_framework.cluster.records import follow_records, write_record
+from app_framework.cluster.store import VALUE_BYTES_MAX
+from app_framework.documents.database import DocumentDatabase
+from app_framework.documents.databases import DocumentDatabases
+from app_framework.documents.errors import (
+    ConcurrencyError,
+    DatabaseUnavailableError,
+    DocumentExistsError,
+    InvalidDocumentError,
+)
+from app_framework.documents.model.change_vector import EMPTY, ChangeVector
+from app_framework.documents.model.versions import Version
+from app_framework.documents.storage.attachments import attachments_of, with_attachments
+from app_framework.documents.storage.database_file import Change, ChangedDocument, Item, Page, Revision, new_log_id
+from app_framework.documents.transactions.compare_exchange import (
+    SHELVES,
+    SPARE_BYTES,
+    BucketsFullError,
+    CompareExchange,
+    CountedTransaction,
+    TransactionLog,
+    TransactionTooLargeError,
+    ValueBucket,
+    WrittenDocument,
+    bucket_of,
+    check_exchange_key,
+    check_exchanges,
+    check_sizes,
+    place_of,
+    placed,
+)
+from app_framework.errors import ServiceUnavailableError
+
+_logger = logging.getLogger("app_framework.documents.cluster_transactions")
+
+TRANSACTIONS = "documents.transactions"
+VALUES = "documents.values"
+TAG = "TX"
+"""The tag of transactions in change vectors."""
+ATTEMPTS_MAX = 100
+PAUSE_S = 0.02
+RETRY_S = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class ExchangeValue:
+    """A compare-exchange value.
+
+    Args:
+        key: its key.
+        index: the number of the transaction that wrote it. The next write has to name it.
+        value: any JSON value.
+    """
+
+    key: str
+    index: int
+    value: object
+
+
+@dataclass(frozen=True, slots=True)
+class CommitAnswer:
+    """The result of a transaction.
+
+    Args:
+        index: its number, which is the index of the values that it has written.
+        vectors: the change vectors of its documents.
+    """
+
+    index: int
+    vectors: tuple[ChangeVector, ...]
+
+
+class ClusterTransactions:
+    """Executes cluster transactions, and writes the documents of those that other nodes execute.
+
+    Args:
+        databases: the databases of this node.
+        clock: the time of changes.
+        lacking: returns the nodes of earlier versions, which look for a value only in the bucket of its key.
+    """
+
+    def __init__(
+        self,
+        databases: DocumentDatabases,
+        clock: Clock | None = None,
+        lacking: Callable[[], Collection[str]] = tuple,
+    ) -> None:
+        self._databases = databases
+        self._lacking = lacking
+        self._clock = clock or SystemClock()
+        self._locks: dict[str, asyncio.Lock] = {}
+        self._pending: dict[str, TransactionLog] = {}
+
+    async def value(self, database: str, key: str) -> ExchangeValue | None:
+        """Return a compare-exchange value as it is now for the whole cluster; None if there is none.
+
+        Raises:
+            NoQuorumError: the cluster cannot decide now.
+        """
+        log, stored = await self._read(self._databases.record(database).id, {bucket_of(check_exchange_key(key))})
+        buckets = {number: bucket.after(log.last, number) for number, bucket in stored.items()}
+        index, value = buckets[place_of(key, buckets)].values.get(key, (0, None))
+        return ExchangeValue(key, index, value) if index else None
+
+    async def execute(
+        self,
+        database: str,
+        exchanges: Sequence[CompareExchange],
+        changes: Sequence[Change] = (),
+        *,
+        operation: str = "",
+    ) -> CommitAnswer:
+        """Write documents and values if all values are as expected. Else nothing is written.
+
+        Args:
+            database: the name of a database that this node has.
+            exchanges: the compare-exchange values that are compared, and written.
+            changes: the changes of documents. `Change.expected` is compared for the whole cluster.
+            operation: an id of the caller. An operation that is sent twice with it is applied once.
+
+        Raises:
+            CompareExchangeError: a value is not what the caller expects.
+            ConcurrencyError: a document has another version than expected.
+            TransactionTooLargeError: the transaction does not fit into the consensus store.
+            NoQuorumError: the cluster cannot decide now. Nothing was written.
+            UnknownOutcomeError: the cluster stopped deciding meanwhile. The transaction may count.
+        """
+        _check_distinct([check_exchange_key(exchange.key) for exchange in exchanges])
+        _check_distinct([change.key for change in changes])
+        found = self._databases[database]
+        operation = operation or secrets.token_hex(8)
+        unclear: UnknownOutcomeError | None = None
+        async with self._locks.setdefault(found.record.id, asyncio.Lock()):
+            for _ in range(ATTEMPTS_MAX):
+                try:
+                    committed = await self._attempt(found, exchanges, changes, operation)
+                except UnknownOutcomeError as error:
+                    unclear, committed = error, None  # the next attempt finds the operation in the log
+                except NoQuorumError:
+                    if unclear is None:
+                        raise
+                    raise unclear from None
+                if committed is not None:
+                    return committed
+                await asyncio.sleep(PAUSE_S * secrets.choice(range(1, 10)))
+        raise DatabaseUnavailableError(database, "other nodes write cluster transactions all the time; try again")
+
+    async def _attempt(
+        self,
+        database: DocumentDatabase,
+        exchanges: Sequence[CompareExchange],
+        changes: Sequence[Change],
+        operation: str,
+        more: frozenset[int] = frozenset(),
+    ) -> CommitAnswer | None:
+        """Try once. Returns None if another node was quicker. Values may also get a place in the buckets `more`."""
+        id_, store = database.record.id, self._databases.store
+        numbers = {bucket_of(exchange.key) for exchange in exchanges} | more
+        log, stored = await self._read(id_, numbers | (await self._unsettled(id_)))
+        buckets = {number: bucket.after(log.last, number) for number, bucket in stored.items()}
+        await self._apply(database, log)
+        if (done := log.operations.get(operation)) is not None:
+            documents = next((each.documents for each in log.transactions if each.number == done), ())
+            return CommitAnswer(done, tuple(ChangeVector.parse(each.vector) for each in documents))
+        check_exchanges(exchanges, buckets)
+        if changes and await self._replace_lost(database, log):
+            return None
+        transaction = self._transaction(database, log, exchanges, changes)
+        try:
+            transaction = placed(transaction, buckets)
+        except BucketsFullError as error:
+            room = await self._find_space(id_, buckets, error.size)
+            return await self._attempt(database, exchanges, changes, operation, more | {room})
+        new = log.after(transaction, operation, self._unconfirmed(database, log))
+        check_sizes(new, transaction)
+        if log.last is not None and not log.last.touched <= buckets.keys():
+            return None
+        if not await self._settle(id_, {n: bucket for n, bucket in buckets.items() if bucket is not stored[n]}):
+            return None
+        key = f"{TRANSACTIONS}.{id_}"
+        try:
+            await write_record(store, key, new.as_bytes(), log.revision, op_id=f"{operation}-{transaction.number}")
+        except ConflictError:
+            return None
+        with suppress(ServiceUnavailableError):  # the transaction counts, and `run` tries again to write its documents
+            await self._apply(database, new)
+        return CommitAnswer(
+            transaction.number, tuple(ChangeVector.parse(each.vector) for each in transaction.documents)
+        )
+
+    # -- deciding ------------------------------------------------------------------------------------------------------
+
+    async def _find_space(self, id_: str, buckets: Mapping[int, ValueBucket], size: int) -> int:
+        """Return another bucket that has space for a value.
+
+        Raises:
+            TransactionTooLargeError: there is none.
+        """
+        lacking = self._lacking()
+        for number in range(SHELVES) if not lacking else ():
+            if number not in buckets:
+                entry = await self._databases.store.get(_bucket_key(id_, number))
+                if entry is None or len(entry.value) + size + SPARE_BYTES <= VALUE_BYTES_MAX:
+                    return number
+        advice = f", or upgrade {', '.join(lacking)}" if lacking else ""
+        raise TransactionTooLargeError(
+            f"there is no space for a compare-exchange value of {size:,} bytes, because those of a database share "
+            f"{SHELVES * VALUE_BYTES_MAX >> 20} MB; delete some{advice}"
+        )
+
+    async def _read(self, id_: str, numbers: set[int]) -> tuple[TransactionLog, dict[int, ValueBucket]]:
+        """Return the last transactions and some buckets, as of one moment, with those that have more of their keys."""
+        log, buckets = await self._read_buckets(id_, numbers)
+        while missing := {n for number in numbers for n in buckets[number].after(log.last, number).also} - {*buckets}:
+            log, buckets = await self._read_buckets(id_, {*buckets, *missing})
+        return log, buckets
+
+    async def _read_buckets(self, id_: str, numbers: set[int]) -> tuple[TransactionLog, dict[int, ValueBucket]]:
+        ordered = sorted(numbers)
+        keys = [f"{TRANSACTIONS}.{id_}", *(_bucket_key(id_, number) for number in ordered)]
+        entry, *stored = await self._databases.store.read(keys)
+        log = TransactionLog.from_bytes(entry.value, entry.revision) if entry else TransactionLog()
+        buckets = {
+            number: ValueBucket.from_bytes(each.value, each.revision) if each else ValueBucket()
+            for number, each in zip(ordered, stored, strict=True)
+        }
+        return log, buckets
+
+    async def _unsettled(self, id_: str) -> set[int]:
+        """Return the buckets that the last transaction changes."""
+        entry = await self._databases.store.get(f"{TRANSACTIONS}.{id_}")
+        last = TransactionLog.from_bytes(entry.value, entry.revision).last if entry else None
+        return last.touched if last else set()
+
+    async def _settle(self, id_: str, changed: Mapping[int, ValueBucket]) -> bool:
+        """Store the values of the last transaction in their buckets, before the next one takes its place.
+
+        Returns:
+            False if another node has done that.
+        """
+        store = self._databases.store
+        for number, bucket in changed.items():
+            key = _bucket_key(id_, number)
+            try:
+                await write_record(store, key, bucket.as_bytes(), bucket.revision)
+            except (ConflictError, UnknownOutcomeError):
+                return False
+        return True
+
+    def _transaction(
+        self,
+        database: DocumentDatabase,
+        log: TransactionLog,
+        exchanges: Sequence[CompareExchange],
+        changes: Sequence[Change],
+    ) -> CountedTransaction:
+        """Return the transaction, after the documents were compared with those of this node, which are the newest."""
+        written = [exchange for exchange in exchanges if exchange.is_written]
+        number = log.number + 1
+        transaction = CountedTransaction(
+            number,
+            "",
+            0,
+            int(self._clock.now().timestamp() * 1000),
+            {each.key: each.value for each in written if not each.is_deleted},
+            tuple(each.key for each in written if each.is_deleted),
+        )
+        if not changes:
+            return transaction
+        chain, former = log.chain
+        if not chain or database.file.known[chain] > former:  # the consensus store was recovered from an older copy
+            chain, former = new_log_id(TAG), 0
+        documents = tuple(_written(database, change, chain, number) for change in changes)
+        return replace(transaction, log=chain, former=former, documents=documents)
+
+    def _unconfirmed(self, database: DocumentDatabase, log: TransactionLog) -> list[CountedTransaction]:
+        """Return the transactions whose documents this node or a member may lack. They stay in the consensus store."""
+        members = {each.node: each.log for each in database.record.members if each.state == "member"}
+        others = [database.seen_by.get(each, EMPTY) for each in members.items() if each[0] != database.node]
+        seen = [database.file.known, *others]
+        return [
+            each for each in log.transactions if each.documents and any(one[each.log] < each.number for one in seen)
+        ]
+
+    async def _replace_lost(self, database: DocumentDatabase, log: TransactionLog) -> bool:
+        """Continue with a new log if transactions are lost with the disks that had them.
+
+        Otherwise, the documents of the later ones, which the consensus store still has, would wait for them for ever.
+
+        Returns:
+            Whether the consensus store has a new log.
+
+        Raises:
+            DatabaseUnavailableError: another replica has the transactions that this one lacks, or may have them.
+        """
+        known, changed = database.file.known, log
+        for former, number in log.required.items():
+            if known[former] < number:
+                if any(seen[former] > known[former] for seen in await self._databases.known_elsewhere(database)):
+                    raise DatabaseUnavailableError(
+                        database.name, "its copy here lacks the last transactions; try again"
+                    )
+                changed = changed.renamed(former, new_log_id(TAG), after=known[former])
+        if changed is log:
+            return False
+        with suppress(ConflictError):  # another node has done it, or executed a transaction
+            await write_record(
+                self._databases.store, f"{TRANSACTIONS}.{database.record.id}", changed.as_bytes(), log.revision
+            )
+            _logger.warning("the last cluster transactions of database %r are lost; later ones go on", database.name)
+        return True
+
+    # -- documents -----------------------------------------------------------------------------------------------------
+
+    async def _apply(self, database: DocumentDatabase, log: TransactionLog) -> bool:
+        """Write the documents of the last transactions that this node lacks.
+
+        Returns:
+            False if it lacks earlier ones, which it gets from the other replicas.
+        """
+        for each in log.transactions:
+            known = database.file.known[each.log] if each.documents else each.number
+            if known >= each.number:
+                continue
+            if known < each.former:
+                return False
+            await database.apply(_page(each, database))
+        return True
+
+    async def run(self) -> None:
+        """Write the documents of transactions that this node has not executed, or not finished, until cancelled."""
+        while not self._databases.records:  # without a database, a lone node has no store
+            await self._databases.registry.until(lambda: bool(self._databases.records))
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._follow())
+            group.create_task(self._finish())
+
+    async def _follow(self) -> None:
+        async for change in follow_records(self._databases.store, TRANSACTIONS):
+            if change.value is not None:
+                id_ = change.key.removeprefix(f"{TRANSACTIONS}.")
+                self._pending[id_] = TransactionLog.from_bytes(change.value, change.revision)
+                await self._finish_pending()
+
+    async def _finish(self) -> None:
+        """Try again what was not possible at once, for example because the database was not open yet."""
+        while True:
+            await asyncio.sleep(RETRY_S)
+            await self._finish_pending()
+            for database in tuple(self._databases.values()):
+                if (log := self._pending.get(database.record.id)) is not None:
+                    with suppress(ServiceUnavailableError):  # the other replicas send what is missing
+                        await self._replace_lost(database, log)
+
+    async def _finish_pending(self) -> None:
+        here = {database.record.id: database for database in self._databases.values()}
+        members = {record.id for record in self._databases.records.values() if record.member(self._databases.node)}
+        for id_, log in tuple(self._pending.items()):
+            try:
+                is_done = id_ not in members or (id_ in here and await self._apply(here[id_], log))
+            except ServiceUnavailableError as error:
+                _logger.debug("the documents of a cluster transaction are written soon: %s", error)
+                continue
+            if is_done and self._pending.get(id_) is log:
+                del self._pending[id_]
+
+
+def _check_distinct(keys: Sequence[str]) -> None:
+    """Refuse a transaction that writes something twice.
+
+    Raises:
+        InvalidDocumentError: a key is there twice.
+    """
+    for key, count in Counter(keys).items():
+        if count > 1:
+            raise InvalidDocumentError(f"{key!r} is {count} times in the transaction; write it once")
+
+
+def _bucket_key(id_: str, number: int) -> str:
+    return f"{VALUES}.{id_}.{number:02}"
+
+
+def _written(database: DocumentDatabase, change: Change, log: str, number: int) -> WrittenDocument:
+    """Return a document with the vector that it has on every node.
+
+    Raises:
+        ConcurrencyError: the document has another version than expected.
+        DocumentExistsError: the document to be created exists.
+        InvalidDocumentError: the change is a patch.
+    """
+    if change.is_patch:
+        raise InvalidDocumentError(f"a cluster transaction writes whole documents, and {change.key!r} is a patch")
+    found = database.read(change.key)
+    present = found.resolution.vector if found else EMPTY
+    if change.is_new and found:
+        raise DocumentExistsError(change.key)
+    if change.expected is not None and change.expected != present:
+        raise ConcurrencyError(change.key, str(change.expected), str(present))
+    vector = database.file.vector_of(change.key).advance(log, number)
+    collection = change.collection or (found.versions[-1].collection if found else "")
+    metadata = change.metadata
+    if found and change.body is not None:  # a document keeps its attachments when its fields change
+        ordered = sorted(found.versions, key=lambda version: version.modified_ms)
+        kept = {name: each for version in ordered for name, each in attachments_of(version.metadata).items()}
+        metadata = with_attachments(metadata, kept) if kept else metadata
+    return WrittenDocument(change.key, str(vector), collection, change.body, metadata)
+
+
+def _page(transaction: CountedTransaction, database: DocumentDatabase) -> Page:
+    """Return a transaction as a page of changes, as if another replica had sent it."""
+    origin = EMPTY.advance(transaction.log, transaction.number)
+    items: list[Item] = []
+    for each in transaction.documents:
+        version = Version(
+            ChangeVector.parse(each.vector), each.body, transaction.time_ms, each.collection, each.metadata
+        )
+        if database.file.revisions_kept(each.collection):
+            items.append(Revision(each.id, version, origin, "written"))
+        items.append(ChangedDocument(each.id, (version,)))
+    return Page(transaction.log, transaction.number, origin, items)
