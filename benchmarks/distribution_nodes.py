@@ -17,8 +17,8 @@ from types import TracebackType
 
 import duckdb
 
-from app_framework.cluster.local_store import LocalConsensusStore
-from app_framework.cluster.remote_store import serve_store
+from app_framework.cluster.store.remote import serve_store
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.distribution import QueryCube
 from app_framework.messaging.connection import NatsConnection
 from app_framework.messaging.messenger import Messenger

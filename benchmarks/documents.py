@@ -14,7 +14,7 @@ from itertools import count, repeat
 from pathlib import Path
 from statistics import median
 
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents import DocumentDatabases, change_of
 from app_framework.documents.storage.database_file import Change, DatabaseFile
 from benchmarks.bare_rows import created, inserted_ms, written_ms

@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import count
 from pathlib import Path
 
-from app_framework.cluster.local_store import LocalConsensusStore
-from app_framework.cluster.store import ConsensusStore
+from app_framework.cluster.store.interface import ConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call
 from app_framework.tables.keyed_tables import KeyedTables

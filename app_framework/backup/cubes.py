@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any
 
 from app_framework.backup.repository import BackupContent
-from app_framework.cluster.records import change_record
-from app_framework.cluster.store import ConsensusStore, Entry
+from app_framework.cluster.store.interface import ConsensusStore, Entry
+from app_framework.cluster.store.records import change_record
 from app_framework.distribution.required_data_cubes import CubeRecord
 from app_framework.distribution.subjects import ROOT, token
 from app_framework.errors import ServiceUnavailableError

@@ -24,12 +24,12 @@ if TYPE_CHECKING:
         UnreachableNodeError as UnreachableNodeError,
     )
     from app_framework.cluster.service import ClusterService as ClusterService
-    from app_framework.cluster.store import Change as Change, ConsensusStore as ConsensusStore, Entry as Entry
-    from app_framework.cluster.view import (
+    from app_framework.cluster.state.view import (
         ClusterView as ClusterView,
         Decision as Decision,
         NodeDocument as NodeDocument,
     )
+    from app_framework.cluster.store.interface import Change as Change, ConsensusStore as ConsensusStore, Entry as Entry
 
 
 __getattr__, __dir__ = lazy_exports(globals())

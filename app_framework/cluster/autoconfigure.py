@@ -49,14 +49,14 @@ from app_framework.security.node_certificate import NodeCertificate, check_compa
 from app_framework.security.properties import SslProperties
 
 if TYPE_CHECKING:
-    from app_framework.cluster.agent import ClusterAgent
-    from app_framework.cluster.backend import ClusterBackend
+    from app_framework.cluster.backends.interface import ClusterBackend
     from app_framework.cluster.errors import ClusterDataError, JetStreamMissingError, NodeRefusedError
     from app_framework.cluster.health import ClusterHealth
+    from app_framework.cluster.membership.agent import ClusterAgent
+    from app_framework.cluster.membership.peers import PeerClient
     from app_framework.cluster.node import ClusterNode
-    from app_framework.cluster.peers import PeerClient
-    from app_framework.cluster.rules import ClusterRules
-    from app_framework.cluster.view import ClusterView
+    from app_framework.cluster.state.timings import ClusterRules
+    from app_framework.cluster.state.view import ClusterView
 
 __getattr__, __dir__ = lazy_exports(globals())
 """These types are imported only on nodes that have a cluster, or after a failure."""
@@ -68,8 +68,8 @@ PHASE = 2000
 """Phase after the web server, because a node can join only when it can be reached. It also stops before the server."""
 OWNER = "cluster"
 CLUSTER_NODE = "app_framework.cluster.node:ClusterNode"
-BACKEND = "app_framework.cluster.backend:ClusterBackend"
-PEER_CLIENT = "app_framework.cluster.peers:PeerClient"
+BACKEND = "app_framework.cluster.backends.interface:ClusterBackend"
+PEER_CLIENT = "app_framework.cluster.membership.peers:PeerClient"
 EPOCH_HEADER = "Epoch"
 """The header with the epoch, on every message of the node."""
 
@@ -200,7 +200,7 @@ class ClusterAutoConfiguration:
     @bean(on_missing_component(PEER_CLIENT))
     def peer_client(self, environment: Environment, certificate: NodeCertificate | None) -> PeerClient:
         """The client for calls to other nodes before there is a common messenger."""
-        from app_framework.cluster.peers import HttpPeers
+        from app_framework.cluster.membership.peers import HttpPeers
 
         return HttpPeers(environment.bind(SslProperties).files(), certificate)
 
@@ -246,16 +246,16 @@ class ClusterAutoConfiguration:
     ) -> ClusterBackend:
         """The cluster backend: servers of this node, external servers, or memory."""
         if messenger_type(environment) == "in-memory":
-            from app_framework.cluster.memory_backend import MemoryBackend, MemoryHub
+            from app_framework.cluster.backends.memory import MemoryBackend, MemoryHub
 
             hub = MemoryHub(network or MemoryNetwork())
             return MemoryBackend(hub, properties.node.name or str(environment.get("app.name")))
         nats = environment.bind(NatsProperties)
         if nats.servers:
-            from app_framework.cluster.external_backend import ExternalBackend
+            from app_framework.cluster.backends.external import ExternalBackend
 
             return ExternalBackend(nats.connection())
-        from app_framework.cluster.embedded_backend import EmbeddedBackend
+        from app_framework.cluster.backends.embedded import EmbeddedBackend
         from app_framework.cluster.identity import cluster_folder
         from app_framework.messaging.server_binary import find_binary
 
@@ -276,10 +276,10 @@ class ClusterAutoConfiguration:
         context: ApplicationContext,
     ) -> AsyncIterator[ClusterNode]:
         """The membership service of this node."""
-        from app_framework.cluster.agent import ClusterAgent
         from app_framework.cluster.identity import NodeFolder, cluster_folder
+        from app_framework.cluster.membership.agent import ClusterAgent
+        from app_framework.cluster.membership.peers import url_of
         from app_framework.cluster.node import ClusterNode
-        from app_framework.cluster.peers import url_of
         from app_framework.security.secret import ClusterSecret
 
         app = environment.bind(AppProperties)
@@ -441,9 +441,9 @@ def _reader(node: ClusterNode, value: Callable[[ClusterView], float]) -> Callabl
 
 def rules_of(properties: ClusterProperties) -> ClusterRules:
     """Return the times and limits that the properties set."""
-    from app_framework.cluster.election_state import ElectionRules
-    from app_framework.cluster.rules import ClusterRules
-    from app_framework.cluster.supervisor import SupervisorRules
+    from app_framework.cluster.state.election_state import ElectionRules
+    from app_framework.cluster.state.supervisor import SupervisorRules
+    from app_framework.cluster.state.timings import ClusterRules
 
     timings = properties.timings
     lease_s = timings.lease.total_seconds()

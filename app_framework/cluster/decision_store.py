@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from app_framework.cluster.node import ClusterNode
-    from app_framework.cluster.store import FollowedStore
+    from app_framework.cluster.store.interface import FollowedStore
 
 DECISIONS = "decisions.db"
 """The file of a folder with databases or tables."""
@@ -19,7 +19,7 @@ def decision_store(node: ClusterNode | None, path: Path) -> FollowedStore:
         from app_framework.cluster.node_store import NodeConsensusStore
 
         return NodeConsensusStore(node)
-    from app_framework.cluster.local_store import LocalConsensusStore
+    from app_framework.cluster.store.sqlite import LocalConsensusStore
 
     path.parent.mkdir(parents=True, exist_ok=True)
     return LocalConsensusStore(path)

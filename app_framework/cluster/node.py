@@ -10,18 +10,18 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from typing_extensions import override
 
-from app_framework.cluster.conflicts import conflicts_folder, explain_conflicts
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.event_loop import CallerLoop, ThreadLoop
+from app_framework.cluster.membership.conflicts import conflicts_folder, explain_conflicts
 from app_framework.cluster.service import ClusterService
-from app_framework.cluster.view import UNTAGGED, ClusterView, Decision, NodeDocument
+from app_framework.cluster.state.view import UNTAGGED, ClusterView, Decision, NodeDocument
 from app_framework.features import ClusterFeatures, Feature, former_meanings
 
 if TYPE_CHECKING:
-    from app_framework.cluster.agent import ClusterAgent
-    from app_framework.cluster.session import ClusterSession
-    from app_framework.cluster.store import ConsensusStore, Entry
-    from app_framework.cluster.store_follower import StoreFollower
+    from app_framework.cluster.membership.agent import ClusterAgent
+    from app_framework.cluster.membership.session import ClusterSession
+    from app_framework.cluster.store.follower import StoreFollower
+    from app_framework.cluster.store.interface import ConsensusStore, Entry
 
 T = TypeVar("T")
 MAJORITY_CHECK_S = 0.5
@@ -222,7 +222,7 @@ class ClusterNode(ClusterService, ClusterFeatures):
         Raises:
             NoQuorumError: the node has no cluster, or its store cannot be read.
         """
-        from app_framework.cluster.registry import KEY, Registry
+        from app_framework.cluster.state.registry import KEY, Registry
 
         entry = await self.with_store(lambda store: store.get(KEY))
         if entry is None:

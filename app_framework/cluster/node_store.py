@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, TypeVar
 from typing_extensions import override
 
 from app_framework.cluster.errors import NoQuorumError, StoreMovedError, UnknownOutcomeError
-from app_framework.cluster.store import Change, ConsensusStore, Entry, FollowedStore
-from app_framework.cluster.store_watch import StoreWatch
+from app_framework.cluster.store.interface import Change, ConsensusStore, Entry, FollowedStore
+from app_framework.cluster.store.watch import StoreWatch
 from app_framework.errors import ServiceUnavailableError
 
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
-from app_framework.cluster.view import ClusterView, Decision, NodeDocument
+from app_framework.cluster.state.view import ClusterView, Decision, NodeDocument
 
 
 class ClusterService(Protocol):

@@ -12,9 +12,9 @@ from typing import Any
 from app_framework.background import BackgroundTasks
 from app_framework.clock import Clock
 from app_framework.cluster.errors import ConflictError
-from app_framework.cluster.lease import Lease
-from app_framework.cluster.records import write_record
-from app_framework.cluster.store import ConsensusStore
+from app_framework.cluster.store.interface import ConsensusStore
+from app_framework.cluster.store.lease import Lease
+from app_framework.cluster.store.records import write_record
 from app_framework.errors import FrameworkError
 
 

@@ -40,7 +40,7 @@ from app_framework.security.cube_rules import CubeRules
 
 if TYPE_CHECKING:
     from app_framework.cluster.node import ClusterNode
-    from app_framework.cluster.view import ClusterView
+    from app_framework.cluster.state.view import ClusterView
     from app_framework.database.database import Database
     from app_framework.distribution.definition import DataCubeDefinition, QueryCubeDefinition
     from app_framework.distribution.distribution import Distribution

@@ -27,7 +27,7 @@ from app_framework.messaging.bus import Subscription
 from app_framework.olap.query import member_json
 
 if TYPE_CHECKING:
-    from app_framework.cluster.store import ConsensusStore
+    from app_framework.cluster.store.interface import ConsensusStore
     from app_framework.database import CommitListener, Database
     from app_framework.messaging import Messenger
     from app_framework.olap.cube import Cube

@@ -37,7 +37,7 @@ from app_framework.olap.partial.paths import Paths, WrongPathsError
 from app_framework.olap.partial.query import PartialAnswer, PartialAnswerError, PartialCuboid, PartialQuery
 
 if TYPE_CHECKING:
-    from app_framework.cluster.store import ConsensusStore
+    from app_framework.cluster.store.interface import ConsensusStore
     from app_framework.distribution.contribution import Contribution, DataCubeId
     from app_framework.distribution.limits import DistributionLimits
     from app_framework.distribution.row_reading import RowsQuery

@@ -30,7 +30,7 @@ from app_framework.olap.manager import CubeSource, Queryable
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 
 if TYPE_CHECKING:
-    from app_framework.cluster.store import ConsensusStore
+    from app_framework.cluster.store.interface import ConsensusStore
     from app_framework.database import Database
     from app_framework.messaging.messengers import Messengers
     from app_framework.security.cube_rules import CubeRules

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
-from app_framework.cluster.records import change_record
+from app_framework.cluster.store.records import change_record
 from app_framework.database.branches import MASTER
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.distribution.contribution import DataCubeId
@@ -49,7 +49,7 @@ from app_framework.olap.restricted_cube import without_definitions, without_stat
 from app_framework.security.cube_rules import CubeRules, ReadablePart
 
 if TYPE_CHECKING:
-    from app_framework.cluster.store import ConsensusStore, Entry
+    from app_framework.cluster.store.interface import ConsensusStore, Entry
     from app_framework.database.commit_listener import CommitListener
     from app_framework.distribution.data_cube_registry import DataCubeRegistry
     from app_framework.distribution.definition import Replication

@@ -21,8 +21,8 @@ from typing import TYPE_CHECKING, Annotated, Literal
 from pydantic import BeforeValidator
 
 from app_framework.cluster.errors import ConflictError
-from app_framework.cluster.records import change_record
-from app_framework.cluster.store import Change, ConsensusStore, Entry
+from app_framework.cluster.store.interface import Change, ConsensusStore, Entry
+from app_framework.cluster.store.records import change_record
 from app_framework.distribution.errors import InvalidContributionError
 from app_framework.distribution.json_documents import Text, Whole, fields_of, read_json, write_json
 from app_framework.distribution.subjects import SubjectNames

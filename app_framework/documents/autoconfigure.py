@@ -510,7 +510,7 @@ def _raise_file_limit() -> None:
 
 def _membership(node: ClusterNode) -> dict[str, Any]:
     """Return the arguments of `DocumentDatabases` that describe the cluster of a node."""
-    from app_framework.cluster.view import UNTAGGED
+    from app_framework.cluster.state.view import UNTAGGED
 
     def tag(name: str) -> str:
         return next((member.tag for member in node.view().nodes if member.id == name and member.tag != UNTAGGED), "A")

@@ -25,9 +25,9 @@ from app_framework.cluster.errors import (
     StoreMovedError,
     UnknownOutcomeError,
 )
-from app_framework.cluster.records import KnownEntries
-from app_framework.cluster.store import FollowedStore
-from app_framework.cluster.view import Decision
+from app_framework.cluster.state.view import Decision
+from app_framework.cluster.store.interface import FollowedStore
+from app_framework.cluster.store.records import KnownEntries
 from app_framework.deprecation import deprecated
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.errors import (

@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, astuple, dataclass, fields
 from typing import Any
 
-from app_framework.cluster.records import change_record
-from app_framework.cluster.store import Entry, FollowedStore
+from app_framework.cluster.store.interface import Entry, FollowedStore
+from app_framework.cluster.store.records import change_record
 from app_framework.errors import ServiceUnavailableError
 
 PREFIX = "session"

@@ -11,8 +11,8 @@ from dataclasses import replace
 from typing import Any, ClassVar, Protocol, Self, TypeVar
 
 from app_framework.cluster.errors import ConflictError
-from app_framework.cluster.records import write_record
-from app_framework.cluster.store import ConsensusStore
+from app_framework.cluster.store.interface import ConsensusStore
+from app_framework.cluster.store.records import write_record
 
 
 class StoredRecord(Protocol):

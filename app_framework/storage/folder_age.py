@@ -14,8 +14,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from app_framework.cluster.errors import ConflictError
-from app_framework.cluster.records import write_record
-from app_framework.cluster.store import ConsensusStore
+from app_framework.cluster.store.interface import ConsensusStore
+from app_framework.cluster.store.records import write_record
 from app_framework.disk import replace_file
 from app_framework.errors import ServiceUnavailableError
 

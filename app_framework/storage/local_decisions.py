@@ -12,8 +12,8 @@ from pathlib import Path
 
 from app_framework.cluster.decision_store import DECISIONS
 from app_framework.cluster.errors import EntryExistsError
-from app_framework.cluster.local_store import LocalConsensusStore
-from app_framework.cluster.store import ConsensusStore
+from app_framework.cluster.store.interface import ConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 
 COPIED = "documents.copied"
 """The prefix of the marks. The id of the database follows. Their revision is that of the last copied decision."""

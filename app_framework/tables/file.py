@@ -15,7 +15,7 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-from app_framework.cluster.conflicts import conflicts_folder, keep_conflicts
+from app_framework.cluster.membership.conflicts import conflicts_folder, keep_conflicts
 from app_framework.disk import with_free_space
 from app_framework.documents.errors import DatabaseFileError, DatabaseWriteError
 from app_framework.json_text import parse

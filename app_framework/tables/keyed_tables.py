@@ -22,8 +22,8 @@ from typing_extensions import override
 
 from app_framework.background import BackgroundTasks
 from app_framework.clock import Clock, SystemClock
-from app_framework.cluster.records import KnownEntries, wait_for_records
-from app_framework.cluster.store import ConsensusStore, Entry
+from app_framework.cluster.store.interface import ConsensusStore, Entry
+from app_framework.cluster.store.records import KnownEntries, wait_for_records
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import DatabaseChangeError, DatabaseExistsError, explain_name
 from app_framework.documents.placement.record import NAME

@@ -17,8 +17,8 @@ from pathlib import Path
 
 from app_framework.background import BackgroundTasks
 from app_framework.cluster.errors import ConflictError, NoQuorumError
-from app_framework.cluster.records import change_record
-from app_framework.cluster.store import ConsensusStore, Entry
+from app_framework.cluster.store.interface import ConsensusStore, Entry
+from app_framework.cluster.store.records import change_record
 from app_framework.disk import replace_file
 from app_framework.documents.errors import DatabaseChangeError, DatabaseExistsError
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, near_matches

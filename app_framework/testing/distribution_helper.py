@@ -28,7 +28,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Self, TypeVar
 
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database.branches import MASTER
 from app_framework.database.changes import Change, Commit, Insert
 from app_framework.database.engine_pool import EnginePool

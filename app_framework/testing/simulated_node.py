@@ -11,7 +11,7 @@ from typing import Any, Protocol, TypeVar
 from typing_extensions import override
 
 from app_framework.cluster.errors import NoQuorumError
-from app_framework.cluster.store import Change, ConsensusStore, Entry
+from app_framework.cluster.store.interface import Change, ConsensusStore, Entry
 from app_framework.database.engine_pool import SPARE, EnginePool
 from app_framework.errors import FrameworkError
 from app_framework.messaging import MemoryNetwork, Messenger

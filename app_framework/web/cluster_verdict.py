@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Literal, NoReturn
 
 from app_framework.cluster.service import ClusterService
-from app_framework.cluster.view import DAMAGED_FILES, ClusterView, Decision, NodeDocument
+from app_framework.cluster.state.view import DAMAGED_FILES, ClusterView, Decision, NodeDocument
 from app_framework.web.errors import NoClusterError
 
 Level = Literal["healthy", "degraded", "no-quorum", "none"]

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     import httpx
 
     from app_framework.cluster.service import ClusterService
-    from app_framework.cluster.view import NodeDocument
+    from app_framework.cluster.state.view import NodeDocument
 
 FORWARDED_BY = "x-forwarded-by"
 """The header with the node that forwarded a request. The next node answers itself or refuses, so no request circles."""

@@ -12,7 +12,7 @@ import asyncio
 import sys
 from pathlib import Path
 
-from app_framework.cluster.remote_store import RemoteConsensusStore
+from app_framework.cluster.store.remote import RemoteConsensusStore
 from app_framework.distribution import Concealment
 from app_framework.distribution.data_cube import DataCube
 from benchmarks.facts import Model

@@ -17,10 +17,10 @@ from fastapi import APIRouter
 from app_framework import Application, Autowired, component
 from app_framework.boot import Lifecycle
 from app_framework.cluster.errors import ConflictError
-from app_framework.cluster.jetstream_store import JetStreamConsensusStore
 from app_framework.cluster.node import ClusterNode
-from app_framework.cluster.remote_store import RemoteConsensusStore
-from app_framework.cluster.store import ConsensusStore, Entry
+from app_framework.cluster.store.interface import ConsensusStore, Entry
+from app_framework.cluster.store.jetstream import JetStreamConsensusStore
+from app_framework.cluster.store.remote import RemoteConsensusStore
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.messenger import Call, Messenger
 

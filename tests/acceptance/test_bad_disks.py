@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from app_framework.cluster.snapshot import read_snapshot
+from app_framework.cluster.store.snapshot import read_snapshot
 from tests.acceptance.cluster import Cluster, ClusterNode, cluster, until
 from tests.acceptance.processes import af
 from tests.acceptance.trouble import SmallDisk, lasting_disk

@@ -13,7 +13,7 @@ from typing import Any
 import httpx
 import pytest
 
-from app_framework.cluster.peers import HttpPeers, signed
+from app_framework.cluster.membership.peers import HttpPeers, signed
 from tests.acceptance.cluster import ClusterNode, cluster, until
 from tests.acceptance.processes import af
 from tests.acceptance.trouble import dripping, remembered_ports, taken, web_server

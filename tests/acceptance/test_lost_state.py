@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.cluster.snapshot import read_snapshot
+from app_framework.cluster.store.snapshot import read_snapshot
 from tests.acceptance.cluster import Cluster, ClusterNode, cluster, until
 from tests.acceptance.documents import create, put
 from tests.acceptance.processes import af

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.cluster.local_store import LocalConsensusStore
-from app_framework.cluster.snapshot import read_snapshot
-from app_framework.cluster.store import ConsensusStore
+from app_framework.cluster.store.interface import ConsensusStore
+from app_framework.cluster.store.snapshot import read_snapshot
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from tests.acceptance.cluster import Cluster, ClusterNode, cluster, until
 from tests.acceptance.writer import KEY, CounterWriter, look
 

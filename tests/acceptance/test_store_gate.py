@@ -18,8 +18,8 @@ from typing import TypeVar
 import pytest
 
 from app_framework.cluster.errors import ConflictError, NoQuorumError, UnknownOutcomeError
-from app_framework.cluster.jetstream_store import JetStreamConsensusStore
-from app_framework.cluster.store import Entry
+from app_framework.cluster.store.interface import Entry
+from app_framework.cluster.store.jetstream import JetStreamConsensusStore
 from app_framework.testing.virtual_time import until
 from tests.cluster.linearizability import NEVER, Operation, Read, Value, Write, explained
 from tests.cluster.stores import NatsCluster, formed, settled as repeated

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from app_framework.cluster.errors import ConflictError, EntryExistsError, StoreMovedError
-from app_framework.cluster.jetstream_store import JetStreamConsensusStore
-from app_framework.cluster.remote_store import RemoteConsensusStore
-from app_framework.cluster.store import ConsensusStore, Entry
+from app_framework.cluster.store.interface import ConsensusStore, Entry
+from app_framework.cluster.store.jetstream import JetStreamConsensusStore
+from app_framework.cluster.store.remote import RemoteConsensusStore
 from app_framework.errors import FrameworkError
 from app_framework.messaging.connection import NatsConnection
 from app_framework.messaging.credentials import NatsCredentials

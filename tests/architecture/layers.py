@@ -98,7 +98,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "httpx": (
         "testing",
         "client",
-        "cluster.peers",
+        "cluster.membership.peers",
         "login.provider",
         "web.database_forwarder",
         "documents.tasks.outgoing_http",

@@ -11,7 +11,7 @@ import pytest
 
 from app_framework.backup.cubes import CubeRegistry
 from app_framework.boot import ApplicationContext
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database import Database, Insert
 from app_framework.distribution import Distribution
 from app_framework.distribution.subjects import token

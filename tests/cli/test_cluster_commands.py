@@ -136,7 +136,7 @@ Recovered = list[tuple[Path, str]]
 def recovered(monkeypatch: pytest.MonkeyPatch) -> Recovered:
     """What recovery was called with, in the place of a recovery."""
     calls: Recovered = []
-    module = types.ModuleType("app_framework.cluster.recovery")
+    module = types.ModuleType("app_framework.cluster.membership.recovery")
 
     def recover(folder: Path, cluster_id: str) -> types.SimpleNamespace:
         calls.append((folder, cluster_id))

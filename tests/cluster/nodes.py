@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from app_framework.cluster.agent import ClusterAgent
+from app_framework.cluster.backends.memory import MemoryBackend, MemoryHub
 from app_framework.cluster.errors import UnreachableNodeError
 from app_framework.cluster.identity import NodeFolder
-from app_framework.cluster.memory_backend import MemoryBackend, MemoryHub
-from app_framework.cluster.peers import PeerClient
-from app_framework.cluster.rules import ClusterRules
-from app_framework.cluster.view import ClusterView
+from app_framework.cluster.membership.agent import ClusterAgent
+from app_framework.cluster.membership.peers import PeerClient
+from app_framework.cluster.state.timings import ClusterRules
+from app_framework.cluster.state.view import ClusterView
 from app_framework.errors import FrameworkError, UserError
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.security.secret import ClusterSecret

@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Protocol, TypeVar
 
 from app_framework.cluster.errors import ConflictError, NoQuorumError, UnknownOutcomeError, UnstableError
-from app_framework.cluster.jetstream_store import JetStreamConsensusStore
-from app_framework.cluster.local_store import LocalConsensusStore
-from app_framework.cluster.remote_store import RemoteConsensusStore, serve_store
-from app_framework.cluster.store import Change, ConsensusStore
+from app_framework.cluster.store.interface import Change, ConsensusStore
+from app_framework.cluster.store.jetstream import JetStreamConsensusStore
+from app_framework.cluster.store.remote import RemoteConsensusStore, serve_store
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.errors import UserError
 from app_framework.messaging.connection import NatsConnection
 from app_framework.messaging.credentials import NatsCredentials

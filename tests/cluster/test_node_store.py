@@ -11,12 +11,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from app_framework.cluster.agent import ClusterAgent
 from app_framework.cluster.errors import NoQuorumError, UnknownOutcomeError
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.membership.agent import ClusterAgent
 from app_framework.cluster.node import ClusterNode
 from app_framework.cluster.node_store import NodeConsensusStore
-from app_framework.cluster.store import Change
+from app_framework.cluster.store.interface import Change
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.testing.virtual_time import run_virtually
 from tests.cluster.nodes import World, refused, world
 

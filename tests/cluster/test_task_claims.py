@@ -10,7 +10,7 @@ from app_framework.boot.events import Events, Ready
 from app_framework.boot.schedule import Schedule
 from app_framework.boot.scheduler import ScheduledTask, Scheduler
 from app_framework.cluster.errors import NoQuorumError, StoreWriteError
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.cluster.task_claims import ClusterTaskClaims
 from app_framework.testing.virtual_time import LoopClock, VirtualLoop
 

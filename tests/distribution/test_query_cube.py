@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database import Database, Insert, Table
 from app_framework.distribution import DataCube, QueryCube
 from app_framework.distribution.errors import DataNodeUnavailableError

@@ -11,7 +11,7 @@ import pytest
 
 from app_framework.boot import ApplicationContext, bean
 from app_framework.cluster.errors import NoQuorumError
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database import Database
 from app_framework.database.errors import ModelError
 from app_framework.distribution import (

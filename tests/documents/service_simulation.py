@@ -20,9 +20,9 @@ from typing import Any
 from unittest import mock
 
 from app_framework.cluster.errors import NoQuorumError
-from app_framework.cluster.local_store import LocalConsensusStore
-from app_framework.cluster.registry import KEY, Member, Registry
-from app_framework.cluster.store import Change, ConsensusStore
+from app_framework.cluster.state.registry import KEY, Member, Registry
+from app_framework.cluster.store.interface import Change, ConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database.engine_pool import EnginePool
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases

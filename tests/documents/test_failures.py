@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from app_framework.cluster.errors import NoQuorumError
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.autoconfigure import DocumentService
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from app_framework.cluster.errors import UntrustedNodeError
-from app_framework.cluster.peers import HttpPeers
+from app_framework.cluster.membership.peers import HttpPeers
 from app_framework.messaging.direct import DirectStreams, download_directly
 from app_framework.messaging.errors import StreamBrokenError
 from app_framework.security import ClusterSecret

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from app_framework.cluster.errors import ConflictError
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
 from app_framework.storage.deletion import confirm_deletion, write_new
 from app_framework.tables.record import TableRecord, TableSettings

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents import DocumentDatabases
 from app_framework.messaging import MemoryNetwork, Messenger
 from app_framework.tables.keyed_tables import KeyedTables

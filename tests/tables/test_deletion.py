@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.tables.errors import DeclaredTableError, UnknownTableError
 from app_framework.tables.keyed_tables import KeyedTables
 from app_framework.tables.record import TableSettings

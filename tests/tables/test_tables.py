@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.errors import DatabaseWriteError
 from app_framework.tables.errors import PartitionUnavailableError, SeveralPartitionsError, UnclearOutcomeError
 from app_framework.tables.keyed_tables import KeyedTables

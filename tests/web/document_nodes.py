@@ -20,7 +20,7 @@ from typing import Any
 import httpx
 
 from app_framework.boot import ApplicationContext, auto_configuration, bean
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.autoconfigure import DocumentService, DocumentStoreService, TaskService
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.limits import DocumentLimits

@@ -22,7 +22,7 @@ from app_framework.cluster.errors import (
     WrongSecretError,
 )
 from app_framework.cluster.service import ClusterService
-from app_framework.cluster.view import ClusterView, Decision, NodeDocument
+from app_framework.cluster.state.view import ClusterView, Decision, NodeDocument
 from app_framework.features import ClusterFeatures, Feature
 
 

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from app_framework.cluster.errors import NoQuorumError
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.placement.registry import READY_TIMEOUT_S
 from app_framework.documents.replication import local_replicas
 from app_framework.documents.subjects import subject_of

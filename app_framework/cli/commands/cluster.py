@@ -109,7 +109,7 @@ def recover_cluster(selection: Selection, data_dir: Path | None, cluster_id: str
 
     It works on the folder of one node, which must not run: its own, or that of --data-dir.
     """
-    from app_framework.cluster.recovery import recover
+    from app_framework.cluster.membership.recovery import recover
 
     folder = data_dir or _configured(selection)
     if not folder.is_dir():

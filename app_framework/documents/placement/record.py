@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal
 
-from app_framework.cluster.view import Decision
+from app_framework.cluster.state.view import Decision
 from app_framework.documents.errors import DatabaseChangeError, NotAReplicaError
 
 FORMAT = 1

@@ -16,10 +16,10 @@ from pathlib import Path
 from app_framework.background import BackgroundTasks
 from app_framework.clock import Clock
 from app_framework.cluster.errors import ConflictError, EntryExistsError
-from app_framework.cluster.records import KnownEntries, change_record, follow_records, wait_for_records
-from app_framework.cluster.registry import KEY as REGISTRY, Registry
-from app_framework.cluster.store import Entry, FollowedStore
-from app_framework.cluster.view import Decision
+from app_framework.cluster.state.registry import KEY as REGISTRY, Registry
+from app_framework.cluster.state.view import Decision
+from app_framework.cluster.store.interface import Entry, FollowedStore
+from app_framework.cluster.store.records import KnownEntries, change_record, follow_records, wait_for_records
 from app_framework.documents.errors import DatabaseChangeError, DatabaseUnavailableError, UnknownDatabaseError
 from app_framework.documents.placement.nodes import DatabaseNodes
 from app_framework.documents.placement.record import NAME, PREFIX, DatabaseRecord

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Literal
 
-from app_framework.cluster.store import ConsensusStore
+from app_framework.cluster.store.interface import ConsensusStore
 from app_framework.errors import ServiceUnavailableError
 
 DECISION_S = 2.0

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import Any, Generic, TypeVar, cast
 
 from app_framework.cluster.errors import ConflictError
-from app_framework.cluster.records import change_record
-from app_framework.cluster.store import Entry
+from app_framework.cluster.store.interface import Entry
+from app_framework.cluster.store.records import change_record
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import DatabaseUnavailableError
 

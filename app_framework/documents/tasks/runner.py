@@ -23,7 +23,7 @@ from typing import Any
 from app_framework.background import BackgroundTasks, wait_briefly
 from app_framework.clock import Clock, SystemClock
 from app_framework.cluster.errors import ConflictError, UnknownOutcomeError
-from app_framework.cluster.records import follow_records, write_record
+from app_framework.cluster.store.records import follow_records, write_record
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import explain_name

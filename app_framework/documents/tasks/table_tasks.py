@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from app_framework.cluster.store import Entry
+from app_framework.cluster.store.interface import Entry
 from app_framework.database.database import Database
 from app_framework.database.properties import DOCUMENT_ID
 from app_framework.database.sql import quote

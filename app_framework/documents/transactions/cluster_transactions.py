@@ -20,8 +20,8 @@ from dataclasses import dataclass, replace
 
 from app_framework.clock import Clock, SystemClock
 from app_framework.cluster.errors import ConflictError, NoQuorumError, UnknownOutcomeError
-from app_framework.cluster.records import follow_records, write_record
-from app_framework.cluster.store import VALUE_BYTES_MAX
+from app_framework.cluster.store.interface import VALUE_BYTES_MAX
+from app_framework.cluster.store.records import follow_records, write_record
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import (

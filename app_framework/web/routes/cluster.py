@@ -21,7 +21,7 @@ from typing_extensions import TypedDict
 
 from app_framework.cluster.errors import UnknownNodeError
 from app_framework.cluster.service import ClusterService
-from app_framework.cluster.view import COLLECTION, ClusterView, NodeDocument
+from app_framework.cluster.state.view import COLLECTION, ClusterView, NodeDocument
 from app_framework.errors import FrameworkError, ServiceUnavailableError, near_matches
 from app_framework.loopback import is_loopback
 from app_framework.web.autowired import REQUEST_CONTEXT

@@ -15,7 +15,7 @@ import pytest
 from app_framework.client import DocumentStore, ProblemError
 from app_framework.client.documents.errors import SessionError
 from app_framework.cluster.errors import NoQuorumError
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.node_store import NodeDocumentStore
 from tests.web.document_nodes import DocumentCluster, document_nodes
 

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from app_framework.cluster.errors import UnknownOutcomeError
-from app_framework.cluster.local_store import LocalConsensusStore
-from app_framework.cluster.registry import KEY, Member, Registry
+from app_framework.cluster.state.registry import KEY, Member, Registry
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import (
     DatabaseChangeError,

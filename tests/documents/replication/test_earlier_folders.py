@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.cluster.local_store import LocalConsensusStore
-from app_framework.cluster.lost_decisions import bring_back, note_start
-from app_framework.cluster.node_info import is_fresh
-from app_framework.cluster.registry import KEY, Member, Registry
-from app_framework.cluster.snapshot import Snapshot
+from app_framework.cluster.membership.lost_decisions import bring_back, note_start
+from app_framework.cluster.membership.node_info import is_fresh
+from app_framework.cluster.state.registry import KEY, Member, Registry
+from app_framework.cluster.store.snapshot import Snapshot
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.change_stream import check_position, position_of
 from app_framework.documents.errors import ForgottenChangesError, OutdatedReplicaError
 from app_framework.documents.storage.document import change_of

@@ -13,7 +13,7 @@ import httpx
 import pytest
 
 from app_framework.cluster.errors import NoQuorumError, UnknownOutcomeError
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.storage.database_file import Change, DatabaseFile

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.cluster.local_store import LocalConsensusStore
+from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database import Database, Table
 from app_framework.database.errors import IncompleteTableError
 from app_framework.documents import Change, ChangeVector, DocumentDatabases, change_of

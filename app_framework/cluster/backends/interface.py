@@ -1,0 +1,141 @@
+"""Cluster backend: the servers that a node runs, its connection to them, and the store of the voters.
+
+There are three: servers that the node runs itself (`EmbeddedBackend`), external servers (`ExternalBackend`), and the
+memory of one process (`MemoryBackend`). The rest of the package works the same with each.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Collection, Sequence
+from typing import TYPE_CHECKING, Protocol
+
+from app_framework.cluster.store.interface import ConsensusStore
+
+if TYPE_CHECKING:
+    from app_framework.cluster.identity import NodeIdentity, OwnServer, StoreKind
+    from app_framework.cluster.state.voters import Observation
+    from app_framework.cluster.store.snapshot import Snapshot
+    from app_framework.messaging.messenger import Messenger
+
+
+class QuorumStore(ConsensusStore, Protocol):
+    """A consensus store on a group of voting servers."""
+
+    async def create_stream(self, replicas: int, first_revision: int) -> None:
+        """Create the store, with this revision for its first write. Does nothing if it exists."""
+
+    async def continue_after(self, revision: int) -> None:
+        """Give later writes larger revisions than this one, which a lost state of the store has used."""
+
+
+class ClusterBackend(ABC):
+    """The servers, the connection and the store of a cluster on one node.
+
+    One that does not manage servers need not run, reach, scale, move or remove them.
+
+    Attributes:
+        quorum_place: the place of the decisions once there are voters.
+        starts_with_quorum: whether the decisions are there from the founding on.
+        manages_servers: whether the nodes run the voting servers themselves.
+        is_encrypted: whether nodes encrypt what they send each other.
+    """
+
+    quorum_place: StoreKind
+    starts_with_quorum: bool = False
+    manages_servers: bool = True
+    is_encrypted: bool = False
+    _messenger: Messenger | None = None
+
+    @property
+    def route(self) -> str:
+        """Address ``host:port`` under which the servers of other nodes reach this node's; empty if it has none."""
+        return ""
+
+    @property
+    def messenger(self) -> Messenger:
+        """The connection of the membership service."""
+        assert self._messenger is not None, "the cluster backend was not entered"
+        return self._messenger
+
+    @abstractmethod
+    async def enter(self, identity: NodeIdentity, routes: Sequence[str]) -> NodeIdentity:
+        """Connect the node to the identity's cluster, and return the identity with the ports in use.
+
+        Args:
+            identity: the identity of the node, with its cluster.
+            routes: ``host:port`` of the other members' servers.
+        """
+
+    async def run_server(
+        self, identity: NodeIdentity, server: OwnServer, known: Snapshot | None = None
+    ) -> tuple[NodeIdentity, str]:
+        """Run a voting server, unless it runs already. Returns the identity with its ports, and its route.
+
+        Args:
+            identity: the identity of the node.
+            server: the server.
+            known: the node's copy of the decisions, with which the files of the server are compared first.
+        """
+        raise NotImplementedError
+
+    async def mend_servers(self, names: Collection[str]) -> str:
+        """Restart the voting servers of this node that a failed write has stopped, and repair damaged ones.
+
+        Returns:
+            Why one of them does not vote, with its disk; empty if there is nothing to report.
+        """
+        return ""
+
+    async def replace_copies(self, reason: str) -> None:  # noqa: B027 - not every backend has some
+        """Let the voting servers of this node give up their copies, and wait until `mend_servers` has done that."""
+
+    async def drop_servers(self, keep: Sequence[str]) -> None:  # noqa: B027 - not every backend has some
+        """Stop every voting server except these, and delete the folders of the stopped ones."""
+
+    @abstractmethod
+    def quorum_store(self, identity: NodeIdentity) -> QuorumStore:
+        """Return the store of the voters."""
+
+    async def found(self, identity: NodeIdentity) -> QuorumStore:
+        """Create the store of a new cluster whose decisions are on the voters from the founding on."""
+        return self.quorum_store(identity)
+
+    @abstractmethod
+    async def observe(self, servers: Collection[str]) -> Observation:
+        """Return the state that the voting servers report.
+
+        Args:
+            servers: the names of the servers in the registry.
+
+        Raises:
+            NoQuorumError: they do not answer.
+        """
+
+    async def scale(self, replicas: int) -> None:
+        """Change the number of copies of the voters' store.
+
+        Raises:
+            UnstableError: the servers are not ready for it. Try again later.
+        """
+        raise NotImplementedError
+
+    async def move_leader(self, server: str) -> None:
+        """Let a server lead the group of the voters' store, if its copy is current."""
+        raise NotImplementedError
+
+    async def evacuate(self, server: str) -> None:
+        """Move the store's copy away from a server."""
+        raise NotImplementedError
+
+    async def remove(self, server: str) -> None:
+        """Remove a server from the group of voters for good."""
+        raise NotImplementedError
+
+    async def reaches(self, route: str) -> bool:
+        """Return whether a node's server answers at its route."""
+        return False
+
+    @abstractmethod
+    async def close(self) -> None:
+        """Stop the servers and close the connection."""

@@ -1,0 +1,63 @@
+"""Files with changes that lost against others, after a node with an earlier disk went on without the other nodes.
+
+Both sides had acknowledged a change of the same entry. One has to lose, and an operator may need it. So it stays in the
+folder ``conflicts`` of the node, as a line of JSON, until somebody deletes the file.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+from app_framework.cluster.store.interface import Entry
+from app_framework.json_text import write
+
+FOLDER = "conflicts"
+DECISIONS = "decisions"
+"""The file with decisions that lost against later ones."""
+EARLIER_DISKS = "earlier-disks"
+"""The file with all decisions that a node had when it noticed that most voters had lost some."""
+DAMAGED_STORE = "damaged-store"
+"""The file that names a damaged store, which was rebuilt from the copy of the decisions."""
+
+_EXPLANATIONS = {
+    EARLIER_DISKS: "most voting nodes returned with earlier disks and lost acknowledged decisions. This node writes "
+    "them again, unless they have changed since. All decisions that it had are in {}; check them, and delete the file",
+    DAMAGED_STORE: "the file with the decisions was damaged, and was rebuilt from a copy. Decisions of the last second "
+    "before the node stopped may be lost. The details are in {}; delete the file when you have read it",
+}
+
+
+def conflicts_folder(data_dir: Path) -> Path:
+    """Return the folder below a data folder that has these files."""
+    return data_dir / FOLDER
+
+
+def keep_conflicts(folder: Path, name: str, changes: Iterable[Mapping[str, object]]) -> Path:
+    """Add changes durably to a file, and return its path."""
+    folder.mkdir(parents=True, exist_ok=True)
+    path = folder / f"{name}.jsonl"
+    with path.open("ab") as file:
+        file.write("".join(f"{write(change)}\n" for change in changes).encode())
+        file.flush()
+        os.fsync(file.fileno())
+    return path
+
+
+def keep_entries(folder: Path, name: str, entries: Iterable[Entry]) -> Path:
+    """Add entries of the consensus store durably to a file, and return its path."""
+    lines = [{"key": each.key, "value": each.value.decode(errors="replace")} for each in entries]
+    return keep_conflicts(folder, name, lines)
+
+
+def explain_conflicts(folder: Path) -> str:
+    """Return what to do about the files in a folder; empty without any."""
+    paths = sorted(folder.glob("*.jsonl"))
+    found = [_EXPLANATIONS[path.stem].format(path) for path in paths if path.stem in _EXPLANATIONS]
+    if names := ", ".join(str(path) for path in paths if path.stem not in _EXPLANATIONS):
+        found.append(
+            f"entries were changed on two sides while this node was away. The changes that lost are in {names}; write "
+            "again what you need, and delete the file"
+        )
+    return "; ".join(found)

@@ -1,0 +1,101 @@
+"""Heartbeats of nodes and their evaluation. They are kept in memory only, because a failure is not a decision."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, fields
+
+from typing_extensions import override
+
+from app_framework.clock import Clock
+from app_framework.cluster.identity import StoreKind
+from app_framework.cluster.state.supervisor import HeartbeatReport
+from app_framework.cluster.state.timings import ClusterRules
+from app_framework.cluster.state.view import NodeState
+from app_framework.messaging.beacon import Beacon
+from app_framework.messaging.bus import NO_HEADERS
+from app_framework.messaging.messenger import Messenger
+
+HEARTBEAT_BYTES_MAX = 4096
+TROUBLE = "Trouble"
+"""The header with the trouble of the sender."""
+
+
+@dataclass(frozen=True, slots=True)
+class Heartbeat:
+    """Message in which a node reports its state twice a second.
+
+    The first release refuses heartbeats with unknown fields, and would take their sender for dead. So what is new since
+    then is sent in headers.
+    """
+
+    id: str  # the name of the node
+    uid: str  # the id of its folder
+    nonce: str  # the id of its process
+    state: NodeState  # its state in the election
+    term: int  # the newest term that it knows
+    url: str
+    route: str  # the address of its messenger server
+    revision: int  # the newest write of the store that it has received
+    epoch: int  # the newest epoch that it knows
+    place: StoreKind  # the place of the consensus store, as far as it knows
+    founder: str  # the name of the node whose SQLite file that is
+    founder_uid: str  # the uid of that node
+    tolerates: int = 0  # the number of voters that may fail, from the leader; 0 from other nodes
+    stopping: bool = False  # whether it is about to stop
+    trouble: str = ""  # why it cannot store decisions, with its disk
+
+    def as_bytes(self) -> bytes:
+        """Return the heartbeat as it is sent, without what `headers` has."""
+        sent = {name: value for name, value in asdict(self).items() if name != "trouble"}
+        return json.dumps(sent, separators=(",", ":")).encode()
+
+    def headers(self) -> dict[str, str]:
+        """Return the headers of the message."""
+        return {TROUBLE: json.dumps(self.trouble)} if self.trouble else {}
+
+    @classmethod
+    def from_bytes(cls, data: bytes, headers: Mapping[str, str] = NO_HEADERS) -> Heartbeat | None:
+        """Return the heartbeat in a message; None if it is something else. Fields of newer versions are ignored."""
+        if len(data) > HEARTBEAT_BYTES_MAX:
+            return None
+        try:
+            known = {name: value for name, value in json.loads(data).items() if name in _FIELDS}
+            return cls(**{**known, "trouble": json.loads(headers.get(TROUBLE, '""'))})
+        except (ValueError, TypeError, AttributeError):
+            return None
+
+
+_FIELDS = frozenset(field.name for field in fields(Heartbeat))
+
+
+class HeartbeatMonitor(Beacon[str]):
+    """The heartbeats of the members.
+
+    Attributes:
+        last: the last heartbeat of each node.
+    """
+
+    def __init__(self, messenger: Messenger, clock: Clock, rules: ClusterRules) -> None:
+        super().__init__(messenger, rules.pulse_s, rules.supervisor.inactive_s, clock.monotonic_s)
+        self.last: dict[str, Heartbeat] = {}
+
+    def record(self, heartbeat: Heartbeat) -> None:
+        """Record a heartbeat."""
+        self.last[heartbeat.id] = heartbeat
+        self.hear(heartbeat.id)
+        if heartbeat.stopping:
+            self.end(heartbeat.id)
+
+    @override
+    def forget(self, sender: str) -> None:
+        super().forget(sender)
+        self.last.pop(sender, None)
+
+    def reports(self) -> Mapping[str, HeartbeatReport]:
+        """Return the reports that the supervisor needs."""
+        return {
+            node: HeartbeatReport(self.heard_s[node], heartbeat.url, heartbeat.route, heartbeat.stopping)
+            for node, heartbeat in self.last.items()
+        }

@@ -1,0 +1,4 @@
+"""The state of a cluster as values and pure decisions: registry, election, voters and supervisor.
+
+Start reading at `registry.py`.
+"""

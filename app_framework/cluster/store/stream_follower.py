@@ -1,0 +1,264 @@
+"""Follows a stream without losing a message, through pull consumers that are replaced when they fail.
+
+A consumer ends with its server, without a notice. Missing heartbeats show that, and gaps in the consumer's own
+numbering show lost messages. After either, a new consumer begins after the last received message.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import json
+import logging
+import secrets
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from app_framework.background import wait_briefly
+from app_framework.cluster.errors import NoAnswerError, NoQuorumError
+from app_framework.cluster.store.interface import Change
+from app_framework.cluster.store.jetstream_api import JetStreamApi, RefusedError, Stored
+from app_framework.errors import FrameworkError
+from app_framework.messaging.bus import Handler, Message, Subscription
+from app_framework.messaging.errors import MessengerError
+
+logger = logging.getLogger("app_framework.cluster.stream_follower")
+
+BATCH = 256
+BATCH_BYTES = 4 << 20
+ROUND_S = 10.0
+HEARTBEAT_S = 0.9
+SILENCE_S = 2.0
+"""The time without a heartbeat (two are missing) after which the consumer counts as lost."""
+CREATE_TIMEOUT_S = 2.0
+FILTERED_MAX = 200
+"""The number of waiting messages up to which a server may filter by several subjects. That takes it up to 1 ms each."""
+KEPT_S = 30.0
+"""Time for which a server keeps a consumer without requests."""
+PAUSE_S = (0.02, 2.0)
+"""The first and the longest pause between two consumers. Each pause is twice the one before."""
+
+_NANOSECONDS = 1_000_000_000
+_HEARTBEAT, _NO_MORE, _LIMIT_REACHED = "100", ("404", "408"), "409"
+_NEXT_PLEASE = ("MaxBytes", "Batch Completed")
+
+
+@dataclass(frozen=True, slots=True)
+class StreamMessage:
+    """One message with its position."""
+
+    stored: Stored  # the message
+    pending: int  # the number of messages that the stream still has for this follower
+
+
+class _BrokenError(FrameworkError):
+    """Raised when the consumer can no longer be used."""
+
+
+class StreamFollower:
+    """The messages of some subjects, each once and in order.
+
+    In a stream with one message per subject these are the newest message of each subject, and then every new one.
+
+    Args:
+        api: the API of the stream.
+        subjects: the subjects, which must not overlap.
+        after: the sequence number before the first wanted message.
+        all_subjects: a subject that includes them all. With many messages it is faster to receive those of other
+            subjects, too.
+
+    Attributes:
+        last: the sequence number of the last yielded message.
+    """
+
+    def __init__(self, api: JetStreamApi, subjects: Sequence[str], after: int = 0, *, all_subjects: str = "") -> None:
+        self.last = after
+        self._api = api
+        self._subjects = tuple(subjects)
+        self._all_subjects = all_subjects
+        self._closed = asyncio.Event()
+        self._arrived: asyncio.Queue[Message | None] = asyncio.Queue()
+
+    async def messages(self) -> AsyncGenerator[StreamMessage | None, None]:
+        """Yield the messages, and None after each batch. A batch ends after `BATCH` messages or about `ROUND_S`."""
+        pause_s = PAUSE_S[0]
+        while not self._closed.is_set():
+            name = _new_name()
+            arrived: asyncio.Queue[Message | None] = asyncio.Queue()
+            self._arrived = arrived
+            subscription: Subscription | None = None
+            try:
+                inbox = self._api.messenger.bus.new_inbox()
+                subscription = await self._api.messenger.bus.subscribe(inbox, _into(arrived), pending_max=8 * BATCH)
+                # In its own context, so that a watch from a handler does not end with the deadline of that call.
+                waiting = await asyncio.create_task(self._create(name), context=contextvars.Context())
+                if waiting > FILTERED_MAX and len(self._subjects) > 1 and self._all_subjects:
+                    self._subjects = (self._all_subjects,)
+                    await self._forget(name, None)
+                    name = _new_name()
+                    await asyncio.create_task(self._create(name), context=contextvars.Context())
+                number = 0
+                while not self._closed.is_set():
+                    await self._ask_for_more(name, inbox)
+                    for _ in range(BATCH):
+                        delivered = await _delivered(arrived, number)
+                        if delivered is None:
+                            break
+                        number, pause_s = number + 1, PAUSE_S[0]
+                        self.last = delivered.stored.revision
+                        yield delivered
+                    yield None
+            except (NoQuorumError, NoAnswerError, RefusedError, MessengerError, _BrokenError) as error:
+                logger.debug("following stream %s begins again: %s", self._api.stream, error)
+            finally:
+                await self._forget(name, subscription)
+            await wait_briefly(self._closed, pause_s * (0.75 + secrets.randbelow(500) / 1000))
+            pause_s = min(2 * pause_s, PAUSE_S[1])
+
+    def close(self) -> None:
+        """End the messages."""
+        self._closed.set()
+        self._arrived.put_nowait(None)
+
+    async def _create(self, name: str) -> int:
+        """Create a consumer, and return the number of messages that wait for it."""
+        created = await self._api.request(
+            f"CONSUMER.CREATE.{self._api.stream}.{name}",
+            {
+                "stream_name": self._api.stream,
+                "config": {
+                    "name": name,
+                    "deliver_policy": "by_start_sequence",
+                    "opt_start_seq": self.last + 1,
+                    "ack_policy": "none",
+                    "filter_subjects": self._subjects,
+                    "mem_storage": True,
+                    "num_replicas": 1,
+                    "inactive_threshold": int(KEPT_S * _NANOSECONDS),
+                },
+            },
+            timeout_s=CREATE_TIMEOUT_S,
+        )
+        return int(created.get("num_pending", 0))
+
+    async def _ask_for_more(self, name: str, inbox: str) -> None:
+        request = {
+            "batch": BATCH,
+            "max_bytes": BATCH_BYTES,
+            "expires": int(ROUND_S * _NANOSECONDS),
+            "idle_heartbeat": int(HEARTBEAT_S * _NANOSECONDS),
+        }
+        subject = f"$JS.API.CONSUMER.MSG.NEXT.{self._api.stream}.{name}"
+        await self._api.messenger.bus.publish(subject, json.dumps(request).encode(), reply=inbox)
+
+    async def _forget(self, name: str, subscription: Subscription | None) -> None:
+        """Delete the consumer. If the request is lost, the server deletes it after `KEPT_S`."""
+        with suppress(MessengerError):
+            if subscription is not None:
+                await subscription.unsubscribe()
+            if self._api.messenger.connected:
+                await self._api.messenger.bus.publish(f"$JS.API.CONSUMER.DELETE.{self._api.stream}.{name}")
+
+
+def _new_name() -> str:
+    return f"af-{secrets.token_hex(8)}"
+
+
+class WatchProgress:
+    """The changes that one watcher has received, so that none comes twice and a listing shows the missing ones.
+
+    Args:
+        after: the revision before the first wanted change.
+    """
+
+    def __init__(self, after: int) -> None:
+        self._after = after
+        self._newest = after
+        self._revisions: dict[str, int] = {}
+
+    def took(self, key: str, stored: Stored) -> tuple[Change, ...]:
+        """Return the change in a message; none if a listing has already reported it."""
+        if stored.revision <= self._newest:
+            return ()
+        self._newest = stored.revision
+        return (self._change(key, stored),)
+
+    def missed(self, listing: Mapping[str, Stored], position: int) -> tuple[Change, ...]:
+        """Return the changes in a listing that the watcher has not received, up to the position of the listing."""
+        changes = []
+        for key, stored in sorted(listing.items(), key=lambda item: item[1].revision):
+            known = self._newest if stored.is_deletion else self._revisions.get(key, self._after)
+            if stored.revision > known:
+                changes.append(self._change(key, stored))
+        for key in [key for key in self._revisions if key not in listing]:
+            del self._revisions[key]
+            changes.append(Change(key, None, position))
+        self._newest = max(self._newest, position)
+        return tuple(changes)
+
+    def _change(self, key: str, stored: Stored) -> Change:
+        if stored.is_deletion:
+            self._revisions.pop(key, None)
+            return Change(key, None, stored.revision)
+        self._revisions[key] = stored.revision
+        return Change(key, stored.data, stored.revision)
+
+
+def _into(queue: asyncio.Queue[Message | None]) -> Handler:
+    """Return a handler that fills a queue. The queue has at most one batch, because no more is requested."""
+
+    async def put(message: Message) -> None:
+        queue.put_nowait(message)
+
+    return put
+
+
+async def _delivered(arrived: asyncio.Queue[Message | None], number: int) -> StreamMessage | None:
+    """Return the next message; None at the end of the request.
+
+    Args:
+        arrived: the received messages.
+        number: the expected number of messages that the consumer has sent. Another number means that some were lost.
+    """
+    while (message := await _next(arrived)) is not None:
+        status = message.headers.get("Status")
+        if status is None:
+            delivered, sent = _positioned(message)
+            number += 1
+        elif status == _HEARTBEAT:
+            delivered, sent = None, int(message.headers.get("Nats-Last-Consumer", number))
+        else:
+            _check_is_end_of_round(status, message.headers.get("Description", ""))
+            return None
+        if sent != number:
+            raise _BrokenError(f"message {number} of the consumer was lost, {sent} came")
+        if delivered is not None:
+            return delivered
+    return None
+
+
+async def _next(arrived: asyncio.Queue[Message | None]) -> Message | None:
+    try:
+        async with asyncio.timeout(SILENCE_S):
+            return await arrived.get()
+    except TimeoutError:
+        raise _BrokenError(f"nothing was received for {SILENCE_S:g} s") from None
+
+
+def _check_is_end_of_round(status: str, description: str) -> None:
+    if status not in _NO_MORE and not (status == _LIMIT_REACHED and any(text in description for text in _NEXT_PLEASE)):
+        raise _BrokenError(f"{status} {description}".strip())
+
+
+def _positioned(message: Message) -> tuple[StreamMessage, int]:
+    """Return a message with its sequence number in the stream, and its number in the consumer.
+
+    Both are in the subject for its acknowledgement: ``$JS.ACK.<stream>.<consumer>.<tries>.<stream's number>.<consumer's
+    number>.<time>.<pending>``, with domain and account before the stream if there are some.
+    """
+    words = message.reply.split(".")
+    if len(words) < 9 or words[:2] != ["$JS", "ACK"]:
+        raise _BrokenError(f"a message without a position: {message.reply!r}")
+    revision, number, pending = (int(words[at]) for at in ((5, 6, 8) if len(words) == 9 else (7, 8, 10)))
+    return StreamMessage(Stored(message.subject, revision, message.headers, message.data), pending), number
