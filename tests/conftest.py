@@ -27,7 +27,7 @@ from app_framework.security.password import Cost
 from tests.open_connections import OpenConnections
 
 if TYPE_CHECKING:
-    from app_framework.database.engine_pool import EnginePool
+    from app_framework.database.engine.engine_pool import EnginePool
 
 PLUGIN = "app_framework.testing.pytest_plugin"
 

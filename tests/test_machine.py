@@ -100,7 +100,7 @@ def test_a_process_that_may_use_one_processor_has_one_thread_for_queries() -> No
     """DuckDB itself does not look at the affinity."""
     program = """
 import os; os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
-from app_framework.database.duckdb import Engine
+from app_framework.database.engine.duckdb import Engine
 print(Engine(":memory:").cursor().rows("select current_setting('threads')"))"""
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert done.stdout == "[(1,)]\n"

@@ -16,7 +16,7 @@ from app_framework.backup.node import NodeBackups
 from app_framework.backup.repository import Backup
 from app_framework.backup.tables import merge_entries
 from app_framework.cluster.store.sqlite import LocalConsensusStore
-from app_framework.database.database_copy import read_copy
+from app_framework.database.versions.database_copy import read_copy
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.settings import ConflictResolver
 from app_framework.errors import FrameworkError, UserError

@@ -10,7 +10,7 @@ from typing import Any
 from app_framework.boot import FailureAnalysis, configuration, failure_analyzer
 from app_framework.cli.output import description_list
 from app_framework.database.errors import ModelError
-from app_framework.database.schema import Table
+from app_framework.database.model.schema import Table
 from app_framework.inference.application import InferredApplication
 from app_framework.inference.profile import TableProfile
 

@@ -11,16 +11,12 @@ from typing import TYPE_CHECKING
 from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.database.changes import (
-        BadRow as BadRow,
-        Commit as Commit,
-        Condition as Condition,
-        Delete as Delete,
-        Insert as Insert,
+    from app_framework.database.commits.commit_listener import (
+        CommitListener as CommitListener,
+        CommitNews as CommitNews,
     )
-    from app_framework.database.commit_listener import CommitListener as CommitListener, CommitNews as CommitNews
     from app_framework.database.database import Database as Database, DatabaseLimits as DatabaseLimits
-    from app_framework.database.datatype import DataType as DataType
+    from app_framework.database.engine.stream import RowStream as RowStream
     from app_framework.database.errors import (
         BranchConflictError as BranchConflictError,
         BranchExistsError as BranchExistsError,
@@ -43,17 +39,24 @@ if TYPE_CHECKING:
         UnknownTableError as UnknownTableError,
         VersionGoneError as VersionGoneError,
     )
-    from app_framework.database.expression import Expression as Expression, ExpressionParser as ExpressionParser
-    from app_framework.database.receipt import Receipt as Receipt
-    from app_framework.database.schema import (
+    from app_framework.database.expressions.parser import Expression as Expression, ExpressionParser as ExpressionParser
+    from app_framework.database.model.changes import (
+        BadRow as BadRow,
+        Commit as Commit,
+        Condition as Condition,
+        Delete as Delete,
+        Insert as Insert,
+    )
+    from app_framework.database.model.datatype import DataType as DataType
+    from app_framework.database.model.schema import (
         Column as Column,
         Reference as Reference,
         Table as Table,
         TableSchema as TableSchema,
     )
-    from app_framework.database.source import Source as Source
-    from app_framework.database.stream import RowStream as RowStream
-    from app_framework.database.version import Branch as Branch
+    from app_framework.database.model.source import Source as Source
+    from app_framework.database.versions.receipt import Receipt as Receipt
+    from app_framework.database.versions.version import Branch as Branch
 
 
 __getattr__, __dir__ = lazy_exports(globals())

@@ -40,12 +40,12 @@ from app_framework.database.errors import (
     ModelProblem,
     NewerFormatError,
 )
+from app_framework.database.feeding.table_feed import FIRST_COPY_S, TableFeed
 from app_framework.database.health import DatabaseHealth
+from app_framework.database.loading.setting_checks import check_files, check_settings, check_source
+from app_framework.database.model.schema import Table
+from app_framework.database.model.table_queries import TableQueries
 from app_framework.database.properties import DatabaseProperties
-from app_framework.database.schema import Table
-from app_framework.database.setting_checks import check_files, check_settings, check_source
-from app_framework.database.table_feed import FIRST_COPY_S, TableFeed
-from app_framework.database.table_queries import TableQueries
 
 ABOUT_DATA = frozenset({"source-unreadable", "not-unique", "null-key"})
 """Problems that only reading the files can show. The model may be right and the files wrong."""
@@ -123,7 +123,7 @@ class DatabaseAutoConfiguration:
         queries: list[TableQueries],
     ) -> AsyncIterator[Database]:
         """The database. It is loaded in a thread, so the event loop is not blocked."""
-        import app_framework.database.duckdb  # noqa: F401 - in the thread it would compete with the imports of this one
+        import app_framework.database.engine.duckdb  # noqa: F401 - in the thread it would compete with the imports of this one
 
         if problems := _source_problems(properties):
             raise ModelError(problems)

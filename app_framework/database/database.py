@@ -12,10 +12,12 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
 
 from app_framework.clock import Clock, SystemClock
-from app_framework.database.branches import MASTER
-from app_framework.database.changes import Change, Commit, Insert, OnError
-from app_framework.database.commit_listener import CommitListener
-from app_framework.database.database_copy import DatabaseCopy, write_copy
+from app_framework.database.commits.commit_listener import CommitListener
+from app_framework.database.commits.integrity import ReferenceCheck, check_rows
+from app_framework.database.commits.writer import Writer
+from app_framework.database.engine.inline import InlinePool
+from app_framework.database.engine.query_pool import PendingResult, QueryPool, spare_engine
+from app_framework.database.engine.stream import RowStream
 from app_framework.database.errors import (
     DatabaseError,
     EngineLostError,
@@ -25,32 +27,30 @@ from app_framework.database.errors import (
     TooManyStreamsError,
     UnknownTableError,
 )
-from app_framework.database.expression import ExpressionParser
-from app_framework.database.file_format import migrate
+from app_framework.database.expressions.parser import ExpressionParser
 from app_framework.database.files.file_rows import read_rows
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.files.small_file import plain_rows
-from app_framework.database.history import UNCHANGED, DataView, LastChanges
-from app_framework.database.inline import InlinePool
-from app_framework.database.integrity import ReferenceCheck, check_rows
-from app_framework.database.model_constraint import ModelConstraint
-from app_framework.database.pool import PendingResult, QueryPool, spare_engine
-from app_framework.database.receipt import Receipt, Receipts
-from app_framework.database.rejects import Rejects
-from app_framework.database.rows import Row
-from app_framework.database.schema import Column, Reference, Table, TableSchema
-from app_framework.database.snapshot import Snapshots
-from app_framework.database.stream import RowStream
-from app_framework.database.table_loader import TableLoader
-from app_framework.database.version import Branch, Ledger, milliseconds
-from app_framework.database.writer import Writer
+from app_framework.database.loading.table_loader import TableLoader
+from app_framework.database.model.changes import Change, Commit, Insert, OnError
+from app_framework.database.model.model_constraint import ModelConstraint
+from app_framework.database.model.rejected_rows import Rejects
+from app_framework.database.model.rows import Row
+from app_framework.database.model.schema import Column, Reference, Table, TableSchema
+from app_framework.database.versions.branches import MASTER
+from app_framework.database.versions.database_copy import DatabaseCopy, write_copy
+from app_framework.database.versions.file_format import migrate
+from app_framework.database.versions.history import UNCHANGED, DataView, LastChanges
+from app_framework.database.versions.receipt import Receipt, Receipts
+from app_framework.database.versions.snapshot import Snapshots
+from app_framework.database.versions.version import Branch, Ledger, milliseconds
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
-    from app_framework.database.duckdb import Cursor, Engine
+    from app_framework.database.engine.duckdb import Cursor, Engine
+    from app_framework.database.engine.scratch import Scratch, ScratchTable
     from app_framework.database.files.file_table import FileReader
     from app_framework.database.files.formats import FileFormat
-    from app_framework.database.scratch import Scratch, ScratchTable
 
 T = TypeVar("T")
 _logger = logging.getLogger(__name__)
@@ -183,7 +183,7 @@ class Database:
             DatabaseError: the file cannot be opened.
         """
         # Importing DuckDB takes a tenth of a second, which only programs with a database should spend.
-        from app_framework.database.duckdb import Engine
+        from app_framework.database.engine.duckdb import Engine
 
         limits, clock = limits or DatabaseLimits(), clock or SystemClock()
         if str(path) != ":memory:":
@@ -402,7 +402,7 @@ class Database:
 
         All cursors can read the table after the block has ended without an error. The caller drops the table.
         """
-        from app_framework.database.scratch import Scratch, ScratchTable
+        from app_framework.database.engine.scratch import Scratch, ScratchTable
 
         if self._scratch is None:  # not a race, because background jobs run one at a time
             self._scratch = Scratch()

@@ -11,8 +11,8 @@ from app_framework.boot import ConfigGlob, ConfigPath, ConfigProperties, DataSiz
 from app_framework.database.database import DatabaseLimits
 from app_framework.database.files.formats import FORMATS, SOURCES
 from app_framework.database.files.settings import FileSettings
-from app_framework.database.schema import Table
-from app_framework.database.source import Source
+from app_framework.database.model.schema import Table
+from app_framework.database.model.source import Source
 from app_framework.machine import processors
 
 DOCUMENT_ID = "id"

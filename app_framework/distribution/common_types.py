@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from app_framework.database.datatype import DataType
+from app_framework.database.model.datatype import DataType
 from app_framework.distribution.published_model import (
     COMPUTED,
     PublishedHierarchy,

@@ -13,7 +13,7 @@ from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, TypeVar
 
-from app_framework.database.datatype import DataType
+from app_framework.database.model.datatype import DataType
 from app_framework.distribution.common_types import in_common_types
 from app_framework.distribution.errors import InvalidContributionError
 from app_framework.distribution.json_documents import Text, Whole, read_json, write_json

@@ -15,9 +15,9 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from app_framework.background import BackgroundTasks
-from app_framework.database.branches import MASTER
-from app_framework.database.commit_listener import CommitFeed, CommitNews
+from app_framework.database.commits.commit_listener import CommitFeed, CommitNews
 from app_framework.database.errors import ModelError
+from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.contribution import DUPLICATE_MEMBER, Announcement, DataCubeId, Refusal
 from app_framework.distribution.data_cube_client import DataCubeClient, QueryCubeContext
 from app_framework.distribution.errors import (

@@ -192,7 +192,7 @@ def _measure_problems(definition: QueryCubeDefinition) -> list[ModelProblem]:
     read = own_measures(definition.measures, (*definition.path, "measures"), problems)
     if formulas := [measure for measure in read if measure.kind == "formula"]:
         from app_framework.database import Database
-        from app_framework.database.expression import Name
+        from app_framework.database.expressions.parser import Name
         from app_framework.olap.model.expressions import ExpressionReader
 
         with Database.open(inline=True) as database:  # its engine knows the grammar

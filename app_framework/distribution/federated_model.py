@@ -13,10 +13,10 @@ from types import MappingProxyType
 from typing import cast
 
 from app_framework.database import Database, DatabaseLimits
-from app_framework.database.datatype import DataType
 from app_framework.database.errors import ModelError, ModelProblem
-from app_framework.database.schema import Table
-from app_framework.database.sql import quote
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.quoting import quote
+from app_framework.database.model.schema import Table
 from app_framework.distribution.published_model import (
     PublishedDimension,
     PublishedHierarchy,

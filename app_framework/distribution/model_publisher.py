@@ -10,10 +10,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, cast
 
-from app_framework.database.branches import MASTER
-from app_framework.database.datatype import DataType
 from app_framework.database.errors import ModelError, ModelProblem
-from app_framework.database.schema import Column
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.schema import Column
+from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.published_model import (
     Json,
     PublishedDimension,

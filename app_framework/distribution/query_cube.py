@@ -16,8 +16,8 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from app_framework.cluster.store.records import change_record
-from app_framework.database.branches import MASTER
 from app_framework.database.errors import QueryTimeoutError
+from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.contribution import DataCubeId
 from app_framework.distribution.data_cube_client import DataCubeFailedError, VersionMovedError
 from app_framework.distribution.errors import DataNodeUnavailableError, DistributionStoppedError
@@ -50,7 +50,7 @@ from app_framework.security.cube_rules import CubeRules, ReadablePart
 
 if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore, Entry
-    from app_framework.database.commit_listener import CommitListener
+    from app_framework.database.commits.commit_listener import CommitListener
     from app_framework.distribution.data_cube_registry import DataCubeRegistry
     from app_framework.distribution.definition import Replication
     from app_framework.distribution.federated_model import FederatedModel

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from app_framework.database.branches import MASTER
+from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.contribution import path_levels
 from app_framework.distribution.data_cube_client import DataCubeFailedError
 from app_framework.distribution.errors import DataNodeUnavailableError, InvalidContributionError

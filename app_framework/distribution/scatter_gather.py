@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from app_framework.database.branches import MASTER
 from app_framework.database.errors import QueryTimeoutError
+from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.data_cube_client import DataCubeFailedError
 from app_framework.distribution.errors import DataNodeUnavailableError
 from app_framework.distribution.routing import (

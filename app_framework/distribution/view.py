@@ -13,8 +13,8 @@ from itertools import product
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-from app_framework.database.branches import MASTER
-from app_framework.database.datatype import DataType
+from app_framework.database.model.datatype import DataType
+from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.common_types import in_common_types
 from app_framework.distribution.contribution import Contribution, ContributionValidator, DataCubeId, Refusal
 from app_framework.distribution.errors import DataNodeUnavailableError

@@ -9,7 +9,7 @@ from app_framework.boot import Health
 from app_framework.documents.errors import DifferentResolversError
 
 if TYPE_CHECKING:
-    from app_framework.database.table_feed import TableFeed
+    from app_framework.database.feeding.table_feed import TableFeed
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.storage.waiting import WaitingStorage
 

@@ -9,7 +9,7 @@ from datetime import UTC, date, datetime
 from decimal import Decimal
 from operator import itemgetter
 
-from app_framework.database.duckdb import MEMORY, Engine
+from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.engines.engine import CellEngine
 from app_framework.engines.errors import UntranslatableError
 from app_framework.engines.translation import EngineQuery

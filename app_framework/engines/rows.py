@@ -11,7 +11,7 @@ from functools import cached_property, lru_cache
 from threading import Lock
 from typing import TYPE_CHECKING, Any
 
-from app_framework.database.sql import literal, names, quote
+from app_framework.database.model.quoting import literal, names, quote
 from app_framework.engines.engine import CellEngine
 from app_framework.engines.errors import EngineUnavailableError, UntranslatableError
 from app_framework.engines.translation import EngineQuery, EngineTable
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
     from app_framework.database import RowStream
-    from app_framework.database.duckdb import Cursor
-    from app_framework.database.rows import ArrowBatch, Row
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.model.rows import ArrowBatch, Row
     from app_framework.olap.execution.drillthrough import CellRowInput
     from app_framework.olap.planner.stages import AggregateRows
 

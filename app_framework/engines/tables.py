@@ -10,9 +10,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelError, ModelProblem
-from app_framework.database.model_constraint import ModelConstraint
-from app_framework.database.sql import quote
-from app_framework.database.table_queries import TableQueries
+from app_framework.database.model.model_constraint import ModelConstraint
+from app_framework.database.model.quoting import quote
+from app_framework.database.model.table_queries import TableQueries
 from app_framework.engines.engine import CellEngine
 from app_framework.engines.errors import EngineAwayError, EngineUnavailableError, UntranslatableError
 from app_framework.engines.rows import EngineRows
@@ -24,7 +24,7 @@ from app_framework.olap.planner.statement import write_sql
 from app_framework.olap.query import CubeQuery
 
 if TYPE_CHECKING:
-    from app_framework.database.schema import Table
+    from app_framework.database.model.schema import Table
     from app_framework.olap.model.cube_model import CubeModel
 
 _log = logging.getLogger(__name__)

@@ -8,9 +8,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import cast
 
-from app_framework.database.changes import BadRow, IncomingRow, Insert, OnError
-from app_framework.database.columns import is_arrow
-from app_framework.database.schema import TableSchema
+from app_framework.database.model.changes import BadRow, IncomingRow, Insert, OnError
+from app_framework.database.model.columns import is_arrow
+from app_framework.database.model.schema import TableSchema
 from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.execution.row_formats import RowFormat, RowFormatError, read_rows
 from app_framework.olap.execution.unpacked_size import UnpackedLimit

@@ -15,14 +15,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Literal, cast
 
-from app_framework.database.changes import Commit, Insert, OnError
 from app_framework.database.database import Database
 from app_framework.database.errors import InvalidRowsError, RowProblem, TooManyCommitsError
 from app_framework.database.files.compression import compression_of
 from app_framework.database.files.formats import FileFormat, format_of
 from app_framework.database.files.settings import RECOGNISED, FileSettings
-from app_framework.database.receipt import Receipt
-from app_framework.database.schema import TableSchema
+from app_framework.database.model.changes import Commit, Insert, OnError
+from app_framework.database.model.schema import TableSchema
+from app_framework.database.versions.receipt import Receipt
 from app_framework.errors import FrameworkError, UserError, plain_words
 from app_framework.feeds.batch import UNREADABLE_NUMBER
 from app_framework.feeds.feed import FeedState

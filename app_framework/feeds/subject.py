@@ -13,10 +13,10 @@ from collections import deque
 from contextlib import suppress
 from dataclasses import dataclass
 
-from app_framework.database.changes import Insert, OnError
 from app_framework.database.database import Database
 from app_framework.database.errors import InvalidRowsError, TooManyCommitsError
-from app_framework.database.schema import TableSchema
+from app_framework.database.model.changes import Insert, OnError
+from app_framework.database.model.schema import TableSchema
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 from app_framework.feeds.batch import CommittedMessage, MessageResult, PendingMessage, decoded, inserts_of
 from app_framework.feeds.feed import FeedState

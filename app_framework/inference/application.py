@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from app_framework.database.database import Database
-from app_framework.database.schema import Table
+from app_framework.database.model.schema import Table
 from app_framework.inference.model import InferredCube, TableRoles, infer_cube
 from app_framework.inference.profile import Reader, TableProfile, profile_table
 from app_framework.inference.references import FoundReference, base_table, find_references, referred_tables

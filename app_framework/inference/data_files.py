@@ -16,8 +16,8 @@ from app_framework.database.files.formats import FORMATS, SOURCES, FileFormat, f
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.files.source_file import is_remote
 from app_framework.database.files.text_file import literal_path
-from app_framework.database.schema import Table
-from app_framework.database.source import MissingFileError, Source, shown
+from app_framework.database.model.schema import Table
+from app_framework.database.model.source import MissingFileError, Source, shown
 
 NAME_CHARS_MAX = 60
 TABLES_MAX = 50
@@ -105,7 +105,7 @@ def _columns(file: str, written: FileFormat, settings: FileSettings) -> frozense
     if is_remote(file) or path.suffix.lower() in COMPRESSED:
         return frozenset()
     if written == "parquet":
-        from app_framework.database.duckdb import MEMORY, Engine  # importing DuckDB takes a tenth of a second
+        from app_framework.database.engine.duckdb import MEMORY, Engine  # importing DuckDB takes a tenth of a second
 
         engine = Engine(MEMORY)
         try:

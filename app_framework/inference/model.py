@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from datetime import date
 from typing import Any
 
-from app_framework.database.expression import column_text
-from app_framework.database.sql import quote
+from app_framework.database.expressions.parser import column_text
+from app_framework.database.model.quoting import quote
 from app_framework.inference.column_words import AMOUNTS, caption, has_word, singular
 from app_framework.inference.hierarchies import Hierarchy, find_hierarchies
 from app_framework.inference.profile import ColumnProfile, Reader, TableProfile

@@ -10,10 +10,10 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Literal, Protocol
 
-from app_framework.database.datatype import DataType
-from app_framework.database.rows import Row
-from app_framework.database.schema import TableSchema
-from app_framework.database.sql import literal, quote
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.quoting import literal, quote
+from app_framework.database.model.rows import Row
+from app_framework.database.model.schema import TableSchema
 from app_framework.inference.column_words import split_name
 
 Kind = Literal["integer", "decimal", "text", "flag", "date", "time", "other"]

@@ -11,8 +11,8 @@ from dataclasses import dataclass, replace
 from itertools import combinations
 from math import prod
 
-from app_framework.database.schema import Reference
-from app_framework.database.sql import names, quote
+from app_framework.database.model.quoting import names, quote
+from app_framework.database.model.schema import Reference
 from app_framework.inference.column_words import singular, split_name
 from app_framework.inference.model import ReferredTable, TableRoles
 from app_framework.inference.profile import ColumnProfile, Reader

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from enum import Enum
 from types import MappingProxyType
 
-from app_framework.database.sql import quote
+from app_framework.database.model.quoting import quote
 from app_framework.inference import column_words as w
 from app_framework.inference.column_words import has_word
 from app_framework.inference.profile import ColumnProfile, Reader, TableProfile, sample

@@ -11,8 +11,8 @@ from datetime import UTC, datetime
 from typing import Literal
 from zoneinfo import ZoneInfo
 
-from app_framework.database.datatype import DataType
-from app_framework.database.rows import Row
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.rows import Row
 from app_framework.olap.model.expressions import Format, read_format
 
 NOT_AVAILABLE = "N/A"

@@ -13,8 +13,8 @@ from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from app_framework.database.branches import MASTER
 from app_framework.database.errors import EngineError, ResultTooLargeError, VersionGoneError
+from app_framework.database.versions.branches import MASTER
 from app_framework.deprecation import deprecated
 from app_framework.errors import near_matches
 from app_framework.features import ClusterFeatures, former_meanings
@@ -29,10 +29,10 @@ from app_framework.olap.errors import (
 
 if TYPE_CHECKING:
     from app_framework.database import CommitListener, Database, RowStream
-    from app_framework.database.duckdb import Cursor
-    from app_framework.database.history import DataView
-    from app_framework.database.pool import PendingResult
-    from app_framework.database.rows import Row
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.engine.query_pool import PendingResult
+    from app_framework.database.model.rows import Row
+    from app_framework.database.versions.history import DataView
     from app_framework.olap.aggregates import Advice, AggregateStore
     from app_framework.olap.aggregates.limits import AggregateLimits
     from app_framework.olap.builder.query_measures import DefinedMeasures

@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from app_framework.database import DatabaseError
-from app_framework.database.rows import ArrowStream
-from app_framework.database.sql import quote
+from app_framework.database.model.quoting import quote
+from app_framework.database.model.rows import ArrowStream
 from app_framework.olap.errors import MeasureFunctionError, TooManyCellsError
 from app_framework.olap.execution.arrow import FunctionResultError, apply_function
 from app_framework.olap.model.calculation import FunctionCall
@@ -27,7 +27,7 @@ from app_framework.olap.planner.cuboids import GROUPING
 from app_framework.olap.planner.requirements import CalculationPlan
 
 if TYPE_CHECKING:
-    from app_framework.database.duckdb import Cursor
+    from app_framework.database.engine.duckdb import Cursor
 
 _log = logging.getLogger("app_framework.olap.functions")
 RESULTS = "#results"

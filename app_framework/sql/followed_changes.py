@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from alembic import op
 from sqlalchemy import Connection, text
 
-from app_framework.database.schema import TableSchema
-from app_framework.database.sql import literal, quote
+from app_framework.database.model.quoting import literal, quote
+from app_framework.database.model.schema import TableSchema
 from app_framework.sql.table_query import plain_text
 
 REMOVED_EVERY = "1 hour"

@@ -11,7 +11,7 @@ from app_framework.boot import Endpoint, EndpointRequest, EndpointResponse, Heal
 from app_framework.sql.errors import NoFreeConnectionError
 
 if TYPE_CHECKING:
-    from app_framework.database.table_feed import TableFeed
+    from app_framework.database.feeding.table_feed import TableFeed
     from app_framework.sql.database import SqlDatabase
 
 

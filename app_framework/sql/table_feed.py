@@ -16,11 +16,11 @@ from typing import Any
 from sqlalchemy.exc import SQLAlchemyError
 from typing_extensions import override
 
-from app_framework.database.changes import Change, Condition, Delete
 from app_framework.database.database import BACKGROUND_TIMEOUT_S, Database
-from app_framework.database.row_copy import KEYS_MAX, RowCopy, with_keys
-from app_framework.database.sql import quote
-from app_framework.database.table_feed import FAILURES_LOGGED, RETRY_S, TableFeed
+from app_framework.database.feeding.row_copy import KEYS_MAX, RowCopy, with_keys
+from app_framework.database.feeding.table_feed import FAILURES_LOGGED, RETRY_S, TableFeed
+from app_framework.database.model.changes import Change, Condition, Delete
+from app_framework.database.model.quoting import quote
 from app_framework.errors import ServiceUnavailableError
 from app_framework.sql.followed_changes import CopiedChanges, FollowedChanges, remove_old_records
 from app_framework.sql.table_query import TableQuery

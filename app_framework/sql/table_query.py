@@ -19,10 +19,10 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.sql import column
 from typing_extensions import override
 
-from app_framework.database.datatype import DataType
-from app_framework.database.row_copy import RowCopy
-from app_framework.database.schema import TableSchema
-from app_framework.database.sql import quote
+from app_framework.database.feeding.row_copy import RowCopy
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.quoting import quote
+from app_framework.database.model.schema import TableSchema
 from app_framework.errors import ServiceUnavailableError
 from app_framework.sql.database import SqlDatabase
 

@@ -11,13 +11,13 @@ from typing_extensions import override
 
 from app_framework.database.autoconfigure import TableFeeds
 from app_framework.database.database import Database
-from app_framework.database.datatype import DataType, UnknownTypeError
 from app_framework.database.errors import ModelError, ModelProblem
+from app_framework.database.feeding.row_copy import can_keep
+from app_framework.database.model.datatype import DataType, UnknownTypeError
+from app_framework.database.model.quoting import quote
+from app_framework.database.model.schema import Table
+from app_framework.database.model.table_queries import TableQueries
 from app_framework.database.properties import SourceProperties
-from app_framework.database.row_copy import can_keep
-from app_framework.database.schema import Table
-from app_framework.database.sql import quote
-from app_framework.database.table_queries import TableQueries
 from app_framework.errors import near_matches
 from app_framework.sql.database import SqlDatabase, has_blocking_driver
 from app_framework.sql.followed_changes import FollowedChanges

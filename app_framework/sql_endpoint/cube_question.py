@@ -8,7 +8,7 @@ from itertools import count
 
 import duckdb
 
-from app_framework.database.sql import quote
+from app_framework.database.model.quoting import quote
 from app_framework.sql_endpoint.constants import Constants, select_of
 from app_framework.sql_endpoint.cube_names import CubeNames
 from app_framework.sql_endpoint.cube_reads import CubeRead, FirstRows

@@ -13,7 +13,7 @@ from decimal import Decimal
 from typing import Any
 from zoneinfo import ZoneInfo
 
-from app_framework.database.datatype import DataType
+from app_framework.database.model.datatype import DataType
 from app_framework.sql_endpoint.constants import Constants, reads_columns
 from app_framework.sql_endpoint.cube_names import CubeNames
 from app_framework.sql_endpoint.syntax_tree import Node, arguments_of, cast as cast_to, name_of, text_of

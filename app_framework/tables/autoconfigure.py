@@ -28,7 +28,7 @@ from app_framework.tables.properties import KeyedTableProperties, TablesProperti
 if TYPE_CHECKING:
     from app_framework.cluster.node import ClusterNode
     from app_framework.database.database import Database
-    from app_framework.database.table_feed import TableFeed
+    from app_framework.database.feeding.table_feed import TableFeed
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.tables.keyed_tables import KeyedTables
 

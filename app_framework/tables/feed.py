@@ -10,10 +10,10 @@ from typing import Any
 
 from typing_extensions import override
 
-from app_framework.database.changes import Condition, IncomingRow
 from app_framework.database.database import Database
+from app_framework.database.feeding.table_feed import RETRY_S
+from app_framework.database.model.changes import Condition, IncomingRow
 from app_framework.database.properties import ENTRY_KEY
-from app_framework.database.table_feed import RETRY_S
 from app_framework.documents.tasks.table_feed import FieldTableFeed
 from app_framework.tables.keyed_tables import DEFAULT, KeyedTables
 from app_framework.tables.operations import REQUEST_MARK, EntryRow

@@ -14,14 +14,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from app_framework.clock import Clock
-from app_framework.database.branches import MASTER
-from app_framework.database.changes import Change, Commit, Insert
 from app_framework.database.database import Database, DatabaseLimits
 from app_framework.database.errors import EngineError
-from app_framework.database.schema import Reference, Table, TableSchema
-from app_framework.database.sql import quote
-from app_framework.database.values import ValueRefusedError, column_reader
-from app_framework.database.version import Branch
+from app_framework.database.model.changes import Change, Commit, Insert
+from app_framework.database.model.quoting import quote
+from app_framework.database.model.schema import Reference, Table, TableSchema
+from app_framework.database.model.values import ValueRefusedError, column_reader
+from app_framework.database.versions.branches import MASTER
+from app_framework.database.versions.version import Branch
 from app_framework.errors import near_matches
 from app_framework.olap.cube import Cube
 from app_framework.olap.errors import UnknownCubeError
@@ -32,7 +32,7 @@ from app_framework.testing.rows import Rows, column_types, row_list
 from app_framework.testing.virtual_time import run_virtually
 
 if TYPE_CHECKING:
-    from app_framework.database.duckdb import Cursor
+    from app_framework.database.engine.duckdb import Cursor
 
 T = TypeVar("T")
 

@@ -29,10 +29,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Self, TypeVar
 
 from app_framework.cluster.store.sqlite import LocalConsensusStore
-from app_framework.database.branches import MASTER
-from app_framework.database.changes import Change, Commit, Insert
-from app_framework.database.engine_pool import EnginePool
-from app_framework.database.schema import Reference
+from app_framework.database.engine.engine_pool import EnginePool
+from app_framework.database.model.changes import Change, Commit, Insert
+from app_framework.database.model.schema import Reference
+from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.definition import QueryCubeDefinition
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.model_publisher import Concealment

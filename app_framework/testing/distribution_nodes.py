@@ -8,10 +8,10 @@ from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
-from app_framework.database.branches import MASTER
-from app_framework.database.changes import Change, Commit
 from app_framework.database.database import Database
-from app_framework.database.version import Branch
+from app_framework.database.model.changes import Change, Commit
+from app_framework.database.versions.branches import MASTER
+from app_framework.database.versions.version import Branch
 from app_framework.distribution.data_cube import DataCube
 from app_framework.distribution.definition import QueryCubeDefinition
 from app_framework.distribution.masks import MaskReport

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, cast
 import pytest
 
 if TYPE_CHECKING:
-    from app_framework.database.engine_pool import EnginePool
+    from app_framework.database.engine.engine_pool import EnginePool
     from app_framework.testing.distribution_helper import DistributionTestHelper
     from app_framework.testing.golden import GoldenFiles
 
@@ -73,7 +73,7 @@ def pytest_assertrepr_compare(op: str, left: object, right: object) -> list[str]
 @pytest.fixture(scope="session")
 def _spare_engines() -> Generator[EnginePool]:
     """Share a few database engines between tests, because they take long to start."""
-    from app_framework.database.engine_pool import EnginePool
+    from app_framework.database.engine.engine_pool import EnginePool
 
     with EnginePool() as engines:
         yield engines

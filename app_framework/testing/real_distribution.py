@@ -27,10 +27,10 @@ from urllib.parse import quote, urlencode
 import httpx
 
 from app_framework.client.errors import problem_error
-from app_framework.database.branches import MASTER
-from app_framework.database.changes import Change, Commit, Insert
 from app_framework.database.database import Database
-from app_framework.database.version import Branch
+from app_framework.database.model.changes import Change, Commit, Insert
+from app_framework.database.versions.branches import MASTER
+from app_framework.database.versions.version import Branch
 from app_framework.distribution.masks import MaskReport
 from app_framework.distribution.query_cube import DataNode as KnownDataCube
 from app_framework.errors import FrameworkError

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from datetime import date
 from typing import Any, TypedDict, TypeVar, Unpack
 
-from app_framework.database.branches import MASTER
+from app_framework.database.versions.branches import MASTER
 from app_framework.errors import did_you_mean, near_matches
 from app_framework.olap.cellset import CellColumn, CellSet, same_value
 from app_framework.olap.execution.drillthrough import Drillthrough, RowSet

@@ -13,8 +13,8 @@ from decimal import Decimal
 from typing import Any, cast
 from uuid import UUID
 
-from app_framework.database.datatype import DataType
-from app_framework.database.rows import ArrowStream
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.rows import ArrowStream
 
 Rows = Iterable[Mapping[str, object]] | ArrowStream
 """Mappings of columns to values, or a table of pyarrow, polars or pandas."""

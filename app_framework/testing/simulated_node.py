@@ -12,7 +12,7 @@ from typing_extensions import override
 
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.store.interface import Change, ConsensusStore, Entry
-from app_framework.database.engine_pool import SPARE, EnginePool
+from app_framework.database.engine.engine_pool import SPARE, EnginePool
 from app_framework.errors import FrameworkError
 from app_framework.messaging import MemoryNetwork, Messenger
 from app_framework.testing.virtual_time import OWNER, SimulationLoop

@@ -10,8 +10,8 @@ from app_framework.boot import Environment
 from app_framework.boot.starters import discover_starters
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.errors import ModelError
+from app_framework.database.model.schema import Reference, Table
 from app_framework.database.properties import DatabaseProperties
-from app_framework.database.schema import Reference, Table
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.olap.model.definition import CubeDefinition
 from app_framework.olap.model.reader import read_model

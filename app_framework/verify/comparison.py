@@ -14,7 +14,7 @@ from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.statement import NaiveStatement, Question, names_in
 
 if TYPE_CHECKING:
-    from app_framework.database.rows import Row
+    from app_framework.database.model.rows import Row
     from app_framework.olap.cellset import CellSet
     from app_framework.verify.naive_model import NaiveLevel
     from app_framework.verify.raw_rows import RawRows

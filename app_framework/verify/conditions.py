@@ -8,7 +8,7 @@ from datetime import date, datetime, time
 from decimal import Decimal
 from uuid import UUID
 
-from app_framework.database.sql import literal
+from app_framework.database.model.quoting import literal
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.naive_model import NaiveLevel, NaiveModel
 

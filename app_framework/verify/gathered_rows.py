@@ -11,7 +11,7 @@ from app_framework.olap.execution.drillthrough import Drillthrough
 from app_framework.olap.query import CubeQuery
 
 if TYPE_CHECKING:
-    from app_framework.database.rows import ArrowBatch
+    from app_framework.database.model.rows import ArrowBatch
     from app_framework.olap.manager import Queryable
     from app_framework.verify.columns import NaiveColumn
     from app_framework.verify.naive_model import NaiveModel

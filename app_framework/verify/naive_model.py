@@ -8,8 +8,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from app_framework.database.errors import ExpressionError
-from app_framework.database.expression import ExpressionParser, Name
-from app_framework.database.sql import quote
+from app_framework.database.expressions.parser import ExpressionParser, Name
+from app_framework.database.model.quoting import quote
 from app_framework.olap.model.definition import CubeDefinition, LevelDefinition, MeasureDefinition
 from app_framework.verify.aggregations import AGGREGATIONS, NotVerifiedError
 from app_framework.verify.columns import Columns, NaiveColumn, local

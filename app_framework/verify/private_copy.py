@@ -8,16 +8,16 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
-from app_framework.database.changes import Condition, Delete, Insert
 from app_framework.database.database import Database, DatabaseLimits
-from app_framework.database.schema import Table
-from app_framework.database.sql import names, quote
+from app_framework.database.model.changes import Condition, Delete, Insert
+from app_framework.database.model.quoting import names, quote
+from app_framework.database.model.schema import Table
 from app_framework.olap.cube import Cube
 
 if TYPE_CHECKING:
-    from app_framework.database.duckdb import Cursor
-    from app_framework.database.history import DataView
-    from app_framework.database.rows import ArrowStream
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.model.rows import ArrowStream
+    from app_framework.database.versions.history import DataView
     from app_framework.olap.query import CubeQuery
     from app_framework.verify.raw_rows import RawRows
 

@@ -17,7 +17,7 @@ from io import BytesIO
 from typing import TYPE_CHECKING
 from zipfile import ZipFile
 
-from app_framework.database.sql import literal
+from app_framework.database.model.quoting import literal
 from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.query import CubeQuery
 from app_framework.verify.aggregations import NotVerifiedError

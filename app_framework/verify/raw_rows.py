@@ -11,10 +11,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, cast
 
-from app_framework.database.duckdb import MEMORY, Engine
+from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.database.errors import EngineError
-from app_framework.database.expression import ExpressionParser
-from app_framework.database.sql import literal, quote
+from app_framework.database.expressions.parser import ExpressionParser
+from app_framework.database.model.quoting import literal, quote
 from app_framework.olap.cube import Cube
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.columns import LOCAL, Columns, NaiveColumn, NaiveColumns, local
@@ -23,7 +23,7 @@ from app_framework.verify.names import ROWS, named
 from app_framework.verify.query_cubes import DrilledColumns, definition_of
 
 if TYPE_CHECKING:
-    from app_framework.database.rows import ArrowBatch, ArrowStream, Row
+    from app_framework.database.model.rows import ArrowBatch, ArrowStream, Row
     from app_framework.distribution import QueryCube
     from app_framework.olap.manager import Queryable
     from app_framework.olap.model.definition import CubeDefinition

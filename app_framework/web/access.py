@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 from urllib.parse import quote, unquote, urlsplit
 
-from app_framework.database.branches import MASTER
+from app_framework.database.versions.branches import MASTER
 from app_framework.security import ANYONE, AccessRules, ForbiddenError, Principal, UnauthenticatedError
 from app_framework.security.access_rules import WEBSOCKET, Needs
 from app_framework.security.audit import AuditedRead

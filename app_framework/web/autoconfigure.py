@@ -62,7 +62,7 @@ if TYPE_CHECKING:
     from starlette.responses import Response
 
     from app_framework.cluster.service import ClusterService
-    from app_framework.database.table_feed import TableFeed
+    from app_framework.database.feeding.table_feed import TableFeed
     from app_framework.distribution import Distribution
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.olap.continuous.service import FollowLimits

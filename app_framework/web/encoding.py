@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, cast
 
 import orjson
 
-from app_framework.database.rows import Row
+from app_framework.database.model.rows import Row
 from app_framework.web.errors import BodyTooLargeError, InvalidBodyError, TooManyValuesError
 
 if TYPE_CHECKING:

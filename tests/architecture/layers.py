@@ -93,7 +93,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "anyio": ("web", "sql.waiting"),
     "click": ("cli",),
     "dependency_injector": ("boot.container",),
-    "duckdb": ("database.duckdb", "sql_endpoint"),
+    "duckdb": ("database.engine.duckdb", "sql_endpoint"),
     "fastapi": ("web", "login", "mcp", "sql_endpoint"),
     "httpx": (
         "testing",

@@ -15,7 +15,7 @@ PLAIN_DAEMONS = {
     "cli/reload.py": "watches files and serves an error page",
     "client/background_loop.py": "sends HTTP requests",
     "cluster/event_loop.py": "talks to NATS and SQLite, and is joined by the stop",
-    "database/table_loader.py": "logs",
+    "database/loading/table_loader.py": "logs",
     "progress.py": "prints",
     "testing/real_distribution.py": "sends an HTTP request",
 }

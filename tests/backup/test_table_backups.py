@@ -12,7 +12,7 @@ from app_framework.backup.node import NodeBackups
 from app_framework.backup.repository import FILES, BackupContent
 from app_framework.backup.tables import RESTORING
 from app_framework.database import Database, Insert, Table
-from app_framework.database.database_copy import read_copy
+from app_framework.database.versions.database_copy import read_copy
 from app_framework.documents.errors import DatabaseExistsError
 from app_framework.errors import ServiceUnavailableError
 from app_framework.tables.keyed_tables import KeyedTables

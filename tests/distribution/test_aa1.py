@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import HealthCheck, given, settings
 
-from app_framework.database.engine_pool import EnginePool
+from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.testing import DistributionTestHelper
 from app_framework.testing.strategies import DistributedCase, distributed_cubes
 from tests.examples import examples

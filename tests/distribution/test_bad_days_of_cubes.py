@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from app_framework.database.engine_pool import EnginePool
+from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.distribution.masks import MaskReport
 from app_framework.errors import ServiceUnavailableError, UserError

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from app_framework.database.engine_pool import EnginePool
+from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.database.errors import OverloadedError, QueryTimeoutError
 from app_framework.distribution.data_cube_service import DataCubeService
 from app_framework.distribution.errors import DataNodeUnavailableError, OtherIncarnationError, PartTooLargeError

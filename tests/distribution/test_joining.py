@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from app_framework.database.engine_pool import EnginePool
+from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.subjects import SubjectNames
 from app_framework.errors import ServiceUnavailableError

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from app_framework.database.engine_pool import EnginePool
+from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.errors import ServiceUnavailableError
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode

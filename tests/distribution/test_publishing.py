@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from app_framework.database import Database, Insert, Table
-from app_framework.database.changes import Change
+from app_framework.database.model.changes import Change
 from app_framework.distribution.contribution import Contribution, DataCubeId
 from app_framework.distribution.contribution_publisher import Published, Publisher, read_published
 from app_framework.distribution.errors import StaleDeltaError, TooManyMembersError

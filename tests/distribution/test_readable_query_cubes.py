@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from app_framework.database import Database, Insert, Table
-from app_framework.database.engine_pool import EnginePool
+from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.distribution.errors import DataNodeUnavailableError
 from app_framework.distribution.published_model import PublishedModel
 from app_framework.distribution.query_cube import QueryCube

@@ -23,7 +23,7 @@ from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.state.registry import KEY, Member, Registry
 from app_framework.cluster.store.interface import Change, ConsensusStore
 from app_framework.cluster.store.sqlite import LocalConsensusStore
-from app_framework.database.engine_pool import EnginePool
+from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import DatabaseChangeError, DocumentConflictError

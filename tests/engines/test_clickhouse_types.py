@@ -11,7 +11,7 @@ import yaml
 
 from app_framework.boot import ApplicationContext
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.database.duckdb import MEMORY, Engine
+from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.engines.autoconfigure import EnginesAutoConfiguration
 from app_framework.engines.comparison import are_equal

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import example, given, strategies as st
 
 from app_framework.database import Database, ModelError, Source, Table
-from app_framework.database.datatype import DataType
+from app_framework.database.model.datatype import DataType
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.olap.model.expressions import FormatError, NumberFormat, read_format
 

@@ -18,9 +18,10 @@ from sqlalchemy import Engine, MetaData, create_engine, text
 from sqlalchemy.pool import NullPool
 
 from app_framework.boot import ApplicationContext, Status
-from app_framework.database import Database, autoconfigure, row_copy
+from app_framework.database import Database, autoconfigure
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.errors import IncompleteTableError
+from app_framework.database.feeding import row_copy
 from app_framework.sql import Migrations, follow, table_feed, unfollow
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.sql.database import read_address
@@ -439,7 +440,7 @@ def test_a_node_works_without_the_server_and_continues_when_it_returns(
 
 KILLED = """
 import os, signal, sys, time
-from app_framework.database import row_copy
+from app_framework.database.feeding import row_copy
 from app_framework.sql.table_feed import SqlTableFeed
 from app_framework.sql.tables import SqlTables
 from tests.sql.test_tables import copying

@@ -15,7 +15,7 @@ import pyarrow as pa
 import pytest
 
 from app_framework.database import Database, Insert, Table
-from app_framework.database.engine_pool import EnginePool
+from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.olap import Catalog as CubeCatalog, Cube, CubeDefinition, Manager, QueryError, TooLargeError
 from app_framework.sql_endpoint import SqlError
 from app_framework.sql_endpoint.catalog import SqlCatalog

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from app_framework.database.engine_pool import EnginePool
+from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.errors import ServiceUnavailableError
 from app_framework.testing import (
     DataNode,

@@ -8,7 +8,7 @@ from decimal import Decimal
 from random import Random
 
 from app_framework.database import Database, Insert
-from app_framework.database.sql import quote
+from app_framework.database.model.quoting import quote
 
 WORDS = ("hot", "cold", "tea", "cup", "North", "EUR", "USD", "ann")
 NULLS = 0.05

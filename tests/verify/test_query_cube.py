@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from app_framework.database.engine_pool import EnginePool
+from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.olap import CellSet, CubeQuery
 from app_framework.olap.partial.arrangement import ApplicationPart
 from app_framework.olap.partial.cell_merger import CellMerger

@@ -13,8 +13,8 @@ import pytest
 
 from app_framework.boot import ApplicationContext
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.database.duckdb import Cursor
-from app_framework.database.stream import RowStream
+from app_framework.database.engine.duckdb import Cursor
+from app_framework.database.engine.stream import RowStream
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration

@@ -19,7 +19,7 @@ from app_framework.cli.selection import TAKES_SETTINGS, Selection, split_setting
 
 if TYPE_CHECKING:
     from app_framework.boot import Application, ApplicationContext
-    from app_framework.database.schema import Table
+    from app_framework.database.model.schema import Table
 
 PORT = 8080
 _FOLDER = click.Path(path_type=Path, file_okay=False)

@@ -12,7 +12,6 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from app_framework.database.datatype import BIGINT, BOOLEAN, DOUBLE, VARCHAR, DataType
 from app_framework.database.files import notation as n
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.notation import (
@@ -24,10 +23,11 @@ from app_framework.database.files.notation import (
     value_of,
 )
 from app_framework.database.files.settings import FileSettings
-from app_framework.database.sql import literal, quote
+from app_framework.database.model.datatype import BIGINT, BOOLEAN, DOUBLE, VARCHAR, DataType
+from app_framework.database.model.quoting import literal, quote
 
 if TYPE_CHECKING:
-    from app_framework.database.duckdb import Cursor
+    from app_framework.database.engine.duckdb import Cursor
 
 SAMPLE_ROWS, SAMPLE_ROWS_MIN, SAMPLE_CELLS = 1_000, 20, 200_000
 """The number of rows that propose types: fewer if they have many columns."""

@@ -10,15 +10,15 @@ from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
-from app_framework.database.datatype import DataType, UnknownTypeError
-from app_framework.database.duckdb import MEMORY, Engine
+from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.database.files.column_types import ColumnReading
 from app_framework.database.files.file_table import FileReader, FileTable
 from app_framework.database.files.formats import FileFormat
+from app_framework.database.files.parquet_query import parquet_query
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
-from app_framework.database.rows import Row
-from app_framework.database.source_query import parquet_query
+from app_framework.database.model.datatype import DataType, UnknownTypeError
+from app_framework.database.model.rows import Row
 from app_framework.yaml_text import flow, scalar
 
 

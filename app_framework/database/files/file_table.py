@@ -15,7 +15,6 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
-from app_framework.database.datatype import BIGINT, DOUBLE, VARCHAR, DataType
 from app_framework.database.errors import DatabaseError, EngineError, RowProblem
 from app_framework.database.files.column_types import ColumnReading, ColumnTypes
 from app_framework.database.files.csv_layout import known_names
@@ -32,13 +31,14 @@ from app_framework.database.files.prepared_file import (
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.files.text_file import ROW, TextFile, all_rows, joined
-from app_framework.database.rejects import RejectedRow
-from app_framework.database.rows import Row
-from app_framework.database.sql import quote
-from app_framework.database.values import ValueRefusedError, shown, value_reader
+from app_framework.database.model.datatype import BIGINT, DOUBLE, VARCHAR, DataType
+from app_framework.database.model.quoting import quote
+from app_framework.database.model.rejected_rows import RejectedRow
+from app_framework.database.model.rows import Row
+from app_framework.database.model.values import ValueRefusedError, shown, value_reader
 
 if TYPE_CHECKING:
-    from app_framework.database.duckdb import Cursor, Engine
+    from app_framework.database.engine.duckdb import Cursor, Engine
 
 FILES_MANY = 20
 _LONG = "(?:^|[^.0-9])[0-9]{16}"

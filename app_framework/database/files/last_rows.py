@@ -15,7 +15,7 @@ from app_framework.database.files.csv_layout import CsvReader, width
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.notation import kind_of
 from app_framework.database.files.text_file import ROW
-from app_framework.database.sql import literal, quote
+from app_framework.database.model.quoting import literal, quote
 
 if TYPE_CHECKING:
     from app_framework.database.files.file_table import FileTable

@@ -9,9 +9,9 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Literal
 
-from app_framework.database.datatype import DataType
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.sql import literal
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.quoting import literal
 
 NULL_WORDS = frozenset({"NA", "N/A", "n/a", "#N/A", "NULL", "null", "None", "none", "-", "?"})
 """The words that mean a missing value among numbers and dates, unless the setting `null_words` is off."""

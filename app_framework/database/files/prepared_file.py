@@ -17,8 +17,8 @@ from app_framework.database.files.regular import write_objects, write_rows
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.files.text_file import TextFile
-from app_framework.database.history import HIDDEN
-from app_framework.database.rejects import RejectedRow
+from app_framework.database.model.rejected_rows import RejectedRow
+from app_framework.database.versions.history import HIDDEN
 
 TakeBadRow = Callable[[RejectedRow], None]
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from app_framework.database.files.csv_layout import VALUE_CHARS_MAX
-from app_framework.database.sql import literal, quote
+from app_framework.database.model.quoting import literal, quote
 
 SMALL_BYTES = 1 << 20
 ROW = "#row"

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from app_framework.database.sql import quote
+from app_framework.database.model.quoting import quote
 
 if TYPE_CHECKING:
-    from app_framework.database.duckdb import Cursor
+    from app_framework.database.engine.duckdb import Cursor
 
 SENT_AS_TEXT = ("HUGEINT", "UHUGEINT", "UUID")
 """Types that Arrow does not have. They are sent as text and converted back, like ENUM types."""

@@ -15,11 +15,11 @@ from typing import Any
 from typing_extensions import override
 
 from app_framework.background import wait_briefly
-from app_framework.database.changes import Change, Condition, Delete, IncomingRow, Insert
 from app_framework.database.database import Database
+from app_framework.database.feeding.table_feed import RETRY_S, TableFeed
+from app_framework.database.model.changes import Change, Condition, Delete, IncomingRow, Insert
+from app_framework.database.model.quoting import quote
 from app_framework.database.properties import DOCUMENT_ID
-from app_framework.database.sql import quote
-from app_framework.database.table_feed import RETRY_S, TableFeed
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import OutdatedReplicaError
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector

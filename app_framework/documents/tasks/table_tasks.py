@@ -16,9 +16,9 @@ from pathlib import Path
 
 from app_framework.cluster.store.interface import Entry
 from app_framework.database.database import Database
+from app_framework.database.feeding.table_feed import FIRST_COPY_S, TableFeed
+from app_framework.database.model.quoting import quote
 from app_framework.database.properties import DOCUMENT_ID
-from app_framework.database.sql import quote
-from app_framework.database.table_feed import FIRST_COPY_S, TableFeed
 from app_framework.disk import replace_file
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.subjects import Operation, subject_of

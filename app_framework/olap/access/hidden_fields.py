@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-from app_framework.database.datatype import VARCHAR
+from app_framework.database.model.datatype import VARCHAR
 from app_framework.olap.model.calculation import (
     Ancestor,
     At,

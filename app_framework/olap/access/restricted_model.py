@@ -18,7 +18,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelError, ModelProblem
-from app_framework.database.sql import literal, quote
+from app_framework.database.model.quoting import literal, quote
 from app_framework.errors import near_matches
 from app_framework.olap.access.hidden_fields import Concealed, drillable, revealing, without_columns
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel, FormulaMeasure, NameReader, unknown_level
@@ -29,8 +29,8 @@ from app_framework.olap.query import FilterShapeError, In, MemberError, member_t
 from app_framework.security.cube_rules import CubeRules, ReadablePart, UserValues
 
 if TYPE_CHECKING:
-    from app_framework.database.datatype import DataType
-    from app_framework.database.schema import Column
+    from app_framework.database.model.datatype import DataType
+    from app_framework.database.model.schema import Column
     from app_framework.olap.model.definition import ConfigurationPath, DimensionDefinition
 
 

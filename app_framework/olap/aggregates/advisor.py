@@ -15,14 +15,14 @@ from itertools import combinations
 from math import prod
 from typing import TYPE_CHECKING
 
-from app_framework.database.sql import quote
+from app_framework.database.model.quoting import quote
 from app_framework.olap.aggregates.aggregate import Aggregate, AggregateRequirement, member_level
 from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
 from app_framework.olap.planner.cells import BaseRows
 
 if TYPE_CHECKING:
-    from app_framework.database.duckdb import Cursor
+    from app_framework.database.engine.duckdb import Cursor
 
 CANDIDATES_MAX = 40
 KINDS_LOOKED_AT = 16

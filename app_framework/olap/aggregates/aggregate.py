@@ -18,8 +18,8 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from types import MappingProxyType
 
-from app_framework.database.history import LastChanges, rows_lost, rows_since
-from app_framework.database.sql import names, quote
+from app_framework.database.model.quoting import names, quote
+from app_framework.database.versions.history import LastChanges, rows_lost, rows_since
 from app_framework.olap.access.restricted_model import write_rule
 from app_framework.olap.model.aggregation import ROWS, Argument, PartialState, StatePart
 from app_framework.olap.model.cube_model import AggregateMeasure

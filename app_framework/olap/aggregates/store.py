@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from app_framework.database import Database, OverloadedError
 from app_framework.database.errors import EngineError, ResultTooLargeError
-from app_framework.database.history import DataView
+from app_framework.database.versions.history import DataView
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.aggregates.advisor import Advice, Adviser
 from app_framework.olap.aggregates.aggregate import (
@@ -41,9 +41,9 @@ from app_framework.olap.planner.cuboids import Cuboid
 from app_framework.olap.planner.plan import QueryPlan, plan_members
 
 if TYPE_CHECKING:
-    from app_framework.database.duckdb import Cursor
-    from app_framework.database.pool import PendingResult
-    from app_framework.database.scratch import ScratchTable
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.engine.query_pool import PendingResult
+    from app_framework.database.engine.scratch import ScratchTable
 
 REST = 4
 """After an update of aggregates, the next one waits for this many times as long as the update took."""

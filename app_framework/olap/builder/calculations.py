@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import cast
 
 from app_framework.database import Database
-from app_framework.database.datatype import BIGINT, DOUBLE, DataType
+from app_framework.database.model.datatype import BIGINT, DOUBLE, DataType
 from app_framework.errors import near_matches
 from app_framework.olap.model.aggregation import ADDITIVE, Aggregation, Aggregations
 from app_framework.olap.model.calculation import (

@@ -12,8 +12,8 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-from app_framework.database.expression import Name, UnresolvedNameError
-from app_framework.database.sql import quote
+from app_framework.database.expressions.parser import Name, UnresolvedNameError
+from app_framework.database.model.quoting import quote
 from app_framework.olap.builder.cube_builder import RESERVED
 from app_framework.olap.model.calculation import (
     Ancestor,

@@ -14,10 +14,10 @@ from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-from app_framework.database.datatype import BIGINT, VARCHAR, DataType
-from app_framework.database.expression import Expression, column_text
-from app_framework.database.model_constraint import ModelConstraint
-from app_framework.database.schema import Column, Reference, TableSchema
+from app_framework.database.expressions.parser import Expression, column_text
+from app_framework.database.model.datatype import BIGINT, VARCHAR, DataType
+from app_framework.database.model.model_constraint import ModelConstraint
+from app_framework.database.model.schema import Column, Reference, TableSchema
 from app_framework.errors import near_matches
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations, Argument
 from app_framework.olap.model.calendar import PARTS, STANDARD, TIMES, read_date, read_part

@@ -11,7 +11,7 @@ from types import FunctionType
 from typing import cast
 from weakref import WeakKeyDictionary
 
-from app_framework.database.datatype import DataType, UnknownTypeError
+from app_framework.database.model.datatype import DataType, UnknownTypeError
 from app_framework.errors import near_matches
 from app_framework.olap.model.calculation import FunctionCall
 from app_framework.olap.model.definition import MeasureDefinition

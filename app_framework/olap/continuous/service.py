@@ -18,7 +18,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from app_framework.background import BackgroundTasks
-from app_framework.database.commit_listener import CommitListener, CommitNews
+from app_framework.database.commits.commit_listener import CommitListener, CommitNews
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap.cellset import CellSet
 from app_framework.olap.continuous.state import (

@@ -19,8 +19,8 @@ from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from types import MappingProxyType
 
-from app_framework.database.commit_listener import CommitNews
-from app_framework.database.rows import Row
+from app_framework.database.commits.commit_listener import CommitNews
+from app_framework.database.model.rows import Row
 from app_framework.olap.cellset import CellSet
 
 Follower = str

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import IO, TYPE_CHECKING, cast
 from zoneinfo import ZoneInfo
 
-from app_framework.database.datatype import DataType
-from app_framework.database.rows import ArrowBatch, ArrowStream, ArrowTable, Row
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.rows import ArrowBatch, ArrowStream, ArrowTable, Row
 from app_framework.olap.cellset import CellColumn, CellSet, shown_in, value_text
 from app_framework.olap.execution.cellstream import CellStream
 from app_framework.olap.execution.drillthrough import RowSet, RowSetColumn

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import chain, islice
 
-from app_framework.database.rows import ArrowBatch
-from app_framework.database.stream import RowStream
+from app_framework.database.engine.stream import RowStream
+from app_framework.database.model.rows import ArrowBatch
 from app_framework.olap.cellset import CellColumn
 from app_framework.olap.errors import TooLargeError
 from app_framework.olap.planner.plan import QueryPlan

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from app_framework.database import Condition, Delete
-from app_framework.database.expression import Expression
-from app_framework.database.schema import Column, TableSchema
-from app_framework.database.sql import quote
+from app_framework.database.expressions.parser import Expression
+from app_framework.database.model.quoting import quote
+from app_framework.database.model.schema import Column, TableSchema
 from app_framework.errors import near_matches
 from app_framework.olap.errors import INVALID_QUERY, INVALID_REQUEST, ProblemList, QueryError, QueryProblem
 from app_framework.olap.model.dimension import JoinTree, Level, Predicate

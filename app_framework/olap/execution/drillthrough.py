@@ -14,12 +14,12 @@ from itertools import islice
 from types import TracebackType
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
-from app_framework.database.branches import MASTER
-from app_framework.database.datatype import VARCHAR, DataType
-from app_framework.database.expression import UnresolvedNameError
-from app_framework.database.pool import PendingResult
-from app_framework.database.rows import ArrowBatch, Row
-from app_framework.database.sql import quote
+from app_framework.database.engine.query_pool import PendingResult
+from app_framework.database.expressions.parser import UnresolvedNameError
+from app_framework.database.model.datatype import VARCHAR, DataType
+from app_framework.database.model.quoting import quote
+from app_framework.database.model.rows import ArrowBatch, Row
+from app_framework.database.versions.branches import MASTER
 from app_framework.errors import near_matches
 from app_framework.olap.cellset import csv_text, in_time_zones, spreadsheet_value, value_text
 from app_framework.olap.errors import (
@@ -40,7 +40,7 @@ from app_framework.olap.planner.statement import Statement, measured_tables, utc
 from app_framework.olap.query import CubeQuery, read_cell, read_query
 
 if TYPE_CHECKING:
-    from app_framework.database.history import DataView
+    from app_framework.database.versions.history import DataView
 
 COLUMNS_MAX = 1_000
 _SHARED = ("where", "any", "limit", "branch", "version", "timeout", "time-zone")

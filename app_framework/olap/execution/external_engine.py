@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from app_framework.database import RowStream
-    from app_framework.database.duckdb import Cursor
-    from app_framework.database.model_constraint import ModelConstraint
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.model.model_constraint import ModelConstraint
     from app_framework.olap.execution.drillthrough import CellRowInput
     from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.planner.stages import AggregateRows

@@ -28,8 +28,8 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Literal
 
-from app_framework.database.datatype import BIGINT, DOUBLE, DataType
-from app_framework.database.sql import quote
+from app_framework.database.model.datatype import BIGINT, DOUBLE, DataType
+from app_framework.database.model.quoting import quote
 
 PartialForm = Literal["mergeable", "detail-shipping", "sketch", "derived"]
 """The ways to merge the results of several nodes.

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from types import MappingProxyType
 
-from app_framework.database.sql import quote
+from app_framework.database.model.quoting import quote
 from app_framework.olap.model.definition import ConfigurationPath, LevelDefinition, OrderDefinition
 
 _MONTHS = (

@@ -12,7 +12,7 @@ from hashlib import blake2b
 from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
 
-from app_framework.database.model_constraint import ModelConstraint
+from app_framework.database.model.model_constraint import ModelConstraint
 from app_framework.errors import near_matches
 from app_framework.olap.errors import INVALID_QUERY, UNKNOWN_LEVEL
 from app_framework.olap.model.aggregation import (
@@ -48,8 +48,8 @@ from app_framework.olap.query import (
 )
 
 if TYPE_CHECKING:
-    from app_framework.database.datatype import DataType
-    from app_framework.database.expression import Expression
+    from app_framework.database.expressions.parser import Expression
+    from app_framework.database.model.datatype import DataType
     from app_framework.olap.model.calculation import AnyCalculation
 
 

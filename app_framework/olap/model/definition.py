@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from app_framework.database.errors import ModelError, ModelProblem
-from app_framework.database.schema import Table, TableSchema
+from app_framework.database.model.schema import Table, TableSchema
 
 ConfigurationPath = tuple[str | int, ...]
 

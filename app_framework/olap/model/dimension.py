@@ -13,11 +13,11 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, field
 
-from app_framework.database.datatype import DataType
-from app_framework.database.expression import Expression, Name, UnresolvedNameError
-from app_framework.database.model_constraint import ModelConstraint
-from app_framework.database.schema import Column, Reference, TableSchema
-from app_framework.database.sql import literal, quote
+from app_framework.database.expressions.parser import Expression, Name, UnresolvedNameError
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.model_constraint import ModelConstraint
+from app_framework.database.model.quoting import literal, quote
+from app_framework.database.model.schema import Column, Reference, TableSchema
 from app_framework.errors import near_matches
 from app_framework.olap.model.calendar import ABOVE, TIMES, WEEKS
 from app_framework.olap.query import Between, In, NotIn, StartsWith, member_text

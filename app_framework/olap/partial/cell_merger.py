@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, TypeVar, cast
 import pyarrow as pa
 
 from app_framework.database.errors import EngineError
-from app_framework.database.sql import quote
+from app_framework.database.model.quoting import quote
 from app_framework.olap.cellset import CellSet, read_rows
 from app_framework.olap.cube import ROWS_MAX, diagnose, milliseconds_since, running_functions
 from app_framework.olap.model.aggregation import received
@@ -36,7 +36,7 @@ from app_framework.olap.query import CubeQuery, In
 
 if TYPE_CHECKING:
     from app_framework.database import Database
-    from app_framework.database.duckdb import Cursor
+    from app_framework.database.engine.duckdb import Cursor
 
 T = TypeVar("T")
 PATHS = "#paths"

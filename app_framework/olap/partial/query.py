@@ -22,7 +22,7 @@ from uuid import UUID
 
 import pyarrow as pa
 
-from app_framework.database.branches import MASTER
+from app_framework.database.versions.branches import MASTER
 from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.query import Filter, FilterShapeError, In, member_text, read_filter
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from app_framework.database import DatabaseLimits, EngineError, ResultTooLargeError
-from app_framework.database.datatype import BIGINT
+from app_framework.database.model.datatype import BIGINT
 from app_framework.machine import data_memory_bytes, processors
 from app_framework.olap.model.aggregation import COUNTED_BITS, MERGED_BITS, Argument, PartialState, StatePart
 from app_framework.olap.model.cube_model import AggregateMeasure
@@ -24,7 +24,7 @@ from app_framework.olap.planner.plan import QueryPlan
 from app_framework.olap.planner.requirements import CuboidNeeds
 
 if TYPE_CHECKING:
-    from app_framework.database.duckdb import Cursor
+    from app_framework.database.engine.duckdb import Cursor
 
 BITMAPS_FROM = 100_000
 """The number of rows of the base table from which it is worth finding the range of the values."""

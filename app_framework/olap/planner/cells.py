@@ -18,8 +18,8 @@ from decimal import ROUND_CEILING, ROUND_FLOOR, Decimal
 from itertools import groupby
 from typing import Protocol
 
-from app_framework.database.datatype import DataType
-from app_framework.database.sql import quote
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.quoting import quote
 from app_framework.olap.model.aggregation import Argument, PartialState, summand
 from app_framework.olap.model.calendar import CALENDAR, DAY
 from app_framework.olap.model.cube_model import AggregateMeasure

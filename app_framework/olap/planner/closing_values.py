@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from app_framework.database.sql import quote
+from app_framework.database.model.quoting import quote
 from app_framework.olap.model.calculation import AtEnd, LastMember
 from app_framework.olap.model.calendar import TIMES
 from app_framework.olap.model.cube_model import Measure

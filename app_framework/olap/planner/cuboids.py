@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
-from app_framework.database.datatype import BIGINT
+from app_framework.database.model.datatype import BIGINT
 from app_framework.olap.model.aggregation import COUNT
 from app_framework.olap.model.calculation import (
     Ancestor,

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from app_framework.database.sql import literal, quote
+from app_framework.database.model.quoting import literal, quote
 from app_framework.olap.planner.cells import EMPTY
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid
 

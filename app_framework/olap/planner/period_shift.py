@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from app_framework.database.sql import quote
+from app_framework.database.model.quoting import quote
 from app_framework.olap.model.calculation import DateShift
 from app_framework.olap.model.calendar import CALENDAR, DAY
 from app_framework.olap.model.dimension import Condition, Level, decides, is_along, is_date, read_by

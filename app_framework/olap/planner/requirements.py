@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import cast
 
-from app_framework.database.sql import quote
+from app_framework.database.model.quoting import quote
 from app_framework.features import Feature
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.aggregation import COUNT_DISTINCT, COUNTS, SUM

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import Protocol
 
-from app_framework.database.sql import literal, quote
+from app_framework.database.model.quoting import literal, quote
 from app_framework.olap.model.aggregation import (
     AS_IT_IS,
     COUNT,

@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from app_framework.database.datatype import DataType
-from app_framework.database.sql import quote
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.quoting import quote
 from app_framework.olap.model.cube_model import FormulaMeasure, Measure
 from app_framework.olap.model.dimension import (
     MEMBER,

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from app_framework.database.datatype import DataType
-from app_framework.database.equality import equals, not_before
-from app_framework.database.sql import literal, quote
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.equality import equals, not_before
+from app_framework.database.model.quoting import literal, quote
 from app_framework.olap.model.aggregation import COUNTS, Argument, StatePart
 from app_framework.olap.model.calculation import (
     Ancestor,

@@ -17,11 +17,11 @@ from starlette.responses import Response
 from typing_extensions import TypedDict
 
 from app_framework.database import Branch, Database, TableSchema, UnknownTableError
-from app_framework.database.branches import MASTER
 from app_framework.database.files.compression import UnpackedTooLargeError, compression_of, unpacked
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FORMATS
 from app_framework.database.files.settings import FileSettings
+from app_framework.database.versions.branches import MASTER
 from app_framework.errors import near_matches
 from app_framework.olap import delete_where
 from app_framework.olap.execution.row_formats import RowFormatError, is_row_format, read_rows

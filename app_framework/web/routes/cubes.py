@@ -16,7 +16,7 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 from starlette.websockets import WebSocket
 
-from app_framework.database.branches import MASTER
+from app_framework.database.versions.branches import MASTER
 from app_framework.errors import ServiceUnavailableError, UserError, near_matches
 from app_framework.olap import CellSet, CellStream, CubeQuery, Manager, QueryError, RowSet
 from app_framework.olap.change_explanation import ChangeQuestion, explain_change

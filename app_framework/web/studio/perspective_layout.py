@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from decimal import Decimal, InvalidOperation
 from typing import Any, Literal, TypeAlias
 
-from app_framework.database.datatype import DataType, UnknownTypeError
+from app_framework.database.model.datatype import DataType, UnknownTypeError
 from app_framework.errors import UserError, near_matches
 from app_framework.olap import CubeQuery, Order
 from app_framework.olap.query import DIGITS_MAX, Between, Filter, In, NotIn, StartsWith

@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from app_framework.database.duckdb import MEMORY, Engine
+from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.database.files.file_table import FileReader
 
 

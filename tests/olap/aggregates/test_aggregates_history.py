@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Table
-from app_framework.database.changes import Change
+from app_framework.database.model.changes import Change
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 
 TABLES = [

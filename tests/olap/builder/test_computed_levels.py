@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from app_framework.database import Database, Insert, Table
-from app_framework.database.engine_pool import EnginePool
+from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.olap import CellSet, Cube, CubeDefinition, CubeQuery, QueryError
 from app_framework.testing import DistributionTestHelper
 from tests.examples import sample

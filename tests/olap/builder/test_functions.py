@@ -18,7 +18,7 @@ from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, Insert, ModelError, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.database.changes import Condition, Delete
+from app_framework.database.model.changes import Condition, Delete
 from app_framework.olap import (
     CellSet,
     Cube,

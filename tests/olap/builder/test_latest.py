@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, DatabaseLimits, Insert, InvalidRowsError, ModelError, Table
-from app_framework.database.changes import Condition, Delete
+from app_framework.database.model.changes import Condition, Delete
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough
 from tests.examples import examples
 

@@ -13,7 +13,7 @@ import yaml
 from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, DatabaseLimits, Insert, InvalidRowsError, ModelError, Table
-from app_framework.database.changes import Condition, Delete
+from app_framework.database.model.changes import Condition, Delete
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError, build_cubes, read_model
 from tests.examples import examples
 from tests.olap import oracle_calculations as oracle

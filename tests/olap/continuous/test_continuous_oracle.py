@@ -9,7 +9,7 @@ from typing import Any
 from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert
-from app_framework.database.changes import Change
+from app_framework.database.model.changes import Change
 from app_framework.olap import Cube
 from tests.examples import examples
 from tests.olap.continuous.test_continuous_queries import SALES, TABLES, Desk, Reader, asked, following, same

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from app_framework.database import Database, ModelError, Table
-from app_framework.database.duckdb import Cursor
+from app_framework.database.engine.duckdb import Cursor
 from app_framework.olap import Cube, CubeDefinition, build_cubes, read_model
 from app_framework.testing import GoldenFiles
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from app_framework.database import Insert
-from app_framework.database.changes import Condition, Delete
+from app_framework.database.model.changes import Condition, Delete
 from app_framework.olap import CubeDefinition, CubeQuery
 from tests.olap.partial.splitting import SplitCube, split_table
 

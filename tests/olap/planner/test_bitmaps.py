@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Source, Table
-from app_framework.database.duckdb import Cursor
+from app_framework.database.engine.duckdb import Cursor
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.olap.planner.bitmaps import DistinctBitmaps
 from app_framework.olap.planner.plan import QueryPlan

@@ -17,7 +17,7 @@ import pyarrow
 import pytest
 
 from app_framework.database import Database, Insert, Table
-from app_framework.database.engine_pool import EnginePool
+from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.olap.model.language import FORMS
 from app_framework.testing import DistributionTestHelper

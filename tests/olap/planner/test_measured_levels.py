@@ -15,8 +15,8 @@ import yaml
 from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, Insert, ModelError, Table
-from app_framework.database.changes import Condition, Delete
-from app_framework.database.engine_pool import EnginePool
+from app_framework.database.engine.engine_pool import EnginePool
+from app_framework.database.model.changes import Condition, Delete
 from app_framework.distribution.definition import QueryCubeDefinition, problems_of as problems_of_cubes
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, QueryError, build_cubes, read_model
 from app_framework.testing import DistributionTestHelper

@@ -12,7 +12,7 @@ import yaml
 from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, Insert, ModelError, Table
-from app_framework.database.changes import Condition, Delete
+from app_framework.database.model.changes import Condition, Delete
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, build_cubes, read_model
 from app_framework.olap.errors import QueryError
 from app_framework.olap.model.calendar import TimeWindow

@@ -1,0 +1,572 @@
+"""The interface to DuckDB. No other module imports duckdb."""
+
+from __future__ import annotations
+
+import json
+import logging
+import re
+import shutil
+import tempfile
+import threading
+import time
+import uuid
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from itertools import pairwise
+from pathlib import Path
+from typing import cast
+from weakref import WeakSet
+
+import duckdb
+
+from app_framework.database.bounds.tokens import EXPRESSION_PARTS, BoundExceededError, check_tokens
+from app_framework.database.errors import (
+    DatabaseError,
+    DatabaseLockedError,
+    DiskFullError,
+    EngineError,
+    EngineErrorKind,
+    EngineLostError,
+    ResultTooLargeError,
+)
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.quoting import literal, quote
+from app_framework.database.model.rows import ArrowBatch, ArrowStream, ArrowTable, Row
+from app_framework.database.model.schema import Column
+from app_framework.disk import size_of, with_free_space
+from app_framework.machine import data_memory_bytes, processors
+from app_framework.recent import RecentValues
+
+SyntaxTree = dict[str, object]
+MEMORY = ":memory:"
+FETCHED_AT_ONCE = 4_096
+"""The number of rows that are converted to Python values at a time, which takes about five milliseconds."""
+PARSED_MAX = 200
+PARSED_CHARS_MAX = 20_000
+"""The largest number of statements that are kept parsed, and the longest text of one."""
+CONVERTED_MAX = 1_000
+_HARMLESS_CHARS = 100
+"""The length up to which a text cannot exceed the bounds of the parser."""
+ROLLBACKS_MAX = 5
+REOPEN_S = 10.0
+"""The time to wait until the last results of a lost database are released, so that its file can be opened again."""
+
+_log = logging.getLogger("app_framework.database.duckdb")
+_converted = RecentValues[tuple[str, str], str](CONVERTED_MAX)
+"""Recent conversions between SQL and syntax trees. They depend on no database, and cubes share many expressions."""
+
+
+class Engine:
+    """One open database, in memory or in a file, with settings for all its cursors.
+
+    Args:
+        path: a file, or ``:memory:``.
+        threads: the number of threads that queries use together; None for one per processor.
+        memory_limit: the memory in bytes above which the engine uses the disk; None for `data_memory_bytes`.
+        root: a connection to a database that is already open.
+        copies: the only folder in which SQL can still write files after `seal`; None for none.
+
+    Attributes:
+        reopening: a context entered while a file is opened again. Old cursors cannot be used afterwards.
+        when_lost: called with the reason if the file cannot be opened again.
+    """
+
+    def __init__(
+        self,
+        path: str,
+        *,
+        threads: int | None = None,
+        memory_limit: int | None = None,
+        root: duckdb.DuckDBPyConnection | None = None,
+        copies: Path | None = None,
+    ) -> None:
+        self.path = path
+        self._copies = copies
+        self.reopening: Callable[[], AbstractContextManager[None]] = nullcontext
+        self.when_lost: Callable[[str], None] = lambda _: None
+        config: dict[str, str | bool | int | float | list[str]] = {
+            # Queries must neither read Python variables as tables nor install extensions.
+            "python_enable_replacements": False,
+            "autoinstall_known_extensions": False,
+            "autoload_known_extensions": False,
+            "allow_community_extensions": False,
+            # Makes `x // 0` and `x % 0` null, like `x / 0` (see expression.py).
+            "error_on_division_by_zero": False,
+        }
+        self._threads = config["threads"] = threads or processors()
+        self._memory_limit = memory_limit or data_memory_bytes()
+        config["memory_limit"] = f"{self._memory_limit}B"
+        if path == MEMORY:
+            config["temp_directory"] = _spill_directory()
+        else:
+            # If a checkpoint within a commit fails, the commit and the open database are lost: see `checkpoint`.
+            config["checkpoint_threshold"] = "1000TB"
+        self._config = config
+        self._log_bytes_left = 0
+        self._sealed = False
+        self._lock = threading.RLock()
+        self._cursors: WeakSet[Cursor] = WeakSet()
+        self._statements = _ParsedStatements()
+        self._failure = ""
+        self._root = root or self._connect()
+
+    @property
+    def is_new(self) -> bool:
+        """Return whether the database was empty when it was opened."""
+        return self.path == MEMORY
+
+    @property
+    def version(self) -> str:
+        """The version of DuckDB."""
+        return str(duckdb.__version__)
+
+    def cursor(self) -> Cursor:
+        """Return a new session. Each thread needs its own.
+
+        Raises:
+            DatabaseError: the database had to be opened again, but this failed.
+        """
+        with self._lock:
+            if self._failure:
+                self._reopen()
+            cursor = Cursor(self._root.cursor(), self.path, self._mark_lost, self._statements)
+            self._cursors.add(cursor)
+            return cursor
+
+    def seal(self) -> None:
+        """Disable SQL access to files. Loaded tables stay usable."""
+        with _translated(self.path):
+            if self._copies is not None:
+                self._root.execute(f"SET allowed_directories = [{literal(str(self._copies.absolute()))}]")
+            self._root.execute("SET enable_external_access = false")
+        self._sealed = True
+
+    def beside(self, share: int) -> Engine:
+        """Return an engine in memory that takes a part of this one's memory, so that both stay within the limit."""
+        limit = self._memory_limit // share
+        self._config["memory_limit"] = f"{self._memory_limit - limit}B"
+        with _translated(self.path):
+            self._root.execute(f"SET GLOBAL memory_limit = '{self._config['memory_limit']}'")
+        return Engine(MEMORY, threads=self._threads, memory_limit=limit)
+
+    def checkpoint(self, log_bytes_max: int) -> None:
+        """Write the log into the tables if it has grown long and the disk has enough space.
+
+        If this fails, nothing is lost: the log stays, and the next attempt is made when it has grown by the same size
+        again. The log is read after a crash, so it should not be very long.
+        """
+        log = Path(f"{self.path}.wal")
+        size = size_of(log) if self.path != MEMORY else 0
+        if size < self._log_bytes_left + log_bytes_max or size > shutil.disk_usage(log.parent).free:
+            return
+        try:
+            cursor = self.cursor()
+            try:
+                cursor.execute("CHECKPOINT")
+            finally:
+                cursor.close()
+            self._log_bytes_left = 0
+        except (EngineLostError, DiskFullError) as error:
+            self._log_bytes_left = size
+            _log.warning("the log of database %s is not written into its tables yet: %s", self.path, error.reason)
+        except (DatabaseError, ResultTooLargeError) as error:
+            # A reader is using the tables. The next commit tries again.
+            _log.debug("the log of database %s is not written into its tables yet: %s", self.path, error)
+
+    def close(self) -> None:
+        """Close the database and all its cursors."""
+        self._root.close()
+
+    def _connect(self) -> duckdb.DuckDBPyConnection:
+        config = dict(self._config)
+        if self.path != MEMORY:
+            # Connections of a process share an open file if their settings are equal. Two engines must not.
+            config["custom_user_agent"] = f"app-framework-{uuid.uuid4().hex}"
+        with _translated(self.path):
+            root = duckdb.connect(self.path, config=config)
+            root.execute("SET GLOBAL TimeZone = 'UTC'")
+        return root
+
+    def _mark_lost(self, cursor: Cursor, reason: str) -> None:
+        """Record that the engine refuses all further work, as it does after a failed write."""
+        # Do not take the lock: the thread that reopens the file may wait for something that this thread holds.
+        if self._failure or cursor not in self._cursors:
+            return
+        self._failure = reason
+        _log.error("database %s has to be opened again: %s", self.path, reason)
+        if self.path == MEMORY:
+            self.when_lost(reason)
+
+    def _reopen(self) -> None:
+        """Open the file again, with everything that was committed."""
+        if self.path == MEMORY:
+            raise EngineLostError(
+                self.path, f"its data in memory are lost, start the application again: {self._failure}"
+            )
+        for cursor in tuple(self._cursors):
+            cursor.abandon()
+        self._cursors.clear()
+        self._root.close()
+        with self.reopening():
+            try:
+                self._root = self._connected_again()
+            except DatabaseError as error:
+                self.when_lost(error.reason)
+                raise
+            self._failure = ""
+            if self._sealed:
+                self.seal()
+        _log.warning("database %s was opened again", self.path)
+
+    def _connected_again(self) -> duckdb.DuckDBPyConnection:
+        deadline_s = time.monotonic() + REOPEN_S
+        while True:
+            try:
+                return self._connect()
+            except DatabaseLockedError:
+                # A result of the lost database is still in use.
+                if time.monotonic() > deadline_s:
+                    raise
+                time.sleep(0.05)
+
+
+class _ParsedStatements:
+    """The syntax trees of queries that were run repeatedly. Parsing takes a quarter of the time of a small query."""
+
+    def __init__(self) -> None:
+        self._kept = RecentValues[str, str | duckdb.Statement](PARSED_MAX)
+
+    def get(self, connection: duckdb.DuckDBPyConnection, sql: str) -> str | duckdb.Statement:
+        """Return a query in the form in which the engine runs it fastest. It is parsed when it is run again."""
+        if len(sql) > PARSED_CHARS_MAX:
+            return sql
+        statement = self._kept.get(sql)
+        if isinstance(statement, str) and len(parsed := connection.extract_statements(sql)) == 1:
+            return self._kept.keep(sql, parsed[0])
+        return self._kept.keep(sql, sql) if statement is None else statement
+
+
+class Cursor:
+    """A session that runs one statement at a time and does not leave a result open."""
+
+    def __init__(
+        self,
+        connection: duckdb.DuckDBPyConnection,
+        path: str,
+        lost: Callable[[Cursor, str], None],
+        statements: _ParsedStatements,
+    ) -> None:
+        self._connection = connection
+        self._path = path
+        self._lost = lost
+        self._statements = statements
+        self._time_limit_ms = 0
+        self._stopped = False
+        self._failed = False
+        self._abandoned = False
+        self._working = threading.Lock()
+        self._ending = threading.Lock()
+        self._ended = False
+
+    @property
+    def is_clean(self) -> bool:
+        """Return whether no statement failed or was interrupted. Only then may another job use the cursor.
+
+        An interrupted statement can leave a transaction, a setting or a temporary table behind.
+        """
+        return not (self._failed or self._stopped)
+
+    def execute(self, sql: str, parameters: Sequence[object] = ()) -> None:
+        """Run a statement without a result."""
+        with self._guarded():
+            self._connection.execute(sql, parameters).fetchall()
+
+    @contextmanager
+    def in_time_zone(self, name: str) -> Iterator[None]:
+        """Use a time zone instead of UTC for calendars of times with a zone. An empty name changes nothing."""
+        if not name:
+            yield
+            return
+        self.execute(f"SET TimeZone = {literal(name)}")
+        yield
+        # After an error, the cursor is not used again.
+        self.execute("SET TimeZone = 'UTC'")
+
+    def count(self, sql: str, parameters: Sequence[object] = ()) -> int:
+        """Run a statement that changes rows and return their number, or run a query for a single number."""
+        number = self.rows(sql, parameters)[0][0]
+        return number if isinstance(number, int) else 0
+
+    def rows(self, sql: str, parameters: Sequence[object] = (), rows_max: int | None = None) -> list[Row]:
+        """Return all rows of a query.
+
+        Raises:
+            ResultTooLargeError: there are more than `rows_max`.
+        """
+        with self._guarded():
+            result = self._connection.execute(self._statements.get(self._connection, sql), parameters)
+            rows: list[Row] = []
+            while piece := cast("list[Row]", result.fetchmany(FETCHED_AT_ONCE)):
+                rows += piece
+                if len(piece) == FETCHED_AT_ONCE:
+                    # The engine releases the interpreter too briefly for other threads. Without this pause, an event
+                    # loop would be blocked until the last row.
+                    time.sleep(0)
+                if rows_max is not None and len(rows) > rows_max:
+                    self._connection.execute("SELECT 1").fetchall()  # releases the remaining rows
+                    raise ResultTooLargeError(rows_max)
+            return rows
+
+    def arrow(self, sql: str, parameters: Sequence[object] = (), rows_max: int | None = None) -> ArrowTable:
+        """Return all rows of a query as a `pyarrow.Table`. The query itself must limit them to about `rows_max`."""
+        with self._guarded():
+            table = self._connection.sql(sql, params=list(parameters)).to_arrow_table()
+        if rows_max is not None and table.num_rows > rows_max:
+            raise ResultTooLargeError(rows_max)
+        return cast("ArrowTable", table)
+
+    def stream(self, sql: str, parameters: Sequence[object] = ()) -> Generator[list[Row]]:
+        """Yield the rows of a query in batches while they are computed. The cursor must not be used before the end."""
+        with self._guarded():
+            result = self._connection.execute(sql, parameters)
+        while True:
+            with self._guarded():
+                piece = cast("list[Row]", result.fetchmany(FETCHED_AT_ONCE))
+            if not piece:
+                return
+            yield piece
+
+    def stream_arrow(self, sql: str, parameters: Sequence[object], batch_rows: int) -> Generator[ArrowBatch]:
+        """Yield the rows of a query as `pyarrow.RecordBatch`es of about `batch_rows` rows."""
+        with self._guarded():
+            reader = self._connection.sql(sql, params=list(parameters)).to_arrow_reader(batch_rows)
+        batches = iter(reader)
+        while True:
+            with self._guarded():
+                batch = cast("ArrowBatch | None", next(batches, None))
+            if batch is None:
+                return
+            yield batch
+
+    def append(self, table: str, columns: Sequence[str], rows: Sequence[Sequence[object]]) -> None:
+        """Add rows to a table. This is much faster than a prepared INSERT.
+
+        Args:
+            table: the table, as SQL.
+            columns: the names of the columns that the rows have. Other columns get their defaults.
+            rows: the rows, in their order.
+        """
+        with self._guarded():
+            appender = self._connection.appender(table, columns=list(columns))
+            try:
+                appender.append_rows(rows)
+                appender.flush()
+            except BaseException:
+                appender.clear()
+                raise
+
+    def columns_of(self, name: str) -> tuple[Column, ...]:
+        """Return the columns of a table, or of an Arrow stream registered as one, without running a statement."""
+        with self._guarded():
+            relation = self._connection.sql(f"FROM {quote(name)}")
+            found = zip(relation.columns, relation.types, strict=True)
+            return tuple(Column(column, DataType.of_engine(str(kind))) for column, kind in found)
+
+    def describe(self, sql: str) -> tuple[Column, ...]:
+        """Return the columns a query would have, without running it."""
+        described = self.rows(f"DESCRIBE {sql}")
+        return tuple(Column(str(row[0]), DataType.of_engine(str(row[1]))) for row in described)
+
+    def parse(self, sql: str) -> SyntaxTree:
+        """Return the syntax tree of a SELECT. If the text is invalid, its `error` is true."""
+        if len(sql) > _HARMLESS_CHARS:
+            try:
+                check_tokens(_words(sql), EXPRESSION_PARTS)
+            except BoundExceededError as error:
+                return {"error": True, "error_message": str(error)}
+        return cast("SyntaxTree", json.loads(self._converted("json_serialize_sql", sql)))
+
+    def render(self, tree: SyntaxTree) -> str:
+        """Return the text of a syntax tree: the inverse of `parse`."""
+        return self._converted("json_deserialize_sql", json.dumps(tree))
+
+    def _converted(self, function: str, text: str) -> str:
+        if (found := _converted.get((function, text))) is None:
+            found = str(self.rows(f"SELECT {function}(?)", [text])[0][0])
+            if len(text) + len(found) <= PARSED_CHARS_MAX:
+                _converted.keep((function, text), found)
+        return found
+
+    @contextmanager
+    def transaction(self) -> Iterator[None]:
+        """Run everything inside the block in one transaction."""
+        try:
+            self.execute("BEGIN TRANSACTION")  # an interrupt may leave the transaction open
+            yield
+            self.execute("COMMIT")
+        except BaseException:
+            self.rollback()
+            raise
+
+    @contextmanager
+    def snapshot(self) -> Iterator[None]:
+        """Read a single state of the database inside the block, and discard all changes."""
+        try:
+            self.execute("BEGIN TRANSACTION")
+            yield
+        finally:
+            self.rollback()
+
+    def rollback(self) -> None:
+        """Roll back the open transaction, if there is one. A late interrupt does not prevent this."""
+        for _ in range(ROLLBACKS_MAX):
+            try:
+                self.execute("ROLLBACK")
+            except EngineError as error:
+                if error.kind == "interrupted":
+                    continue
+            return
+
+    def lazy_rows(self, sql: str) -> ArrowStream:
+        """Return the rows of a query as a stream for another engine. They are computed while that engine reads them."""
+        with self._guarded():
+            return _QueryStream(self._connection.sql(sql))
+
+    @contextmanager
+    def registered(self, name: str, stream: ArrowStream) -> Iterator[None]:
+        """Let statements of this cursor read an Arrow stream as the table `name`."""
+        with self._guarded():
+            self._connection.register(name, stream)
+        try:
+            yield
+        finally:
+            # A failed statement has ended the transaction, which also removed the registered table.
+            with suppress(duckdb.Error):
+                self._connection.unregister(name)
+
+    def limit_time(self, seconds: float) -> None:
+        """Make the engine stop every later statement of this cursor after `seconds`."""
+        milliseconds = max(1, int(seconds * 1000))
+        if milliseconds != self._time_limit_ms:
+            self.execute(f"SET max_execution_time = {milliseconds}")
+            self._time_limit_ms = milliseconds
+
+    def check_wanted(self) -> None:
+        """Stop the job between statements, when an interrupt would have no effect.
+
+        Raises:
+            EngineError: the job was interrupted.
+        """
+        if self._stopped:
+            raise EngineError(self._path, "it was stopped", "interrupted")
+
+    def interrupt(self) -> None:
+        """Stop the running statement. Any thread may call this, even after the session has ended."""
+        self._stopped = True
+        with self._ending, _translated(self._path):
+            if not self._ended:
+                self._connection.interrupt()
+
+    def close(self) -> None:
+        """End the session."""
+        with self._working, self._ending, _translated(self._path):
+            self._ended = True
+            self._connection.close()
+
+    def abandon(self) -> None:
+        """End the session while it is in use, because the database is lost. Every later statement raises the reason."""
+        self._abandoned = True
+        with suppress(DatabaseError):
+            self.interrupt()
+            self.close()
+
+    @contextmanager
+    def _guarded(self) -> Iterator[None]:
+        """Convert errors, and remember that one occurred."""
+        try:
+            with self._working, _translated(self._path):
+                yield
+        except BaseException as error:
+            self._failed = True
+            if isinstance(error, EngineLostError):
+                self._lost(self, error.reason)
+            elif self._abandoned:
+                raise EngineLostError(self._path, "it had to be opened again") from error
+            raise
+
+
+class _QueryStream:
+    """The rows of a query, which runs each time they are read."""
+
+    def __init__(self, relation: duckdb.DuckDBPyRelation) -> None:
+        self._relation = relation
+
+    def __arrow_c_stream__(self, requested_schema: object | None = None) -> object:
+        return self._relation.__arrow_c_stream__(requested_schema)
+
+
+@contextmanager
+def _translated(path: str) -> Iterator[None]:
+    """Convert DuckDB's errors to ours, with the engine's sentence but without its label and the SQL."""
+    try:
+        yield
+    except (duckdb.Error, OSError) as error:
+        raise _error_of(error, path) from error
+
+
+def _error_of(error: duckdb.Error | OSError, path: str) -> Exception:
+    text = str(error)
+    if isinstance(error, duckdb.FatalException) or "has been invalidated" in text:
+        return EngineLostError(path, _sentence(error))
+    if full := _DISK_FULL.search(text):
+        folder = Path(full["file"] or path).absolute().parent
+        return DiskFullError(path, str(folder), with_free_space(full["reason"], folder))
+    if isinstance(error, duckdb.OutOfMemoryException):
+        return ResultTooLargeError(None)
+    if "Could not set lock" in text:
+        return DatabaseLockedError(path, _lock_owner(text))
+    if "different configuration" in text:
+        return DatabaseLockedError(path, "the other application of this process")
+    if isinstance(error, duckdb.IOException | duckdb.ConnectionException) or "Corrupt database file" in text:
+        return DatabaseError(path, _sentence(error))
+    if isinstance(error, duckdb.Error):
+        return EngineError(path, _sentence(error), _kind(error))
+    # Errors during the creation of Arrow batches do not have the engine's class.
+    return EngineError(path, _sentence(error), "interrupted" if text.startswith("INTERRUPT") else "other")
+
+
+_DISK_FULL = re.compile(
+    r"(?:file \"(?P<file>[^\"]+)\".*)?(?P<reason>No space left on device|File too large|Disk quota exceeded)", re.DOTALL
+)
+
+
+def _kind(error: duckdb.Error) -> EngineErrorKind:
+    if isinstance(error, duckdb.InterruptException):
+        return "interrupted"
+    if isinstance(error, duckdb.BinderException | duckdb.CatalogException | duckdb.ParserException):
+        return "binding"
+    if isinstance(error, duckdb.OutOfRangeException | duckdb.ConversionException | duckdb.InvalidInputException):
+        return "value"
+    return "other"
+
+
+def _sentence(error: Exception) -> str:
+    text = str(error).split("\n\nLINE ", 1)[0].split("\n\tCandidate", 1)[0].strip()
+    return re.sub(r"^[A-Z][A-Za-z-]*(?: [A-Za-z]+){0,3} Error: ", "", text)
+
+
+def _lock_owner(text: str) -> str | None:
+    found = re.search(r"lock is held in (?P<program>.+?) \(PID (?P<pid>\d+)\)", text)
+    return f"{Path(found['program']).name} (pid {found['pid']})" if found else None
+
+
+def _spill_directory() -> str:
+    """Return a new folder for temporary data. DuckDB creates it when needed, and removes it when it closes."""
+    return str(Path(tempfile.gettempdir()) / f"app-framework-{uuid.uuid4().hex}.duckdb.tmp")
+
+
+def _words(sql: str) -> list[str]:
+    """Return the tokens of a text in capitals, without comments."""
+    text = sql.encode("ascii", "replace").decode().replace("?", "x")  # DuckDB counts bytes
+    tokens = pairwise([*duckdb.tokenize(text), (len(text), None)])
+    return [text[begin:end].rstrip().upper() for (begin, kind), (end, _) in tokens if kind != duckdb.token_type.comment]

@@ -1,0 +1,229 @@
+"""Threads that run queries, with a bounded queue, and results that can be waited for."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import CancelledError, Future, ThreadPoolExecutor, TimeoutError as FutureTimeoutError
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+
+from app_framework.daemon_threads import DaemonTimer
+from app_framework.database.errors import EngineError, EngineLostError, OverloadedError, QueryTimeoutError
+from app_framework.errors import ServiceUnavailableError
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor, Engine
+    from app_framework.database.model.schema import Table
+
+T = TypeVar("T")
+INTERRUPT_AGAIN_S = 0.05
+
+
+class QueryPool:
+    """Runs jobs on cursors of one engine, each in a thread with a cursor of its own.
+
+    A thread reuses its cursor until a statement fails on it. The next job then gets a new one.
+
+    Args:
+        engine: creates the cursors.
+        threads: the number of jobs that run at once. All share DuckDB's own threads, so more jobs are not faster.
+        queue_size: the number of waiting jobs above which more are refused.
+        overloaded: the error with which they are refused.
+        repeating: whether a job runs again if the engine had to be opened again in the meantime.
+    """
+
+    def __init__(
+        self,
+        engine: Engine,
+        *,
+        threads: int,
+        queue_size: int,
+        name: str = "query",
+        overloaded: type[OverloadedError] = OverloadedError,
+        repeating: bool = False,
+    ) -> None:
+        self.capacity = threads + queue_size
+        self._overloaded = overloaded
+        self._repeating = repeating
+        self._engine = engine
+        self._executor = ThreadPoolExecutor(threads, thread_name_prefix=name)
+        self._local = threading.local()
+        self._lock = threading.Lock()
+        self._pending: set[PendingResult[Any]] = set()
+        self._closed = False
+
+    def submit(self, job: Callable[[Cursor], T], timeout_s: float, *, own_cursor: bool = False) -> PendingResult[T]:
+        """Put a job into the queue. Its time begins now.
+
+        Args:
+            job: a function of a cursor.
+            timeout_s: the time for the job, including waiting.
+            own_cursor: whether the job keeps the cursor, because rows are read from it later.
+
+        Raises:
+            OverloadedError: the queue is full.
+        """
+        pending: PendingResult[T] = PendingResult(timeout_s)
+        with self._lock:
+            if self._closed:
+                raise ServiceUnavailableError("The database is closed.")
+            if len(self._pending) >= self.capacity:
+                raise self._overloaded(self.capacity)
+            self._pending.add(pending)
+            # Inside the lock, because a pool that is closed in the meantime would raise an error of the executor.
+            pending.future = self._executor.submit(self._work, pending, job, own_cursor)
+        pending.future.add_done_callback(lambda _: self._pending.discard(pending))
+        return pending
+
+    def limit_s(self, timeout_s: float) -> float:
+        """Return the time that a job may take if it requests `timeout_s`."""
+        return timeout_s
+
+    @property
+    def load(self) -> int:
+        """The number of jobs that are running or waiting."""
+        return len(self._pending)
+
+    def close(self) -> None:
+        """Stop running jobs, drop waiting ones, and end the threads."""
+        with self._lock:
+            self._closed = True
+            several = tuple(self._pending)
+        for pending in several:
+            pending.stop()
+        self._executor.shutdown(wait=True)
+
+    def _work(self, pending: PendingResult[T], job: Callable[[Cursor], T], own_cursor: bool) -> T:
+        try:
+            return self._work_once(pending, job, own_cursor)
+        except EngineLostError:
+            if not self._repeating:
+                raise
+        return self._work_once(pending, job, own_cursor)
+
+    def _work_once(self, pending: PendingResult[T], job: Callable[[Cursor], T], own_cursor: bool) -> T:
+        cursor = self._engine.cursor() if own_cursor else self._cursor()
+        try:
+            return self._run(pending, job, cursor)
+        except BaseException:
+            if own_cursor:
+                cursor.close()
+            raise
+        finally:
+            if not own_cursor and not cursor.is_clean:
+                del self._local.cursor
+                cursor.close()
+
+    def _run(self, pending: PendingResult[T], job: Callable[[Cursor], T], cursor: Cursor) -> T:
+        if not pending.begin(cursor):
+            raise self._stopped(pending)
+        try:
+            cursor.limit_time(pending.timeout_s)
+            return job(cursor)
+        except EngineError as error:
+            if error.kind == "interrupted" and not isinstance(error, EngineLostError):
+                raise self._stopped(pending) from error
+            raise
+        finally:
+            pending.end()
+
+    def _stopped(self, pending: PendingResult[T]) -> Exception:
+        if self._closed:
+            return ServiceUnavailableError("The database is closing.")
+        return QueryTimeoutError(pending.timeout_s)
+
+    def _cursor(self) -> Cursor:
+        cursor: Cursor | None = getattr(self._local, "cursor", None)
+        if cursor is None or not cursor.is_clean:
+            cursor = self._local.cursor = self._engine.cursor()
+        return cursor
+
+
+def spare_engine(path: str, tables: Sequence[Table]) -> Engine | None:
+    """Return an engine from the pool, None if there is no pool or the database cannot use such an engine."""
+    from app_framework.database.engine.engine_pool import SPARE
+
+    spare = SPARE.get()
+    # An engine whose access to files was disabled cannot load tables from files.
+    return spare.take() if spare and path == ":memory:" and not any(table.source for table in tables) else None
+
+
+class PendingResult(Generic[T]):
+    """A waiting, running or completed job. Its result can be waited for in a thread or in a task."""
+
+    def __init__(self, timeout_s: float) -> None:
+        self.timeout_s = timeout_s
+        self.future: Future[T]
+        self._deadline = time.monotonic() + timeout_s
+        self._lock = threading.Lock()
+        self._running: Cursor | None = None
+        self._again: DaemonTimer | None = None
+        self._stopped = False
+
+    def result(self) -> T:
+        """Wait for the result and block this thread until then.
+
+        Raises:
+            QueryTimeoutError: the job took too long and was stopped.
+        """
+        try:
+            return self.future.result(self._remaining_s())
+        except (FutureTimeoutError, CancelledError) as error:
+            raise QueryTimeoutError(self.timeout_s) from error
+        finally:
+            self.cancel()
+
+    async def wait(self) -> T:
+        """Wait for the result in this task. Cancelling the task stops the job.
+
+        Raises:
+            QueryTimeoutError: the job took too long and was stopped.
+        """
+        try:
+            async with asyncio.timeout(self._remaining_s()):
+                return await asyncio.wrap_future(self.future)
+        except TimeoutError as error:
+            raise QueryTimeoutError(self.timeout_s) from error
+        finally:
+            self.cancel()
+
+    def begin(self, cursor: Cursor) -> bool:
+        """Record that `cursor` works for this job. Return False if the job was cancelled."""
+        with self._lock:
+            if self._stopped or self._remaining_s() <= 0:
+                return False
+            self._running = cursor
+            return True
+
+    def end(self) -> None:
+        """Record that the cursor is free, so that a late interrupt does not stop the next job."""
+        with self._lock:
+            self._running = None
+            if self._again is not None:
+                self._again.cancel()
+
+    def stop(self) -> None:
+        """Interrupt the job, or prevent its start. Waiting threads and tasks receive an error."""
+        with self._lock:
+            begun, self._stopped = self._stopped, True
+        if not begun:
+            self._interrupt()
+
+    def cancel(self) -> None:
+        """Stop the job and free its place, because its result is no longer needed. Completed jobs do not change."""
+        self.stop()
+        self.future.cancel()
+
+    def _interrupt(self) -> None:
+        """Interrupt until the job has ended, because an interrupt just before a statement begins has no effect."""
+        with self._lock:
+            if self._running is None:
+                return
+            self._running.interrupt()
+            self._again = DaemonTimer(INTERRUPT_AGAIN_S, self._interrupt, "query interrupt")
+            self._again.start()
+
+    def _remaining_s(self) -> float:
+        return max(0.0, self._deadline - time.monotonic())

@@ -1,0 +1,139 @@
+"""Rows that are read from the database in batches, so that large answers need little memory."""
+
+from __future__ import annotations
+
+import math
+import threading
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, TypeVar
+
+from app_framework.daemon_threads import DaemonTimer
+from app_framework.database.errors import DatabaseError, EngineError, QueryTimeoutError
+from app_framework.database.model.quoting import literal
+from app_framework.database.model.rows import ArrowBatch, ArrowStream, Row
+from app_framework.errors import ServiceUnavailableError
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+
+T = TypeVar("T")
+
+
+class RowStream:
+    """Statements that see one snapshot. The rows of the last statement are read while the engine computes them.
+
+    A stream ends when all rows were read, when it is closed, or after its time. The time also ends streams with slow
+    readers, because an open result holds memory and a snapshot of the database.
+
+    Args:
+        cursor: a cursor that belongs to the stream, and is closed with it.
+        timeout_s: the time after which the stream is closed; infinity for no limit.
+    """
+
+    def __init__(self, cursor: Cursor, timeout_s: float) -> None:
+        self.timeout_s = timeout_s
+        self._cursor: Cursor | None = cursor
+        self._batches: Generator[object] | None = None
+        self._closed: list[Callable[[], None]] = []
+        self._overdue = False
+        self._lock = threading.Lock()
+        cursor.execute("BEGIN TRANSACTION")
+        self._timer: DaemonTimer | None = None
+        if math.isfinite(timeout_s):
+            self._timer = DaemonTimer(timeout_s, self._expire, "stream timeout")
+            self._timer.start()
+
+    @property
+    def is_open(self) -> bool:
+        """Return whether there may be more rows."""
+        return self._cursor is not None
+
+    def query(self, sql: str, parameters: Sequence[object] = ()) -> list[Row]:
+        """Return all rows of a statement with a small result."""
+        with self._lock:
+            return self._open_cursor().rows(sql, parameters)
+
+    @contextmanager
+    def registered(self, name: str, rows: ArrowStream, read: Callable[[Cursor], str]) -> Iterator[str]:
+        """Let statements read Arrow rows as the table `name`, and yield the query that `read` returns for them."""
+        with self._lock:
+            cursor = self._open_cursor()
+            query = read(cursor)
+        with cursor.registered(name, rows):
+            yield query
+
+    def use_time_zone(self, name: str) -> None:
+        """Use a time zone instead of UTC for calendars of times with a zone. An empty name changes nothing."""
+        if name:
+            self.query(f"SET TimeZone = {literal(name)}")
+
+    def rows(self, sql: str, parameters: Sequence[object] = ()) -> Iterator[list[Row]]:
+        """Yield the rows of the last statement in batches, then close."""
+        return self._read(lambda cursor: cursor.stream(sql, parameters))
+
+    def arrow(self, sql: str, parameters: Sequence[object], batch_rows: int) -> Iterator[ArrowBatch]:
+        """Yield the rows of the last statement in batches of Arrow, then close."""
+        return self._read(lambda cursor: cursor.stream_arrow(sql, parameters, batch_rows))
+
+    def when_closed(self, told: Callable[[], None]) -> None:
+        """Call `told` when the stream is closed."""
+        with self._lock:
+            if self._cursor is not None:
+                self._closed.append(told)
+                return
+        told()
+
+    def close(self) -> None:
+        """Stop the running statement and release the snapshot. Any thread may call this, also repeatedly."""
+        cursor = self._cursor
+        if cursor is not None:
+            cursor.interrupt()
+            with self._lock:
+                self._end()
+
+    def _read(self, begin: Callable[[Cursor], Generator[T]]) -> Iterator[T]:
+        try:
+            with self._lock:
+                batches = self._batches = begin(self._open_cursor())
+            while (batch := self._next(batches)) is not None:
+                yield batch
+        except EngineError as error:
+            if error.kind == "interrupted":
+                raise self._reason() from error
+            raise
+        finally:
+            self.close()
+
+    def _next(self, batches: Iterator[T]) -> T | None:
+        with self._lock:
+            self._open_cursor()
+            return next(batches, None)
+
+    def _open_cursor(self) -> Cursor:
+        if self._cursor is None:
+            raise self._reason()
+        return self._cursor
+
+    def _reason(self) -> Exception:
+        """Return the error for a stream that ended early. The engine and the stream measure the same time limit."""
+        if self._overdue or self._cursor is not None:
+            return QueryTimeoutError(self.timeout_s)
+        return ServiceUnavailableError("The rows were closed before they were read.")
+
+    def _expire(self) -> None:
+        self._overdue = True
+        self.close()
+
+    def _end(self) -> None:
+        cursor, self._cursor = self._cursor, None
+        if cursor is None:
+            return
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._batches is not None:
+            self._batches.close()  # an open result would keep the database open
+        with suppress(DatabaseError):
+            cursor.close()
+        for told in self._closed:
+            told()

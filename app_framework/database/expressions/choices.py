@@ -1,0 +1,57 @@
+"""Choices between values, such as `coalesce`, in the syntax tree of an expression.
+
+The engine gives the values one type, and may round decimals for it: see `datatype.exact_types`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from app_framework.database.expressions.functions import PARAMETERS
+
+TreePosition = tuple[Any, str | int]
+"""The place of a value in a syntax tree: the mapping or list that has it, and its key there."""
+
+FIRST_VALUE = {"if": 1, "least": 0, "greatest": 0, "list_value": 0, "list_contains": 0}
+"""The functions that choose between values or compare them with one type, with the position of the first value."""
+
+
+def choices(part: Any) -> Iterator[list[TreePosition]]:
+    """Yield the places of the values of each choice in a syntax tree, if they may be decimals of different scale.
+
+    Choices within others come first.
+    """
+    if isinstance(part, list):
+        for each in part:
+            yield from choices(each)
+    elif isinstance(part, dict):
+        for each in part.values():
+            yield from choices(each)
+        values = [(holder, key) for holder, key in _values(part) if not _is_whole(holder[key])]
+        if len(values) > 1 and not any(_has_parameter(holder[key]) for holder, key in values):
+            yield values
+
+
+def _values(node: dict[str, Any]) -> Iterator[TreePosition]:
+    if node.get("class") == "CASE":
+        yield from ((check, "then_expr") for check in node["case_checks"])
+        yield node, "else_expr"
+    elif node.get("type") in ("OPERATOR_COALESCE", "COMPARE_IN"):
+        yield from ((node["children"], i) for i in range(len(node["children"])))
+    elif node.get("class") == "FUNCTION":
+        first = FIRST_VALUE.get(node["qualified_name"]["path"][-1].lower())
+        yield from ((argument, "expression") for argument in node["arguments"][first:] if first is not None)
+
+
+def _has_parameter(part: Any) -> bool:
+    """Return whether a part of a tree reads a parameter of the lambda functions in our templates."""
+    if isinstance(part, dict) and part.get("class") == "COLUMN_REF":
+        return bool(part["column_names"][0] in PARAMETERS)
+    inner = part.values() if isinstance(part, dict) else part if isinstance(part, list) else ()
+    return any(map(_has_parameter, inner))
+
+
+def _is_whole(node: dict[str, Any]) -> bool:
+    """Return whether a node is a constant without digits after a point."""
+    return bool(node["class"] == "CONSTANT" and node["literal"]["kind"] != "NUMERIC")

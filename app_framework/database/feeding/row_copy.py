@@ -1,0 +1,200 @@
+"""Rows that were read elsewhere, before a commit makes a table equal to them."""
+
+# ruff: noqa: S608 - names are quoted, texts are literals
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from app_framework.database.engine.duckdb import MEMORY, Cursor, Engine
+from app_framework.database.errors import EngineError, InvalidRowsError, RowProblem
+from app_framework.database.files.csv_layout import VALUE_CHARS_MAX
+from app_framework.database.files.text_file import literal_path
+from app_framework.database.files.transfer import transferred
+from app_framework.database.model.changes import Change, Condition, Delete, Insert
+from app_framework.database.model.columns import fits, misfit
+from app_framework.database.model.datatype import VARCHAR, DataType
+from app_framework.database.model.quoting import literal, names, quote
+from app_framework.database.model.schema import TableSchema
+from app_framework.database.model.values import ValueRefusedError, column_reader
+from app_framework.machine import data_memory_bytes
+
+if TYPE_CHECKING:
+    from app_framework.database.database import DatabaseLimits
+
+MEMORY_BYTES = 512_000_000
+"""The memory for the rows. Further ones are on disk."""
+KEYS_MAX = 100_000
+"""The largest number of keys in one condition. If more rows have left, all rows of the table are replaced."""
+PIECE = 1_000_000
+"""The number of rows in one commit to an empty table. Other commits can be made in between."""
+
+_READ, _DIFFERENT, _HELD, _HERE = '"#read"', '"#different"', "#held", '"#here"'
+
+
+class RowCopy:
+    """All rows that a table should have, in an engine of their own. They are compared without delaying other commits.
+
+    Args:
+        table: the table. It has a key.
+        limits: the limits of the database that has the table.
+    """
+
+    def __init__(self, table: TableSchema, limits: DatabaseLimits) -> None:
+        self._table = table
+        memory_limit = min(MEMORY_BYTES, limits.memory_limit or data_memory_bytes())
+        self._engine = Engine(MEMORY, threads=limits.threads, memory_limit=memory_limit)
+        self._cursor = self._engine.cursor()
+        self._cursor.execute("SET arrow_lossless_conversion = true")  # otherwise, UUIDs would arrive as text
+        declared = ", ".join(f"{quote(name)} {column.type.sql}" for name, column in table.columns.items())
+        self._cursor.execute(f"CREATE TABLE {_READ} ({declared})")
+        self._readers = [(name, column_reader(column.type)) for name, column in table.columns.items()]
+
+    def read_csv(self, path: Path, types: Mapping[str, DataType | None]) -> None:
+        """Add the rows of a CSV file without a header. Null is an empty value, and empty texts have quotes.
+
+        Args:
+            path: the file, or a pipe.
+            types: the types of its columns in their order, which are those of the table. None is for numbers with any
+                number of digits.
+
+        Raises:
+            InvalidRowsError: the table cannot keep a value as it is.
+        """
+        # The engine rounds numbers when it reads text, so values first get the type that they had.
+        listed = ", ".join(f"{literal(name)}: {literal((kind or VARCHAR).sql)}" for name, kind in types.items())
+        options = (
+            f"columns = {{{listed}}}, auto_detect = false, header = false, delim = ',', quote = '\"', escape = '\"',"
+            f" new_line = '\\n', allow_quoted_nulls = false, max_line_size = {VALUE_CHARS_MAX},"
+            f" buffer_size = {2 * VALUE_CHARS_MAX}"  # otherwise, two buffers would be larger than the memory
+        )
+        rows = f"read_csv({literal_path(path)}, {options})"
+        kept = {name: self._table.columns[name].type for name in types}
+        changed = {name: kind for name, kind in types.items() if kind is None or kind.sql != kept[name].sql}
+        try:
+            if changed:
+                self._cursor.execute(f"CREATE OR REPLACE TABLE {quote(_HELD)} AS FROM {rows}")
+                rows = quote(_HELD)
+                self._refuse_misfits(rows, changed)
+            casts = ", ".join(f"CAST({quote(name)} AS {kind.sql})" for name, kind in kept.items())
+            self._cursor.execute(f"INSERT INTO {_READ} ({names(types)}) SELECT {casts} FROM {rows}")
+        except EngineError as error:
+            if error.kind == "interrupted":
+                raise
+            reason = error.reason.partition("\n\n")[0].rstrip(".")
+            raise self._refused("", f"the rows cannot be read: {reason}") from error
+
+    def append(self, rows: Sequence[Sequence[object]]) -> None:
+        """Add rows with all columns of the table.
+
+        Raises:
+            InvalidRowsError: the table cannot keep a value as it is.
+        """
+        columns = []
+        for (name, read), values in zip(self._readers, zip(*rows, strict=True), strict=True):
+            try:
+                columns.append(read(values))
+            except ValueRefusedError as problem:
+                raise self._refused(name, str(problem)) from None
+        self._cursor.append(_READ, [*self._table.columns], list(zip(*columns, strict=True)))
+
+    @property
+    def count(self) -> int:
+        """The number of rows."""
+        return self._cursor.count(f"SELECT count(*) FROM {_READ}")
+
+    def inserts(self) -> Iterator[Insert]:
+        """Yield all rows, in pieces.
+
+        Raises:
+            InvalidRowsError: a key is null, or several rows have it.
+        """
+        count = self.count
+        if count > PIECE:  # a commit checks only its own rows
+            self._refuse_keys()
+        for first in range(0, count, PIECE):
+            yield self._insert(f"{_READ} WHERE rowid >= {first} AND rowid < {first + PIECE}")
+
+    def differences(self, held: Cursor) -> list[Change]:
+        """Return the changes after which the table has these rows and no others. There are none for equal rows.
+
+        Args:
+            held: a cursor of the table's database.
+
+        Raises:
+            InvalidRowsError: a key is null, or several rows have it.
+        """
+        self._refuse_keys()
+        columns, key = self._table.columns, self._table.key
+        same = " AND ".join(f"read.{quote(name)} = held.{quote(name)}" for name in key)
+        equal = " AND ".join(f"read.{quote(name)} IS NOT DISTINCT FROM held.{quote(name)}" for name in columns)
+        keys = ", ".join(f"CAST(held.{quote(name)} AS VARCHAR) AS {quote(f'#{name}')}" for name in key)
+        present = f"SELECT {names(columns)} FROM {quote(self._table.name)}"
+        with transferred(present, held, self._cursor, _HELD) as rows:
+            self._cursor.execute(
+                f"CREATE TABLE {_DIFFERENT} AS SELECT read.*, {keys} FROM (SELECT *, true AS {_HERE} FROM {_READ})"
+                f" AS read FULL JOIN ({rows}) AS held ON {same} WHERE NOT ({equal})"
+            )
+        came, gone = self._cursor.rows(f"SELECT count({_HERE}), count(*) - count({_HERE}) FROM {_DIFFERENT}")[0]
+        if gone > KEYS_MAX:  # type: ignore[operator]
+            return [Delete(self._table.name, Condition("true")), self._insert(_READ)]
+        changes: list[Change] = []
+        if gone:
+            listed = names(f"#{name}" for name in key)
+            left = self._cursor.rows(f"SELECT {listed} FROM {_DIFFERENT} WHERE {_HERE} IS NULL")
+            changes.append(Delete(self._table.name, with_keys(self._table, left)))
+        if came:
+            changes.append(self._insert(f"{_DIFFERENT} WHERE {_HERE}"))
+        return changes
+
+    def close(self) -> None:
+        """Forget the rows."""
+        self._cursor.close()
+        self._engine.close()
+
+    def _insert(self, rows: str) -> Insert:
+        return Insert(self._table.name, self._cursor.lazy_rows(f"SELECT {names(self._table.columns)} FROM {rows}"))
+
+    def _refuse_misfits(self, rows: str, types: Mapping[str, DataType | None]) -> None:
+        for name, sent in types.items():
+            kept = self._table.columns[name].type
+            condition = _loses_digits(quote(name), kept) if sent is None else misfit(quote(name), sent, kept)
+            found = self._cursor.rows(f"SELECT CAST({quote(name)} AS VARCHAR) FROM {rows} WHERE {condition} LIMIT 1")
+            if found:
+                raise self._refused(name, f"{found[0][0]} cannot be kept as {kept.name}")
+
+    def _refuse_keys(self) -> None:
+        key = names(self._table.key)
+        complete = " AND ".join(f"{quote(name)} IS NOT NULL" for name in self._table.key)
+        if self._cursor.count(f"SELECT count(*) FROM {_READ} WHERE NOT ({complete})"):
+            raise self._refused("", f"the key ({', '.join(self._table.key)}) of a row is null")
+        if self.count != self._cursor.count(f"SELECT count(*) FROM (SELECT DISTINCT {key} FROM {_READ})"):
+            twice = f"SELECT {key} FROM {_READ} GROUP BY ALL HAVING count(*) > 1 LIMIT 1"
+            values = ", ".join(map(str, self._cursor.rows(twice)[0]))
+            raise self._refused("", f"several rows have the key ({', '.join(self._table.key)}) = ({values})")
+
+    def _refused(self, column: str, reason: str) -> InvalidRowsError:
+        return InvalidRowsError(self._table.name, [RowProblem(0, column, reason)])
+
+
+def with_keys(table: TableSchema, keys: Sequence[Sequence[object]]) -> Condition:
+    """Return the condition for the rows of a table with some keys, which are given as texts."""
+    values = ", ".join(f"CAST(unnest(?) AS {table.columns[name].type.sql})" for name in table.key)
+    return Condition(f"({names(table.key)}) IN (SELECT {values})", [list(column) for column in zip(*keys, strict=True)])
+
+
+def can_keep(kept: DataType, sent: DataType | None) -> bool:
+    """Return whether a column can have values of another type; None is for numbers with any number of digits."""
+    return kept.numeric or kept.family == "text" if sent is None else fits(sent, kept)
+
+
+def _loses_digits(name: str, kept: DataType) -> str:
+    """Return the SQL condition that a number, written with all its digits, would change."""
+    if kept.family == "text":
+        return "false"
+    cast = f"TRY_CAST({name} AS {kept.sql})"
+    if kept.family == "float":
+        return f"{name} IS NOT NULL AND {cast} IS NULL"
+    return f"{name} IS NOT NULL AND ({cast} IS NULL OR length(rtrim(split_part({name}, '.', 2), '0')) > {kept.scale})"

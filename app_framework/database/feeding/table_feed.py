@@ -1,0 +1,149 @@
+"""Feeds that keep a table equal to something that changes elsewhere. A cube over the table is always current."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from abc import ABC, abstractmethod
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import Any, ClassVar
+
+from app_framework.background import BackgroundTasks, wait_briefly
+from app_framework.database.database import Database
+from app_framework.database.errors import DatabaseError
+from app_framework.database.model.changes import Commit
+from app_framework.database.versions.receipt import Receipt
+from app_framework.errors import ServiceUnavailableError, UserError
+
+_logger = logging.getLogger("app_framework.database.table_feed")
+
+POSITION = "position"
+"""The item of the receipt that has the position of the feed."""
+RETRY_S = 1.0
+FAILURES_LOGGED = 3
+FIRST_COPY_S = 5.0
+"""The time that a start waits for the first copy of what tables follow. Queries answer 503 until it is complete."""
+
+
+@dataclass(slots=True)
+class TableFeedState:
+    """The numbers about a feed, for people."""
+
+    is_complete: bool = False  # whether the first copy is in the table
+    taken: int = 0  # the number of documents, entries or rows that were taken over since the start
+    commits: int = 0  # the number of versions that the feed has made
+    rejected: int = 0  # the number of rows that do not fit the columns
+    rejects: str = ""  # the file with the last of these rows
+    last_commit: datetime | None = None  # the time of the last version that the feed has made
+    in_conflict: set[str] = field(default_factory=set)  # the documents that are left out because of an open conflict
+    trouble: str = ""  # why the feed does not get further; empty if it does
+
+
+class TableFeed(ABC):
+    """Keeps a table equal to something that changes.
+
+    Args:
+        table: the name of the table.
+        followed: what the table follows, for messages.
+        name: the name of the feed, under which the database keeps its position.
+        database: the analytic database.
+    """
+
+    expected: ClassVar[tuple[type[Exception], ...]] = (ServiceUnavailableError, UserError, DatabaseError)
+    """The errors that end when their cause does, so that they are reported without a traceback."""
+
+    def __init__(self, table: str, followed: str, name: str, database: Database) -> None:
+        self.table = table
+        self.followed = followed
+        self.state = TableFeedState()
+        self._name = name
+        self._database = database
+        self._tasks = BackgroundTasks(name)
+        self._completed = asyncio.Event()
+
+    @property
+    @abstractmethod
+    def is_possible(self) -> bool:
+        """Whether the source exists already. A cluster that is new creates some when its nodes are there."""
+
+    @property
+    @abstractmethod
+    def lag(self) -> int | None:
+        """The number of changes that are not in the table yet; None if this node does not know."""
+
+    @property
+    @abstractmethod
+    def source_name(self) -> Mapping[str, str]:
+        """The source as the configuration names it."""
+
+    @abstractmethod
+    def _continue(self, position: Any) -> bool:
+        """Take over the position of the last commit. Returns whether the first copy was complete."""
+
+    @abstractmethod
+    async def _run(self) -> None:
+        """Follow the source until the feed stops."""
+
+    async def start(self) -> None:
+        """Read the position of the last commit, and begin to follow the source."""
+        receipts = await self._database.receipts(self._name).wait()
+        if receipts and self._continue(json.loads(receipts[-1].digest)):
+            self._complete()
+        else:
+            self._refuse_reads()
+        self._tasks.start(self._run(), "changes")
+
+    async def stop(self) -> None:
+        """Stop after the current commit."""
+        await self._tasks.stop()
+
+    async def wait(self, timeout_s: float) -> None:
+        """Wait until the first copy is in the table, or until the time is over."""
+        await wait_briefly(self._completed, timeout_s)
+
+    def _handle(self, error: Exception, failures: int) -> None:
+        """Record a failure. The first ones are expected while a node starts."""
+        if isinstance(error, self.expected):
+            if failures >= FAILURES_LOGGED and str(error) != self.state.trouble:
+                self.state.trouble = str(error)
+                _logger.info("table %r does not get changes of %s now: %s", self.table, self.followed, error)
+        else:
+            self.state.trouble = type(error).__name__
+            _logger.error("table %r does not follow %s", self.table, self.followed, exc_info=error)
+
+    def _complete(self) -> None:
+        self.state.is_complete = True
+        self._completed.set()
+        self._database.allow_reads(self.table)
+
+    def _refuse_reads(self) -> None:
+        self._database.refuse_reads(self.table, f"{self.followed} are being copied")
+
+    def _receipt(self, position: object) -> Receipt:
+        """Return the receipt that stores a position with a commit."""
+        return Receipt(self._name, POSITION, json.dumps(position), replaces=True)
+
+    def _count(self, commit: Commit) -> None:
+        """Add a commit to the numbers of the feed."""
+        self.state.rejected += commit.rejected
+        self.state.rejects = str(commit.rejects or self.state.rejects)
+        if any(commit.rows):
+            self.state.commits += 1
+            self.state.last_commit = datetime.now(UTC)
+
+    def report(self) -> dict[str, object]:
+        """Return the numbers of the feed for the actuator."""
+        return {
+            **self.source_name,
+            "complete": self.state.is_complete,
+            "lag": self.lag,
+            "taken": self.state.taken,
+            "rejected": self.state.rejected,
+            "trouble": self.state.trouble or None,
+        }
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self._name}>"

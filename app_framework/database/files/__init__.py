@@ -1,0 +1,4 @@
+"""Reads CSV, JSON, workbooks and Parquet exactly: encodings, layouts, notations and column types.
+
+Start reading at `prepared_file.py`, then `file_table.py`.
+"""

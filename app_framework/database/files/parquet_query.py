@@ -1,0 +1,131 @@
+"""The rows of Parquet files as a query. Their columns have types, so no format must be recognised."""
+
+# ruff: noqa: S608 - names are quoted, texts are literals
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import count
+from typing import TYPE_CHECKING
+
+from app_framework.database.files.column_types import ColumnTypes
+from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.files.formats import check_format
+from app_framework.database.files.settings import RECOGNISED
+from app_framework.database.files.source_file import SourceFile
+from app_framework.database.files.text_file import literal_path
+from app_framework.database.model.columns import fits, misfit
+from app_framework.database.model.datatype import DataType, exact_types
+from app_framework.database.model.quoting import literal, quote
+from app_framework.database.versions.history import HIDDEN
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+
+
+@dataclass(frozen=True, slots=True)
+class SourceQuery:
+    """A query for rows, with its columns."""
+
+    sql: str  # the query
+    columns: Sequence[str]  # the columns of the rows
+
+
+def parquet_query(cursor: Cursor, files: Sequence[SourceFile], types: Mapping[str, DataType]) -> SourceQuery:
+    """Return the query for the rows of Parquet files.
+
+    Args:
+        cursor: the cursor of an engine that can read files.
+        files: the files. Their columns are matched by name.
+        types: the required types of columns.
+
+    Raises:
+        FileRefusedError: a file has another format, or a value does not fit its type.
+    """
+    for file in files:
+        check_format(file.path, "parquet", file.name)
+    rows = _all_rows(cursor, files)
+    found = {column.name: column for column in cursor.describe(rows)}
+    if names := _possible_names(found):
+        renamed = ", ".join(f"{quote(old)} AS {quote(new)}" for old, new in names.items())
+        rows = f"SELECT * RENAME ({renamed}) FROM ({rows})"
+        found = {column.name: column for column in cursor.describe(rows)}
+    own = {name.casefold(): name for name in found}
+    casts: list[str] = []
+    for name, kind in types.items():
+        column = found.get(own.get(name.casefold(), ""))
+        if column is None or column.type.sql == kind.sql:
+            continue
+        if not fits(column.type, kind):
+            reason = f"the files have {column.type.name}, which cannot become {kind.name}"
+            raise FileRefusedError(reason, column=column.name)
+        condition = misfit(quote(column.name), column.type, kind)
+        if bad := cursor.rows(f"SELECT CAST({quote(column.name)} AS VARCHAR) FROM ({rows}) WHERE {condition} LIMIT 1"):
+            wanted = f"{kind.name}, because the column's ENUM does not have it" if kind.members else kind.name
+            raise FileRefusedError(f"{bad[0][0]} cannot be kept as {wanted}", column=column.name)
+        casts.append(f"CAST({quote(column.name)} AS {kind.sql}) AS {quote(column.name)}")
+    sql = f"SELECT * REPLACE ({', '.join(casts)}) FROM ({rows})" if casts else rows
+    return SourceQuery(sql, list(found))
+
+
+def _possible_names(columns: Iterable[str]) -> dict[str, str]:
+    """Return other names for the columns that are called like those of the history of a table."""
+    taken = {name.casefold() for name in columns}
+    return {
+        name: next(new for number in count(1) if (new := f"{name}_{number}").casefold() not in taken)
+        for name in columns
+        if name.casefold() in HIDDEN
+    }
+
+
+def _all_rows(cursor: Cursor, files: Sequence[SourceFile]) -> str:
+    """Return the query for all rows, with additional columns from the names of the files' folders."""
+    alike: dict[tuple[tuple[tuple[str, str], ...], object], list[SourceFile]] = {}
+    decimals = _decimals(cursor, files) if len(files) > 1 else {}
+    for file in files:
+        alike.setdefault((tuple(file.folder.items()), decimals.get(str(file.path))), []).append(file)
+    values = _folder_values(cursor, [folder for folder, _ in alike])
+    queries = []
+    for (folder, _), inside in alike.items():
+        paths = ", ".join(literal_path(file.path) for file in inside)
+        read = f"read_parquet([{paths}], union_by_name = {str(len(inside) > 1).lower()}, hive_partitioning = false)"
+        own = {column.name.casefold() for column in cursor.describe(f"FROM {read}")} if folder else set()
+        more = "".join(f", {values[item]} AS {quote(item[0])}" for item in folder if item[0].casefold() not in own)
+        queries.append(f"SELECT *{more} FROM {read}")
+    return queries[0] if len(queries) == 1 else " UNION ALL BY NAME ".join(_with_all_digits(cursor, queries))
+
+
+def _decimals(cursor: Cursor, files: Sequence[SourceFile]) -> dict[object, object]:
+    """Return the types of the decimals in each file, by its path."""
+    paths = ", ".join(literal_path(file.path) for file in files)
+    found = "list((name, precision, scale) ORDER BY name, precision, scale)"
+    rows = f"SELECT file_name, {found}::VARCHAR FROM parquet_schema([{paths}]) WHERE scale IS NOT NULL GROUP BY ALL"
+    return {row[0]: row[1] for row in cursor.rows(rows)}
+
+
+def _with_all_digits(cursor: Cursor, queries: Sequence[str]) -> Iterator[str]:
+    """Yield queries whose decimals keep their digits when the engine puts the rows together."""
+    columns = [{column.name.casefold(): column for column in cursor.describe(query)} for query in queries]
+    types: dict[str, list[DataType]] = {}
+    for name, column in (item for each in columns for item in each.items()):
+        types.setdefault(name, []).append(column.type)
+    exact = {name: iter(exact_types(found)) for name, found in types.items()}
+    for query, each in zip(queries, columns, strict=True):
+        casts = [(column.name, next(exact[name])) for name, column in each.items()]
+        replaced = ", ".join(f"CAST({quote(name)} AS {kind}) AS {quote(name)}" for name, kind in casts if kind)
+        yield f"SELECT * REPLACE ({replaced}) FROM ({query})" if replaced else query
+
+
+def _folder_values(cursor: Cursor, folders: Sequence[tuple[tuple[str, str], ...]]) -> dict[tuple[str, str], str]:
+    """Return the SQL of the values in the names of folders. Their type is found as for a column of text."""
+    texts: dict[str, dict[str, None]] = {}
+    for name, value in (item for folder in folders for item in folder):
+        texts.setdefault(name, {})[value] = None
+    found: dict[tuple[str, str], str] = {}
+    for name, column in texts.items():
+        rows = f"SELECT unnest([{', '.join(map(literal, column))}]) AS {quote(name)}"
+        (reading,) = ColumnTypes(cursor, rows, RECOGNISED, point_only=True, declared={}).decide([name])
+        for value in column:
+            found[name, value] = f"CAST({literal(value)} AS {reading.type.sql})"
+    return found

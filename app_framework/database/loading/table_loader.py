@@ -1,0 +1,443 @@
+"""Loading of declared tables in one commit. If one of them fails, none is loaded and all problems are reported."""
+
+# ruff: noqa: S608 - names are quoted, values are bound
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
+
+from app_framework.clock import Clock
+from app_framework.database.errors import DatabaseError, ExpressionError, ModelProblem
+from app_framework.database.expressions.parser import ExpressionParser, Name, UnresolvedNameError
+from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.files.parquet_query import parquet_query
+from app_framework.database.files.source_file import SourceFile
+from app_framework.database.loading.setting_checks import check_source, missing_file
+from app_framework.database.model.datatype import DataType, UnknownTypeError
+from app_framework.database.model.quoting import quote
+from app_framework.database.model.schema import Column, Table, TableSchema
+from app_framework.database.model.source import MissingFileError, Source, fingerprint
+from app_framework.database.versions.branches import Overlay
+from app_framework.database.versions.history import HIDDEN, PREFIX, drop_history, tables_of, tables_with_history
+from app_framework.database.versions.load_record import READER, LoadRecord
+from app_framework.database.versions.receipt import Receipts
+from app_framework.database.versions.version import META, NOTHING, Branch, Ledger
+from app_framework.errors import near_matches
+from app_framework.progress import progress
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor, Engine
+    from app_framework.database.files.file_table import FileReader
+
+_logger = logging.getLogger("app_framework.database.table_loader")
+
+UTC_TIMES = DataType.parse("timestamptz")
+MISFITS_SHOWN = 5
+PROGRESS_S = 10.0
+"""The interval in which a long load is logged."""
+
+
+class TableLoader:
+    """Creates and fills the tables of one model, inside the caller's transaction.
+
+    Args:
+        engine: the engine, which also reads the files.
+        cursor: the cursor of the transaction.
+        clock: the time of versions.
+        fresh: whether the database is new, so that nothing has to be looked up.
+        provisional: whether the next start loads the same tables again, unless this load is confirmed.
+
+    Attributes:
+        problems: all problems so far. The caller commits only if there are none.
+        changed: whether any table was created or replaced.
+        replaced: whether existing rows were replaced.
+        empty: the names of the tables that were created without rows.
+        reports: for each loaded table, a description of how its files were read.
+    """
+
+    def __init__(
+        self, engine: Engine, cursor: Cursor, clock: Clock, *, fresh: bool = False, provisional: bool = False
+    ) -> None:
+        self.problems: list[ModelProblem] = []
+        self.changed = False
+        self.replaced = False
+        self.empty: set[str] = set()
+        self.reports: list[str] = []
+        self._engine = engine
+        self._cursor = cursor
+        self._fresh = fresh
+        self._provisional = provisional
+        self._ledger = Ledger(cursor, clock, NOTHING if fresh else None)
+        self._ledger.prepare()
+        self._receipts = Receipts(cursor)
+        self._receipts.prepare()
+        self._present = frozenset() if fresh else tables_of(cursor)
+        self._with_history = frozenset() if fresh else tables_with_history(cursor)
+        self._loaded: frozenset[str] = frozenset()
+        self._files: FileReader | None = None
+        self._progress = _LoadProgress()
+
+    def close(self) -> None:
+        """Close the file reader, and report no more progress."""
+        self._progress.close()
+        if self._files is not None:
+            self._files.close()
+
+    def load(self, tables: Sequence[Table]) -> dict[str, TableSchema]:
+        """Load every table whose source requires it, and return all existing tables."""
+        loaded: dict[str, TableSchema] = {}
+        for table in self._named(tables):
+            before = len(self.problems)
+            try:
+                self._load_table(table)
+            except DatabaseError as error:
+                self._refuse_load(table, error)
+            if len(self.problems) == before:
+                columns = _columns(self._cursor, table.name)
+                self._check_columns(table, columns)
+                loaded[table.name] = TableSchema(table.name, columns, tuple(table.key), table.settings)
+        self._loaded = frozenset(loaded)
+        return loaded
+
+    def held(self) -> frozenset[str]:
+        """Return the tables that can be queried. A failed load has rolled back the tables loaded before it."""
+        return self._loaded if self._fresh and not self.problems else tables_of(self._cursor)
+
+    def versions(self, keep: int, tables: Mapping[str, TableSchema]) -> tuple[int, ...]:
+        """Return the versions that can be read, including a new one if tables were loaded.
+
+        If rows were replaced, older versions and branches cannot be read any more, and are dropped.
+        """
+        if self.replaced or not self._ledger.version():
+            for branch in self._ledger.branches().values():
+                Overlay(self._cursor, branch, tables).remove()
+                self._ledger.remove_branch(branch.name)
+            return self._ledger.advance()
+        return self._ledger.advance(keep) if self.changed else self._ledger.kept()
+
+    def branches(self) -> dict[str, Branch]:
+        """Return the remaining branches."""
+        return self._ledger.branches()
+
+    def _named(self, tables: Iterable[Table]) -> list[Table]:
+        """Return the tables with valid names, which must differ in more than case."""
+        named: dict[str, Table] = {}
+        for table in tables:
+            name = table.name.casefold()
+            if name in named:
+                text = f"{table.name!r} and {named[name].name!r} are the same name, because case does not count."
+                self._add(table.path, "DUPLICATE_TABLE", text, of_key=True)
+            elif name == META or not name or name.startswith(PREFIX) or set(name) & set('."(),\n'):
+                self._add(table.path, "INVALID_NAME", f"a table cannot be called {table.name!r}.", of_key=True)
+            else:
+                named[name] = table
+        return list(named.values())
+
+    def _load_table(self, table: Table) -> None:
+        types = self._types(table)
+        if types is None:
+            return
+        if table.source is None:
+            self._create_empty(table, types)
+            return
+        if problems := check_source(table, types.values()):
+            self.problems += problems
+        else:
+            self._reload(table, table.source, types)
+
+    def _types(self, table: Table) -> dict[str, DataType] | None:
+        """Return the declared types, None if one of them does not exist."""
+        types: dict[str, DataType] = {}
+        for column, text in table.columns.items():
+            try:
+                types[column] = DataType.parse(text)
+            except UnknownTypeError as error:
+                self._add((*table.path, "columns", column), "UNKNOWN_TYPE", f"{error}.", error.near, word=error.text)
+                continue
+            if types[column].family == "zoned" and types[column] != UTC_TIMES:
+                reason = "a column keeps times in UTC. Queries can have a `time-zone`."
+                self._add((*table.path, "columns", column), "UNKNOWN_TYPE", reason, ("timestamptz",), word=text)
+        return types if len(types) == len(table.columns) else None
+
+    def _create_empty(self, table: Table, types: Mapping[str, DataType]) -> None:
+        if table.name in self._present:
+            if table.is_copy and types:
+                self._begin_anew(table, types)
+            return
+        if not types and table.is_copy:
+            text = f"the columns of table {table.name!r} are not known, because its database does not answer."
+            self._add((*table.path, "source", "sql"), "SOURCE_UNREADABLE", text)
+            return
+        if not types:
+            self._add(
+                table.path,
+                "SOURCE_REQUIRED",
+                f"table {table.name!r} has neither a source nor columns."
+                " Give it `source: {parquet: FILE}`, or `columns:` with their types.",
+                of_key=True,
+            )
+            return
+        columns = ", ".join(f"{quote(name)} {kind.sql}" for name, kind in types.items())
+        self._cursor.execute(f"CREATE TABLE {quote(table.name)} ({columns})")
+        self.changed = True
+        self.empty.add(table.name)
+
+    def _begin_anew(self, table: Table, types: Mapping[str, DataType]) -> None:
+        """Create an empty table if its rows are copied from something that has other columns now."""
+        held = [(name, column.type) for name, column in _columns(self._cursor, table.name).items()]
+        if held != [*types.items()]:
+            columns = ", ".join(f"CAST(NULL AS {kind.sql}) AS {quote(name)}" for name, kind in types.items())
+            self._replace(table, f"(SELECT {columns} LIMIT 0)")
+            self.changed = True
+
+    def _reload(self, table: Table, source: Source, types: Mapping[str, DataType]) -> None:
+        """Load a table if it is new, or if its source requires it."""
+        last = self._ledger.load(table.name) if table.name in self._present else None
+        is_due = table.name not in self._present or source.reload != "never" or (last and not last.is_confirmed)
+        if source.is_remote and not is_due:
+            return
+        try:
+            files = source.found()
+        except FileRefusedError as error:
+            self._refuse_file(table, source, error)
+            return
+        except MissingFileError as error:
+            if is_due:
+                self.problems.append(missing_file(table, source, error))
+            return
+        now = LoadRecord(fingerprint(files, source, table.settings), is_confirmed=not self._provisional)
+        is_same = last is not None and last.is_confirmed and last.files == now.files
+        if not is_due or (is_same and source.reload == "if-changed"):
+            if last is not None:
+                self._warn_if_outdated(table, source, last, is_same=is_same)
+            return
+        if source.format != "parquet" and last is not None and last.is_confirmed and last.reader == READER:
+            held = {column.name: column.type for column in _columns(self._cursor, table.name).values()}
+            types = {**held, **types}  # cubes and stored rows depend on the types of the last load
+        try:
+            with self._progress.of(table.name, files), _fetched(files) as local:
+                if self._fill(table, source, types, local):
+                    self._ledger.set_load(table.name, now, is_first=self._fresh)
+                    self.changed = True
+        except FileRefusedError as error:
+            self._refuse_file(table, source, error)
+        except PermissionError as error:
+            self._refuse_file(table, source, FileRefusedError("this user may not open it", file=str(error.filename)))
+
+    def _warn_if_outdated(self, table: Table, source: Source, last: LoadRecord, *, is_same: bool) -> None:
+        """Log a warning if a table keeps its rows although a user may expect a new load."""
+        again = f"--{'.'.join(map(str, table.path))}.source.reload=on-start"
+        if last.reader == 0 and source.format != "parquet":
+            _logger.warning(
+                "table %s was loaded by an earlier version, which guessed types and formats."
+                " Start once with %s to load it again",
+                table.name,
+                again,
+            )
+            self._ledger.set_load(table.name, replace(last, reader=1))
+        elif not is_same:
+            _logger.warning(
+                "table %s keeps its rows although its files have changed."
+                " Start once with %s to load them, or set `reload: if-changed`",
+                table.name,
+                again,
+            )
+
+    def _fill(self, table: Table, source: Source, types: Mapping[str, DataType], files: Sequence[SourceFile]) -> bool:
+        """Load the rows of files into a table, and return whether there were no problems."""
+        if source.format == "parquet":
+            query = parquet_query(self._cursor, files, types)
+            if self._unknown(table, query.columns):
+                return False
+            select = self._kept(table, source.where, query.sql, self._cursor) if source.where else query.sql
+            if select is not None:
+                self._replace(table, f"({select})")
+            return select is not None
+        if self._files is None:
+            from app_framework.database.files.file_table import FileReader  # only for other formats than Parquet
+
+            self._files = FileReader(self._engine)
+        with self._files.table(files, source.format, source.settings.over(table.settings), types) as rows:
+            if misfits := rows.misfits(MISFITS_SHOWN):
+                reason = "\n    ".join(str(misfit).rstrip(".") for misfit in misfits)
+                if any(misfit.column not in table.columns for misfit in misfits):
+                    reason += ".\n    The type is that of the last load; set another one in `columns` of the table"
+                raise FileRefusedError(reason)
+            if self._unknown(table, [column.name for column in rows.columns]):
+                return False
+            select = self._kept(table, source.where, rows.query, rows.cursor) if source.where else rows.query
+            if select is None:
+                return False
+            count = self._replace(table, f"({select})")
+        self.reports.append(f"table {table.name}: {rows.report(count)}")
+        for column in rows.columns:
+            if column.note:
+                _logger.warning(
+                    "table %s: column %r is %s. Set `null-values`, `decimal`, `thousands` or `date-format`, or keep the"
+                    " texts with `columns: {%s: text}`",
+                    table.name,
+                    column.name,
+                    column.note,
+                    column.name,
+                )
+        return True
+
+    def _replace(self, table: Table, rows: str) -> int:
+        """Replace the rows of a table, and return their number."""
+        self.replaced |= table.name in self._present
+        if not self._fresh:
+            self._receipts.forget(table.name)
+        if table.name in self._with_history:
+            drop_history(self._cursor, table.name)
+        return self._cursor.count(f"CREATE OR REPLACE TABLE {quote(table.name)} AS FROM {rows}")
+
+    def _unknown(self, table: Table, found: Sequence[str]) -> bool:
+        """Report declared columns that the files do not have, and return whether there are any."""
+        known = {name.casefold() for name in found}
+        unknown = [name for name in table.columns if name.casefold() not in known]
+        for name in unknown:
+            text = f"the files of table {table.name!r} have no column {name!r}."
+            self._add((*table.path, "columns", name), "UNKNOWN_COLUMN", text, near_matches(name, found), of_key=True)
+        return bool(unknown)
+
+    def _kept(self, table: Table, where: str, select: str, cursor: Cursor) -> str | None:
+        """Return the query for the rows that satisfy a source's condition, None if the condition is invalid."""
+        columns = {column.name: column for column in cursor.describe(select)}
+
+        def column(parts: tuple[str, ...]) -> Name:
+            if len(parts) > 1 or parts[0] not in columns:
+                name, near = ".".join(parts), near_matches(parts[-1], columns)
+                raise UnresolvedNameError(f"the files of table {table.name!r} have no column {name!r}", near, name)
+            return Name(parts[0], parts, columns[parts[0]].type)
+
+        path = (*table.path, "source", "where")
+        try:
+            condition = ExpressionParser(cursor.parse, cursor.render).read(where, column).sql
+        except ExpressionError as error:
+            code = "UNKNOWN_COLUMN" if error.word else "INVALID_EXPRESSION"
+            self._add(path, code, str(error), error.near, word=error.word)
+            return None
+        kind = cursor.describe(f"SELECT {condition} FROM ({select})")[0].type
+        if kind.family != "boolean":
+            self._add(path, "INVALID_EXPRESSION", f"{where} is {kind.name}, a condition is true or false.")
+            return None
+        return f"SELECT * FROM ({select}) WHERE {condition}"
+
+    def _check_columns(self, table: Table, columns: Mapping[str, Column]) -> None:
+        for name in columns:
+            if name.casefold() in HIDDEN:
+                self._add(table.path, "INVALID_NAME", f"a column cannot be called {name!r}.", of_key=True)
+        for position, name in enumerate(table.key):
+            if name not in columns:
+                self._add(
+                    (*table.path, "key", position),
+                    "UNKNOWN_COLUMN",
+                    f"table {table.name!r} has no column {name!r}.",
+                    near_matches(name, columns),
+                    word=name,
+                )
+        held_columns = {name.casefold(): column for name, column in columns.items()}
+        for name, text in table.columns.items():
+            declared, held = DataType.parse(text), held_columns.get(name.casefold())
+            if held is None or held.type != declared:
+                # Different types can have the same name, such as two ENUM types.
+                word = "sql" if held is not None and held.type.name == declared.name else "name"
+                self._add(
+                    (*table.path, "columns", name),
+                    "TABLE_DIFFERS",
+                    f"the database holds table {table.name!r} "
+                    + (f"without column {name!r}" if held is None else f"with {name!r} as {getattr(held.type, word)}")
+                    + f", the model says {getattr(declared, word)}. Load it again once with `reload: on-start`,"
+                    " or start with a new database file.",
+                )
+
+    def _refuse_file(self, table: Table, source: Source, error: FileRefusedError) -> None:
+        text = f"table {table.name!r} cannot be loaded: {str(error).rstrip('.')}"
+        self._add((*table.path, "source", source.format), "SOURCE_UNREADABLE", text)
+
+    def _refuse_load(self, table: Table, error: DatabaseError) -> None:
+        source = table.source
+        files = ", ".join(source.files) if source else "its columns"
+        path = (*table.path, "source", source.format) if source else table.path
+        text = f"table {table.name!r} cannot be loaded from {files}: {error.reason}"
+        self._add(path, "SOURCE_UNREADABLE", text)
+        # The failed statement has ended the transaction. Loading continues only to find more problems.
+        self._cursor.execute("ROLLBACK")
+        self._cursor.execute("BEGIN TRANSACTION")
+
+    def _add(
+        self,
+        path: tuple[str | int, ...],
+        code: str,
+        message: str,
+        near: tuple[str, ...] = (),
+        *,
+        of_key: bool = False,
+        word: str = "",
+    ) -> None:
+        self.problems.append(ModelProblem(path, code, message, near, of_key, word))
+
+
+class _LoadProgress:
+    """Shows on a terminal that a load continues, and logs it at longer intervals."""
+
+    def __init__(self) -> None:
+        self._text = ""
+        self._begin_s = 0.0
+        self._closed = threading.Event()
+        self._thread: threading.Thread | None = None  # one for all tables, because there may be hundreds
+
+    @contextmanager
+    def of(self, table: str, files: Sequence[SourceFile]) -> Iterator[None]:
+        """Report the load of a table inside the block."""
+        megabytes = sum(file.path.stat().st_size for file in files if file.remote is None) / 1e6
+        shown = f"{len(files):,} files" if len(files) > 1 else files[0].name
+        self._begin_s = time.monotonic()
+        self._text = f"table {table}: loading {shown}, {megabytes:.0f} MB"
+        if self._thread is None:
+            self._thread = threading.Thread(target=self._log, name="progress of loads", daemon=True)
+            self._thread.start()
+        try:
+            with progress(f"Loading table {table} from {shown}, {megabytes:,.0f} MB"):
+                yield
+        finally:
+            self._text = ""
+
+    def close(self) -> None:
+        """End the thread."""
+        self._closed.set()
+
+    def _log(self) -> None:
+        while not self._closed.wait(PROGRESS_S):
+            seconds = time.monotonic() - self._begin_s
+            if self._text and seconds >= PROGRESS_S:
+                _logger.info("%s, for %.0f s", self._text, seconds)
+
+
+@contextmanager
+def _fetched(files: Sequence[SourceFile]) -> Iterator[Sequence[SourceFile]]:
+    """Yield the files, with copies of those on other machines in a local folder each."""
+    if all(file.remote is None for file in files):
+        yield files
+        return
+    with TemporaryDirectory(prefix="app-framework-") as folder:
+        here: list[SourceFile] = []
+        for number, file in enumerate(files):
+            if file.remote is not None:
+                own = Path(folder, str(number))
+                own.mkdir()
+                file = replace(file, path=file.remote.fetch(own))  # noqa: PLW2901
+            here.append(file)
+        yield here
+
+
+def _columns(cursor: Cursor, table: str) -> dict[str, Column]:
+    return {column.name: column for column in cursor.columns_of(table)}

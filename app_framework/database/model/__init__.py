@@ -1,0 +1,4 @@
+"""Declarations and values: data types, tables, references, sources, rows and changes.
+
+Start reading at `schema.py`.
+"""

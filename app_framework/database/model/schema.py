@@ -1,0 +1,206 @@
+"""Tables and references, as declared in a model and as stored in the database."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from app_framework.database.files.settings import RECOGNISED, FileSettings
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.equality import equals, not_before
+from app_framework.database.model.quoting import quote
+from app_framework.database.model.source import Source
+
+
+@dataclass(frozen=True, slots=True)
+class Column:
+    """A column of a table.
+
+    >>> Column("l_quantity", DataType.parse("decimal(15,2)"))
+    Column('l_quantity', 'decimal(15,2)')
+    """
+
+    name: str
+    type: DataType
+
+    def __repr__(self) -> str:
+        return f"Column({self.name!r}, {self.type.name!r})"
+
+
+@dataclass(frozen=True, slots=True)
+class Table:
+    """A table as declared in a model.
+
+    Args:
+        name: the name for references and cubes.
+        source: the files to load. Without a source, the table is empty at first, or has the rows of the database file.
+        key: the columns that identify a row. Their values are unique together and never null.
+        columns: the types by name of column. They are required without a source, and optional otherwise.
+        path: the place of the declaration in the configuration, for messages.
+        settings: the notation of values in files that are inserted later.
+        is_copy: whether another database has the rows, and knows the columns. If these have changed, the table begins
+            anew.
+    """
+
+    name: str
+    source: Source | None = None
+    key: Sequence[str] = ()
+    columns: Mapping[str, str] = field(default_factory=dict)
+    path: tuple[str | int, ...] = ()
+    settings: FileSettings = RECOGNISED
+    is_copy: bool = False
+
+    def __post_init__(self) -> None:
+        if isinstance(self.key, str):
+            object.__setattr__(self, "key", (self.key,))
+        if not self.path:
+            object.__setattr__(self, "path", ("database", "tables", self.name))
+
+
+@dataclass(frozen=True, slots=True)
+class TableSchema:
+    """A table as stored in the database.
+
+    Args:
+        name: its name.
+        columns: the columns with their types, in the order of the file.
+        key: the columns that identify a row.
+        settings: the notation of values in files that are inserted.
+    """
+
+    name: str
+    columns: Mapping[str, Column]
+    key: tuple[str, ...] = ()
+    settings: FileSettings = RECOGNISED
+
+    def __repr__(self) -> str:
+        return f"<Table {self.name!r} {len(self.columns)} columns, key {list(self.key)}>"
+
+
+@dataclass(frozen=True, slots=True)
+class Reference:
+    """A many-to-one link between two tables. Rows without a target are still counted in every total.
+
+    Args:
+        name: the name in paths of columns: the target table, or the name after ``as``.
+        latest: the target column whose latest value is found that is not later than the one of the source; "" if all
+            columns are equal.
+
+    >>> str(Reference.parse("flights.dest -> airports.faa as dest_airport"))
+    'flights.dest -> airports.faa as dest_airport'
+    >>> str(Reference.parse("orders.(customer, day) -> customers.(customer, latest(since))"))
+    'orders.(customer, day) -> customers.(customer, latest(since))'
+    >>> str(Reference.parse('orders."order id" -> "all orders".id'))
+    'orders."order id" -> "all orders".id'
+    """
+
+    source: str
+    source_columns: tuple[str, ...]
+    target: str
+    target_columns: tuple[str, ...]
+    name: str
+    latest: str = ""
+
+    @classmethod
+    def parse(cls, text: str) -> Reference:
+        """Return the reference written as ``a.x -> b.y`` or ``a.(x, y) -> b.(x, y)``, optionally with ``as name``.
+
+        Raises:
+            ReferenceSyntaxError: the text has another form.
+        """
+        left, arrow, right = text.partition("->")
+        target_text, name = _split_name(right)
+        source, target = _side(left), _side(target_text)
+        if not arrow or source is None or target is None:
+            raise ReferenceSyntaxError(text)
+        if len(source[1]) != len(target[1]):
+            raise ReferenceSyntaxError(text, "both sides must name the same number of columns")
+        sources, targets = ([latest_column(column) for column in columns] for _, columns in (source, target))
+        latest = [column for column, is_latest in targets if is_latest]
+        if len(latest) > 1 or any(is_latest for _, is_latest in sources):
+            raise ReferenceSyntaxError(text, "only one column can be `latest`, on the right side")
+        names = (tuple(column for column, _ in columns) for columns in (sources, targets))
+        return cls(source[0], next(names), target[0], next(names), name or target[0], "".join(latest))
+
+    def __str__(self) -> str:
+        name = "" if self.name == self.target else f" as {_written(self.name)}"
+        sources, targets = (list(map(_written, columns)) for columns in (self.source_columns, self.target_columns))
+        if self.latest:
+            targets = [f"latest({name})" if name == _written(self.latest) else name for name in targets]
+        return f"{_written(self.source)}.{_columns(sources)} -> {_written(self.target)}.{_columns(targets)}{name}"
+
+    def condition(self, source_alias: str, target_alias: str) -> str:
+        """Return the SQL that compares the columns directly. For numbers of two types, see `matches`."""
+        pairs = zip(self.source_columns, self.target_columns, strict=True)
+        return " AND ".join(
+            f"{quote(source_alias)}.{quote(a)} {'>=' if b == self.latest else '='} {quote(target_alias)}.{quote(b)}"
+            for a, b in pairs
+        )
+
+    def matches(self, source: TableSchema, source_alias: str, target: TableSchema, target_alias: str) -> str:
+        """Return the SQL that tests whether a target row belongs to a source row. At most one does.
+
+        With `latest`, this is the condition of an ASOF join.
+        """
+        pairs = zip(self.source_columns, self.target_columns, strict=True)
+        return " AND ".join(
+            (not_before if b == self.latest else equals)(
+                f"{quote(source_alias)}.{quote(a)}", source.columns[a].type,
+                f"{quote(target_alias)}.{quote(b)}", target.columns[b].type,
+            )
+            for a, b in pairs
+        )  # fmt: skip
+
+
+class ReferenceSyntaxError(ValueError):
+    """Raised when a text is not a reference."""
+
+    def __init__(self, text: str, reason: str = "it is not a reference") -> None:
+        super().__init__(
+            f"{reason}: {text!r}. Write `orders.customer_id -> customers.id`,"
+            " `a.(x, y) -> b.(x, y)` for several columns, `a.day -> b.latest(since)` for the latest row up to that day,"
+            " and `as name` to give it a name."
+        )
+
+
+def latest_column(text: str) -> tuple[str, bool]:
+    """Return the name of a column, and whether it is written as ``latest(column)``."""
+    found = _LATEST.fullmatch(text)
+    return _plain(found["name"] if found else text), found is not None
+
+
+_NAME = r'(?:"[^"]+"|[^\s.,()"]+)'
+_LATEST = re.compile(rf"\s*latest\s*\(\s*(?P<name>{_NAME})\s*\)\s*")
+_COLUMN = rf"(?:latest\s*\(\s*{_NAME}\s*\)|{_NAME})"
+_SIDE = re.compile(
+    rf"\s*(?P<table>{_NAME})\s*\.\s*(?:(?P<one>{_COLUMN})|\((?P<many>\s*{_COLUMN}(?:\s*,\s*{_COLUMN})*\s*)\))\s*"
+)
+_AS = re.compile(rf"(?P<rest>.*\S)\s+as\s+(?P<name>{_NAME})\s*", re.IGNORECASE | re.DOTALL)
+
+
+def _split_name(text: str) -> tuple[str, str | None]:
+    found = _AS.fullmatch(text)
+    return (found["rest"], _plain(found["name"])) if found else (text, None)
+
+
+def _side(text: str) -> tuple[str, list[str]] | None:
+    """Return a table and its columns as they are written."""
+    found = _SIDE.fullmatch(text)
+    if found is None:
+        return None
+    columns = [found["one"]] if found["one"] else re.findall(_COLUMN, found["many"])
+    return _plain(found["table"]), columns
+
+
+def _plain(name: str) -> str:
+    return name[1:-1] if name.startswith('"') else name
+
+
+def _written(name: str) -> str:
+    """Return a name in quotes if it needs them."""
+    return name if re.fullmatch(r'[^\s.,()"]+', name) else f'"{name}"'
+
+
+def _columns(names: Sequence[str]) -> str:
+    return names[0] if len(names) == 1 else f"({', '.join(names)})"

@@ -1,0 +1,165 @@
+"""The files from which tables are loaded."""
+
+from __future__ import annotations
+
+import glob
+import hashlib
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+from app_framework.database.files.formats import SOURCES, FileFormat
+from app_framework.database.files.settings import RECOGNISED, FileSettings
+from app_framework.database.files.source_file import LOCK, SourceFile, folder_values, is_remote
+from app_framework.database.model.quoting import literal
+from app_framework.errors import near_matches
+
+Reload = Literal["never", "on-start", "if-changed"]
+Files = str | Path | Sequence[str | Path]
+_ESCAPED = re.compile(r"\[([*?[])\]")
+"""The notation for a special character in a pattern that stands for itself: ``[*]``."""
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """Files of one format. A name with ``*``, ``?`` or ``[…]`` stands for all matching files.
+
+    Args:
+        format: the format of the files.
+        files: paths, ``https://`` or ``s3://`` addresses, or patterns.
+        reload: the action at a later start: keep the rows, load again, or load again if the files have changed.
+        where: a condition on the files' columns. Only rows for which it is true are loaded. Empty for all rows.
+        settings: the notation of values, if it cannot be recognised.
+
+    >>> Source.of(parquet="data/orders.parquet", where="year = 2013").where
+    'year = 2013'
+    """
+
+    format: FileFormat
+    files: tuple[str, ...]
+    reload: Reload = "never"
+    where: str = ""
+    settings: FileSettings = RECOGNISED
+
+    @property
+    def is_remote(self) -> bool:
+        """Return whether files are on other machines."""
+        return any(map(is_remote, self.files))
+
+    @classmethod
+    def of(
+        cls,
+        *,
+        reload: Reload = "never",
+        where: str = "",
+        settings: FileSettings = RECOGNISED,
+        **files_by_format: Files | None,
+    ) -> Source:
+        """Return a source. Exactly one format must be given, as in ``csv="orders.csv"``."""
+        given = [(name, files) for name, files in files_by_format.items() if files]
+        if len(given) != 1 or not files_by_format.keys() <= SOURCES.keys():
+            raise ValueError(f"a source names files of exactly one of: {', '.join(SOURCES)}")
+        (name, files), *_ = given
+        listed = [files] if isinstance(files, str | Path) else files
+        return cls(SOURCES[name], tuple(str(file) for file in listed), reload, where, settings)
+
+    def resolve(self) -> tuple[Path, ...]:
+        """Return the paths of the existing files. Those of a pattern are sorted.
+
+        Raises:
+            MissingFileError: a file does not exist or a pattern matches none.
+        """
+        return tuple(file.path for file in self.found())
+
+    def select(self, paths: Sequence[Path], types: Mapping[str, str]) -> str:
+        """Return the SQL for reading files with the engine, which guesses the types that are not in `types`.
+
+        Tables are not loaded in this way. See `app_framework.database.files`.
+        """
+        files = "[" + ", ".join(literal(str(path)) for path in paths) + "]"
+        together = ", union_by_name = true" if len(paths) > 1 else ""
+        forced = ", ".join(f"{literal(name)}: {literal(kind)}" for name, kind in types.items())
+        option = {"csv": "types", "json": "columns"}.get(self.format, "") if forced else ""
+        return f"read_{self.format}({files}{together}{f', {option} = {{{forced}}}' if option else ''})"
+
+    def found(self) -> tuple[SourceFile, ...]:
+        """Return the existing files, with their names for messages.
+
+        If a pattern matches a folder such as ``region=EU``, the files below it get a column `region`.
+
+        Raises:
+            FileRefusedError: the server with a file does not answer.
+            MissingFileError: a file does not exist or a pattern matches none.
+        """
+        found: list[SourceFile] = []
+        for name in self.files:
+            if is_remote(name):
+                from app_framework.database.files.remote import find_remote  # imports an HTTP client
+
+                found += [SourceFile(Path(), file.address, file.folder, file) for file in find_remote(name)]
+            elif not glob.has_magic(_ESCAPED.sub("", name)):
+                path = _existing(Path(_ESCAPED.sub(r"\1", name)))
+                found.append(SourceFile(path, shown(path)))
+            elif matches := _matches(name):
+                found += [SourceFile(path, shown(path), _partition(name, path)) for path in matches]
+            else:
+                raise MissingFileError(name, "no file matches", ())
+        return tuple(found)
+
+
+class MissingFileError(Exception):
+    """Raised when a source names a file that does not exist.
+
+    Attributes:
+        name: the configured path or pattern.
+        near: existing files with similar names.
+    """
+
+    def __init__(self, name: str, reason: str, near: tuple[str, ...]) -> None:
+        super().__init__(f"{reason} {shown(Path(name))}.")
+        self.name = name
+        self.near = near
+
+
+def fingerprint(files: Sequence[SourceFile], source: Source, settings: FileSettings = RECOGNISED) -> str:
+    """Return a hash that changes when a file is written, or when the settings for reading the files change."""
+    settings = source.settings.over(settings)
+    configured = source.where if settings == RECOGNISED else f"{source.where}\0{settings}"
+    state = hashlib.blake2b(configured.encode(), digest_size=16)
+    for file in files:
+        if file.remote is not None:
+            state.update(f"{file.name}\0{file.remote.state}\n".encode())
+            continue
+        stat = file.path.stat()
+        state.update(f"{file.path.resolve()}\0{stat.st_size}\0{stat.st_mtime_ns}\n".encode())
+    return state.hexdigest()
+
+
+def shown(path: Path) -> str:
+    """Return the path relative to the current folder if it is below it. Such paths are short and portable."""
+    try:
+        return str(path.resolve().relative_to(Path.cwd()))
+    except ValueError:
+        return str(path)
+
+
+def _matches(pattern: str) -> list[Path]:
+    paths = map(Path, glob.glob(pattern, recursive=True))  # noqa: PTH207 - the pattern may be absolute
+    return sorted(path for path in paths if not path.name.startswith(LOCK) and path.is_file())
+
+
+def _partition(pattern: str, path: Path) -> dict[str, str]:
+    """Return the values in the names of a file's folders, from the first folder matched by a pattern."""
+    fixed = next(place for place, part in enumerate(Path(pattern).parts) if glob.has_magic(_ESCAPED.sub("", part)))
+    return folder_values(path.parts[fixed:-1])
+
+
+def _existing(path: Path) -> Path:
+    if path.is_file():
+        return path
+    if path.is_dir():
+        raise MissingFileError(str(path), "a source names files, for example folder/*.parquet; this is a folder:", ())
+    beside = [entry.name for entry in path.parent.iterdir()] if path.parent.is_dir() else []
+    raise MissingFileError(str(path), "there is no file", near_matches(path.name, beside))

@@ -1,0 +1,29 @@
+"""The interface to other databases that have the rows of tables, or those that are copied into tables."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Collection, Mapping, Sequence
+
+from app_framework.database.model.schema import Table
+
+
+class TableQueries(ABC):
+    """The tables with rows of one kind of database. It tells the columns before the tables are created.
+
+    Attributes:
+        tables: the names of the tables.
+    """
+
+    tables: Collection[str]
+
+    @abstractmethod
+    async def columns(self, tables: Sequence[Table]) -> Mapping[str, Mapping[str, str]]:
+        """Return the types of columns by name, for each table whose database can be asked now.
+
+        Args:
+            tables: the tables, with the types that the configuration declares.
+
+        Raises:
+            ModelError: a query has mistakes, or a type has to be declared.
+        """

@@ -1,0 +1,51 @@
+"""The format of the framework's own tables in a database file.
+
+Increase `FORMAT` with every change of these tables, and add a function that migrates files of the previous format.
+"""
+
+# ruff: noqa: S608 - names are constants
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from types import MappingProxyType
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import NewerFormatError
+from app_framework.database.versions.version import META
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+
+FORMAT = 2
+NUMBER = f"{META}.format"
+
+
+def migrate(cursor: Cursor, path: str) -> None:
+    """Migrate a file to the format of this version, inside a transaction.
+
+    Raises:
+        NewerFormatError: a newer version wrote it; nothing was changed.
+    """
+    rows = cursor.rows("SELECT table_name FROM duckdb_tables() WHERE schema_name = ?", [META])
+    tables = {str(row[0]) for row in rows}
+    if not tables:
+        cursor.execute(f"CREATE SCHEMA IF NOT EXISTS {META}")
+        _add_number(cursor)
+        return
+    # The first format did not store its number.
+    found = cursor.count(f"SELECT version FROM {NUMBER}") if "format" in tables else 1
+    if found > FORMAT:
+        raise NewerFormatError(path, found, FORMAT)
+    for older in range(found, FORMAT):
+        MIGRATIONS[older](cursor)
+        cursor.execute(f"UPDATE {NUMBER} SET version = ?", [older + 1])
+
+
+def _add_number(cursor: Cursor) -> None:
+    """Create the table with the number of the format."""
+    cursor.execute(f"CREATE TABLE {NUMBER} AS SELECT {FORMAT}::BIGINT AS version")
+
+
+MIGRATIONS: Mapping[int, Callable[[Cursor], None]] = MappingProxyType({1: _add_number})
+"""For each format, the function that migrates it to the next one."""

@@ -1,0 +1,202 @@
+"""The history of tables: the present rows with the version that added them, and the removed rows in another table.
+
+A table is a plain table until the first commit changes it. It then becomes a view over its present rows, so queries of
+the newest version do not change. Only queries of older versions also read the removed rows.
+"""
+
+# ruff: noqa: S608 - names are quoted, values are bound
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from types import MappingProxyType
+from typing import TYPE_CHECKING
+
+from app_framework.database.model.quoting import names, quote
+from app_framework.database.model.schema import TableSchema
+from app_framework.database.versions.version import META
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+
+FROM, TO = "#from", "#to"
+"""The versions that have a row: from the first number, null for loaded rows, until just before the second."""
+
+ID = "#id"
+"""The id that distinguishes equal rows, so that a branch can remove one of them.
+
+Loaded rows have no id until a branch first changes their table."""
+
+HIDDEN = (FROM, TO, ID)
+PREFIX = "#"
+"""The first character of the tables behind views. Names of a model's tables cannot begin with it."""
+
+
+@dataclass(frozen=True, slots=True)
+class DataView:
+    """One version of all tables."""
+
+    version: int  # the number of the version
+    # The SQL after FROM for tables that were different in this version. Other tables are read by their name.
+    sources: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}))
+
+
+@dataclass(frozen=True, slots=True)
+class Effect:
+    """The numbers of rows that a commit added to a table and removed from it."""
+
+    added: int = 0
+    removed: int = 0
+
+    def plus(self, added: int = 0, removed: int = 0) -> Effect:
+        """Return the effect with more rows."""
+        return Effect(self.added + added, self.removed + removed)
+
+
+@dataclass(frozen=True, slots=True)
+class LastChanges:
+    """The versions of the last changes to a table since the database was opened."""
+
+    added: int = 0  # the last version that added rows, 0 for none
+    removed: int = 0  # the last version that removed rows, 0 for none
+
+    @property
+    def last(self) -> int:
+        """The last version that changed the table, 0 for none."""
+        return max(self.added, self.removed)
+
+    def plus(self, effect: Effect, version: int) -> LastChanges:
+        """Return the changes after another commit."""
+        return LastChanges(version if effect.added else self.added, version if effect.removed else self.removed)
+
+
+UNCHANGED = LastChanges()
+
+
+def present_rows(table: TableSchema) -> str:
+    """Return the table with the present rows, as SQL."""
+    return quote(PREFIX + table.name)
+
+
+def removed_rows(table: TableSchema) -> str:
+    """Return the table with the removed rows, as SQL."""
+    return f"{META}.{quote(PREFIX + table.name)}"
+
+
+def tables_of(cursor: Cursor, database: str | None = None) -> frozenset[str]:
+    """Return the names of all tables, including those that are views over their rows, by default of the cursor."""
+    inside = "database_name = coalesce(?, current_database()) AND schema_name = 'main'"
+    rows = cursor.rows(
+        f"SELECT table_name FROM duckdb_tables() WHERE {inside}"
+        f" UNION ALL SELECT view_name FROM duckdb_views() WHERE {inside} AND NOT internal",
+        [database, database],
+    )
+    return frozenset(str(row[0]) for row in rows if not str(row[0]).startswith(PREFIX))
+
+
+def tables_with_history(cursor: Cursor) -> frozenset[str]:
+    """Return the names of the tables with a history, which are those that commits have changed."""
+    rows = cursor.rows(
+        "SELECT view_name FROM duckdb_views() "
+        "WHERE database_name = current_database() AND schema_name = 'main' AND NOT internal"  # not those of a copy
+    )
+    return frozenset(str(row[0]) for row in rows)
+
+
+def create_history(cursor: Cursor, table: TableSchema) -> None:
+    """Create the history of a plain table."""
+    columns = names(table.columns)
+    cursor.execute(f"ALTER TABLE {quote(table.name)} RENAME TO {present_rows(table)}")
+    cursor.execute(f"ALTER TABLE {present_rows(table)} ADD COLUMN {quote(FROM)} BIGINT")
+    # Existing rows get their ids when a branch needs them. This takes time, and most tables have no branch.
+    cursor.execute(f"ALTER TABLE {present_rows(table)} ADD COLUMN {quote(ID)} BIGINT")
+    cursor.execute(f"ALTER TABLE {present_rows(table)} ALTER COLUMN {quote(ID)} SET DEFAULT nextval('{META}.rows')")
+    cursor.execute(
+        f"CREATE TABLE {removed_rows(table)} AS SELECT *, 0::BIGINT AS {quote(TO)} FROM {present_rows(table)} LIMIT 0"
+    )
+    cursor.execute(f"CREATE VIEW {quote(table.name)} AS SELECT {columns} FROM {present_rows(table)}")
+
+
+def number_rows(cursor: Cursor, table: TableSchema) -> None:
+    """Give an id to all rows without one, which are the loaded rows, whether removed since or not."""
+    for name in (present_rows(table), removed_rows(table)):
+        cursor.execute(f"UPDATE {name} SET {quote(ID)} = nextval('{META}.rows') WHERE {quote(ID)} IS NULL")
+
+
+def drop_history(cursor: Cursor, name: str) -> None:
+    """Remove a table with its history, before it is created again."""
+    cursor.execute(f"DROP VIEW {quote(name)}")
+    cursor.execute(f"DROP TABLE {quote(PREFIX + name)}")
+    cursor.execute(f"DROP TABLE {META}.{quote(PREFIX + name)}")
+
+
+def remove_rows(
+    cursor: Cursor,
+    table: TableSchema,
+    condition: str,
+    parameters: tuple[object, ...],
+    version: int,
+    *,
+    inserted: bool,
+) -> int:
+    """Remove rows from the present ones, keep them for versions before `version`, and return their number.
+
+    Args:
+        cursor: the cursor of a commit's transaction.
+        table: a table with a history.
+        condition: the SQL that selects the rows.
+        parameters: the values bound to the condition.
+        version: the new version.
+        inserted: whether the same commit has added rows to the table.
+    """
+    source = f"FROM {present_rows(table)} AS {quote(table.name)} WHERE {condition}"
+    # A row that the same commit added is not in any version.
+    earlier = f"{source} AND {quote(FROM)} IS DISTINCT FROM {version}"
+    kept = cursor.count(
+        f"INSERT INTO {removed_rows(table)} BY NAME SELECT *, {version} AS {quote(TO)} {earlier}", parameters
+    )
+    return cursor.count(f"DELETE {source}", parameters) if kept or inserted else 0
+
+
+def compact(cursor: Cursor, table: TableSchema, oldest: int, bases: Sequence[int]) -> None:
+    """Delete the rows removed before the oldest kept version, except those in versions on which branches are based."""
+    condition = f"{quote(TO)} <= {oldest}"
+    if bases:
+        seen = f"({quote(FROM)} IS NULL OR {quote(FROM)} <= version) AND {quote(TO)} > version"
+        condition += f" AND NOT EXISTS (SELECT 1 FROM (SELECT unnest(CAST(? AS BIGINT[])) AS version) WHERE {seen})"
+    cursor.execute(f"DELETE FROM {removed_rows(table)} WHERE {condition}", [[*bases]] if bases else ())
+
+
+def rows_since(table: TableSchema, version: int) -> str:
+    """Return the present rows of a table with a history that were added after `version`, as SQL."""
+    return f"(SELECT {names(table.columns)} FROM {present_rows(table)} WHERE {quote(FROM)} > {version})"
+
+
+def rows_lost(table: TableSchema, version: int, *further: str) -> str:
+    """Return the rows of `version` that were removed since, as SQL. The table has a history with that version."""
+    columns = names([*table.columns, *further])
+    was = f"({quote(FROM)} IS NULL OR {quote(FROM)} <= {version})"
+    return f"(SELECT {columns} FROM {removed_rows(table)} WHERE {quote(TO)} > {version} AND {was})"
+
+
+def view_at(cursor: Cursor, tables: Mapping[str, TableSchema], version: int) -> DataView:
+    """Return the tables in an older version."""
+    return DataView(
+        version, {name: rows_at(tables[name], version) for name in tables_with_history(cursor) if name in tables}
+    )
+
+
+def changes_since(cursor: Cursor, tables: Mapping[str, TableSchema], version: int, newest: int) -> DataView:
+    """Return, for each table with a history, the rows added or removed after a version that is kept."""
+    changed = [tables[name] for name in tables_with_history(cursor) if name in tables]
+    return DataView(
+        newest,
+        {table.name: f"({rows_since(table, version)} UNION ALL {rows_lost(table, version)})" for table in changed},
+    )
+
+
+def rows_at(table: TableSchema, version: int, *further: str) -> str:
+    """Return the rows of a table with a history in a version, as SQL. `further` are columns of the history."""
+    columns, came = names([*table.columns, *further]), f"({quote(FROM)} IS NULL OR {quote(FROM)} <= {version})"
+    return f"(SELECT {columns} FROM {present_rows(table)} WHERE {came} UNION ALL {rows_lost(table, version, *further)})"

@@ -1,0 +1,86 @@
+"""Receipts: records of the files and messages that commits were made from. Each is committed only once."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from app_framework.database.model.rows import whole
+from app_framework.database.versions.version import META
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+
+
+@dataclass(frozen=True, slots=True)
+class Receipt:
+    """The source of a commit. Two receipts with the same source, item and digest are equal.
+
+    Args:
+        source: the sender, which is the name of a feed.
+        item: the name of the file or message.
+        digest: the hash of its content.
+        size: its size in bytes.
+        changed_ns: the time of its last change.
+        replaces: whether it replaces earlier receipts of the same item, which then is the position in a stream.
+    """
+
+    source: str
+    item: str
+    digest: str
+    size: int = 0
+    changed_ns: int = 0
+    replaces: bool = False
+
+
+class Receipts:
+    """The receipts of one database. They are written in the transaction of the commit."""
+
+    def __init__(self, cursor: Cursor) -> None:
+        self._cursor = cursor
+
+    def prepare(self) -> None:
+        """Create the table of receipts, if the file has none yet."""
+        self._cursor.execute(
+            f"CREATE TABLE IF NOT EXISTS {META}.receipts (source VARCHAR, item VARCHAR, digest VARCHAR,"
+            " size BIGINT, changed_ns BIGINT, tables VARCHAR[], version BIGINT)"
+        )
+
+    def version(self, receipt: Receipt) -> int | None:
+        """Return the version of the commit with an equal receipt, None if there is none."""
+        rows = self._cursor.rows(
+            f"SELECT version FROM {META}.receipts WHERE source = ? AND item = ? AND digest = ?",  # noqa: S608
+            [receipt.source, receipt.item, receipt.digest],
+        )
+        return whole(rows[0][0]) if rows else None
+
+    def record(self, receipt: Receipt, tables: Collection[str], version: int) -> None:
+        """Store the receipt of a commit."""
+        if receipt.replaces:
+            self._cursor.execute(
+                f"DELETE FROM {META}.receipts WHERE source = ? AND item = ?",  # noqa: S608
+                [receipt.source, receipt.item],
+            )
+        self._cursor.execute(
+            f"INSERT INTO {META}.receipts (source, item, digest, size, changed_ns, tables, version)"  # noqa: S608
+            " VALUES (?, ?, ?, ?, ?, ?, ?)",
+            [
+                receipt.source, receipt.item, receipt.digest, receipt.size, receipt.changed_ns, sorted(tables), version,
+            ],
+        )  # fmt: skip
+
+    def of(self, source: str) -> list[Receipt]:
+        """Return the receipts of a source, oldest first."""
+        rows = self._cursor.rows(
+            f"SELECT item, digest, size, changed_ns FROM {META}.receipts WHERE source = ? ORDER BY version",  # noqa: S608
+            [source],
+        )
+        return [
+            Receipt(source, str(item), str(digest), whole(size), whole(changed_ns))
+            for item, digest, size, changed_ns in rows
+        ]
+
+    def forget(self, table: str) -> None:
+        """Remove the receipts of a table whose rows were removed."""
+        self._cursor.execute(f"DELETE FROM {META}.receipts WHERE list_contains(tables, ?)", [table])  # noqa: S608

@@ -1,0 +1,151 @@
+"""The versions of the data, and reads of exactly one version while commits go on."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from types import MappingProxyType
+from typing import TYPE_CHECKING, TypeVar
+
+from app_framework.clock import Clock
+from app_framework.database.errors import VersionGoneError
+from app_framework.database.model.schema import TableSchema
+from app_framework.database.versions.branches import MASTER, Overlay
+from app_framework.database.versions.history import UNCHANGED, DataView, Effect, LastChanges, changes_since, view_at
+from app_framework.database.versions.version import Branch, Ledger
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+
+T = TypeVar("T")
+QUIET_S = 1.0
+"""The time after a commit in which another one is likely. Reads then use a transaction, to avoid running twice."""
+
+
+class Snapshots:
+    """Lets each reader see one version, without waiting for the writer.
+
+    A read of the newest version first runs without a transaction. Two counters then show whether a commit was made in
+    the meantime. If not, the read saw the newest version. Otherwise, and for older versions or soon after a commit, it
+    runs in a transaction, which keeps the state of its first statement.
+
+    Args:
+        kept: the versions that can be read, newest last.
+        branches: the branches by name.
+        tables: all tables.
+        clock: the time of commits.
+
+    Attributes:
+        changes: the changes of master's tables since the database was opened. The changes of a commit are added before
+            its rows can be read.
+    """
+
+    def __init__(
+        self,
+        kept: tuple[int, ...],
+        branches: Mapping[str, Branch],
+        tables: Mapping[str, TableSchema],
+        clock: Clock,
+    ) -> None:
+        self.kept = kept
+        self.branches = branches
+        self.changes: Mapping[str, LastChanges] = MappingProxyType({})
+        self._tables = tables
+        self._clock = clock
+        self._published_s = -QUIET_S
+        self._begun = 0
+        self._ended = 0
+
+    @property
+    def newest(self) -> int:
+        """The newest version."""
+        return self.kept[-1]
+
+    def read(self, cursor: Cursor, job: Callable[[DataView], T], version: int | None = None, branch: str = MASTER) -> T:
+        """Run a job whose statements all see one version.
+
+        Args:
+            cursor: the cursor for the job.
+            job: reads from a view. It may run twice.
+            version: the version to read; by default the newest one.
+            branch: the branch to read. Branches have only their newest version.
+
+        Raises:
+            VersionGoneError: the version is not kept.
+            NoSuchBranchError: there is no such branch.
+        """
+        begun, newest = self._begun, self.newest
+        quiet = begun == self._ended and self._clock.monotonic_s() - self._published_s >= QUIET_S
+        if quiet and branch == MASTER and version in (None, newest):
+            result = job(DataView(newest))
+            if begun == self._begun:
+                return result
+        with cursor.snapshot():
+            return job(self.view(cursor, version, branch))
+
+    def read_changes(self, cursor: Cursor, job: Callable[[DataView], T], since: int) -> T:
+        """Run a job over the rows of master that were added or removed since a version.
+
+        Args:
+            cursor: the cursor for the job.
+            job: reads from a view that has only such rows, for each table with a history.
+            since: the version.
+
+        Raises:
+            VersionGoneError: the version is not kept, so the rows removed since then are unknown.
+        """
+        with cursor.snapshot():
+            kept = Ledger(cursor, self._clock).kept()
+            if since not in kept:
+                raise VersionGoneError(since, kept[-1])
+            return job(changes_since(cursor, self._tables, since, kept[-1]))
+
+    @contextmanager
+    def pinned(self, cursor: Cursor) -> Iterator[tuple[int, ...]]:
+        """Read the newest version inside the block, in a transaction that is committed. Yield the kept versions."""
+        with cursor.transaction():
+            yield Ledger(cursor, self._clock).kept()
+
+    @contextmanager
+    def publishing(
+        self, kept: tuple[int, ...], branches: Mapping[str, Branch], effects: Mapping[str, Effect]
+    ) -> Iterator[None]:
+        """Announce a commit before the block runs it, and publish its versions and branches afterwards."""
+        before = self.changes
+        after = {name: before.get(name, UNCHANGED).plus(effect, kept[-1]) for name, effect in effects.items()}
+        self.changes = MappingProxyType({**before, **after})
+        self._begun += 1
+        try:
+            yield
+            self.kept, self.branches = kept, branches
+        except BaseException:
+            self.changes = before
+            raise
+        finally:
+            self._published_s = self._clock.monotonic_s()
+            self._ended += 1
+
+    def refresh(self, cursor: Cursor) -> None:
+        """Read the versions and branches from the database."""
+        ledger = Ledger(cursor, self._clock)
+        self.kept, self.branches = ledger.kept(), ledger.branches()
+
+    def view(self, cursor: Cursor, version: int | None = None, branch: str = MASTER) -> DataView:
+        """Return the tables of a version. This must be the first statement of a transaction.
+
+        Raises:
+            VersionGoneError: the version is not kept.
+            NoSuchBranchError: there is no such branch.
+        """
+        ledger = Ledger(cursor, self._clock)
+        if branch != MASTER:
+            known = ledger.branch(branch)
+            if version not in (None, known.version):
+                raise VersionGoneError(version or 0, known.version)
+            return Overlay(cursor, known, self._tables).view()
+        kept = ledger.kept()
+        if version is None or version == kept[-1]:
+            return DataView(kept[-1])
+        if version not in kept:
+            raise VersionGoneError(version, kept[-1])
+        return view_at(cursor, self._tables, version)

@@ -1,0 +1,189 @@
+"""Data versions: numbers that grow with every commit and are never reused, even after a restart."""
+
+# ruff: noqa: S608 - names are quoted, values are bound
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from app_framework.clock import Clock
+from app_framework.database.errors import NoSuchBranchError
+from app_framework.database.model.quoting import literal
+from app_framework.database.model.rows import whole
+from app_framework.database.versions.load_record import UNCONFIRMED, LoadRecord
+from app_framework.errors import near_matches
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+
+META = "_app_framework"
+
+
+@dataclass(frozen=True, slots=True)
+class Branch:
+    """A branch, which is a separate state of the data beside master.
+
+    Args:
+        name: the name of the branch.
+        base: the version of master on which it is based.
+        version: its own newest version.
+    """
+
+    name: str
+    base: int
+    version: int
+
+
+@dataclass(frozen=True, slots=True)
+class LedgerEntries:
+    """The content of the ledger, so that its only writer need not read it again."""
+
+    kept: tuple[int, ...]  # the versions that can be read, newest last
+    branches: Mapping[str, Branch]  # the branches by name, oldest first
+    numbered: int  # the newest version of any branch, or a later number that none has; 0 if there was none
+
+
+NOTHING = LedgerEntries((), {}, 0)
+"""The content of a new database's ledger."""
+
+
+def milliseconds(clock: Clock) -> int:
+    """Return the time as a version."""
+    return int(clock.now().timestamp() * 1000)
+
+
+class Ledger:
+    """The versions, branches and loads of a database, stored in tables of a separate schema of the same file.
+
+    After each opening, the next version is the time in milliseconds, and then they count on. A node that lost its file,
+    got an earlier one back, or keeps its data in memory, therefore does not reuse a number for other data.
+
+    Args:
+        cursor: reads and writes the tables.
+        clock: the time of commits.
+        entries: the content, if the caller knows it; None to read it from the tables.
+
+    Attributes:
+        entries: the present content, if it was known at first.
+    """
+
+    def __init__(self, cursor: Cursor, clock: Clock, entries: LedgerEntries | None = None) -> None:
+        self.entries = entries
+        self._cursor = cursor
+        self._clock = clock
+
+    def prepare(self) -> None:
+        """Create the tables, if the file has none yet."""
+        self._cursor.execute(f"CREATE SCHEMA IF NOT EXISTS {META}")
+        self._cursor.execute(f"CREATE TABLE IF NOT EXISTS {META}.versions (version BIGINT, committed_at TIMESTAMPTZ)")
+        self._cursor.execute(f"CREATE TABLE IF NOT EXISTS {META}.branches (name VARCHAR, base BIGINT, version BIGINT)")
+        self._cursor.execute(f"CREATE TABLE IF NOT EXISTS {META}.numbers (version BIGINT)")
+        self._cursor.execute(f"CREATE SEQUENCE IF NOT EXISTS {META}.rows")
+        self._cursor.execute(f"CREATE TABLE IF NOT EXISTS {META}.sources (table_name VARCHAR, fingerprint VARCHAR)")
+
+    def read(self, *, opened_ms: int) -> LedgerEntries:
+        """Return the present content, for commits to a database that was opened at a time."""
+        return LedgerEntries(self.kept(), self.branches(), max(self._numbered(), opened_ms))
+
+    def kept(self) -> tuple[int, ...]:
+        """Return the versions that can be read, newest last."""
+        if self.entries is not None:
+            return self.entries.kept
+        rows = self._cursor.rows(f"SELECT version FROM {META}.versions ORDER BY version")
+        return tuple(row[0] for row in rows if isinstance(row[0], int))
+
+    def branches(self) -> dict[str, Branch]:
+        """Return the branches by name, oldest first."""
+        if self.entries is not None:
+            return dict(self.entries.branches)
+        rows = self._cursor.rows(f"SELECT name, base, version FROM {META}.branches ORDER BY rowid")
+        return {str(name): Branch(str(name), whole(base), whole(version)) for name, base, version in rows}
+
+    def branch(self, name: str) -> Branch:
+        """Return a branch.
+
+        Raises:
+            NoSuchBranchError: there is no such branch.
+        """
+        branches = self.branches()
+        if name not in branches:
+            raise NoSuchBranchError(name, near_matches(name, ["master", *branches]))
+        return branches[name]
+
+    def set_branch(self, branch: Branch) -> None:
+        """Store a branch, or its new version."""
+        self.remove_branch(branch.name)
+        values = [branch.name, branch.base, branch.version]
+        self._cursor.execute(f"INSERT INTO {META}.branches (name, base, version) VALUES (?, ?, ?)", values)
+        if self.entries is not None:
+            self.entries = replace(self.entries, branches={**self.entries.branches, branch.name: branch})
+
+    def remove_branch(self, name: str) -> None:
+        """Remove a branch."""
+        self._cursor.execute(f"DELETE FROM {META}.branches WHERE name = ?", [name])
+        if self.entries is not None:
+            left = {other: branch for other, branch in self.entries.branches.items() if other != name}
+            self.entries = replace(self.entries, branches=left)
+
+    def version(self) -> int:
+        """Return the newest version, 0 if there was no commit."""
+        return max(self.kept(), default=0)
+
+    def advance(self, keep: int = 1) -> tuple[int, ...]:
+        """Add a version for the next commit, drop all but the `keep` newest ones, and return those."""
+        now = self._clock.now()
+        before = self.kept()
+        version = self._next(before)
+        kept = (*before, version)[-keep:]
+        values = [version, now.isoformat()]
+        if before and len(kept) == len(before):
+            # The new version overwrites the row of the oldest one. This is a single statement, and the table does not
+            # grow.
+            came = f"version = ?, committed_at = CAST(? AS TIMESTAMPTZ) WHERE version = {before[0]}"
+            self._cursor.execute(f"UPDATE {META}.versions SET {came}", values)
+        else:
+            self._cursor.execute(f"DELETE FROM {META}.versions WHERE version < {kept[0]}")
+            self._cursor.execute(
+                f"INSERT INTO {META}.versions (version, committed_at) VALUES (?, ?::TIMESTAMPTZ)", values
+            )
+        if self.entries is not None:
+            self.entries = replace(self.entries, kept=kept)
+        return kept
+
+    def advance_branch(self) -> int:
+        """Return the version for a commit to a branch. The number is not used for other data."""
+        version = self._next(self.kept())
+        self._cursor.execute(f"DELETE FROM {META}.numbers")
+        self._cursor.execute(f"INSERT INTO {META}.numbers (version) VALUES (?)", [version])
+        if self.entries is not None:
+            self.entries = replace(self.entries, numbered=version)
+        return version
+
+    def _numbered(self) -> int:
+        if self.entries is not None:
+            return self.entries.numbered
+        return self._cursor.count(f"SELECT max(version) FROM {META}.numbers")
+
+    def _next(self, kept: tuple[int, ...]) -> int:
+        last = max(0, self._numbered(), *kept)
+        return (last if self.entries is not None and last else max(last, milliseconds(self._clock))) + 1
+
+    def load(self, table: str) -> LoadRecord | None:
+        """Return the record of a table's last load, None if the table was not loaded from files."""
+        rows = self._cursor.rows(f"SELECT fingerprint FROM {META}.sources WHERE table_name = {literal(table)}")
+        return LoadRecord.parse(str(rows[0][0])) if rows else None
+
+    def set_load(self, table: str, load: LoadRecord, *, is_first: bool = False) -> None:
+        """Store the record of a table's last load."""
+        if not is_first:
+            self._cursor.execute(f"DELETE FROM {META}.sources WHERE table_name = {literal(table)}")
+        self._cursor.execute(f"INSERT INTO {META}.sources (table_name, fingerprint) VALUES (?, ?)", [table, str(load)])
+
+    def confirm_loads(self) -> None:
+        """Record that the application has started with the loaded tables."""
+        confirmed = rf"regexp_replace(fingerprint, '{UNCONFIRMED}', '\1:')"
+        self._cursor.execute(
+            f"UPDATE {META}.sources SET fingerprint = {confirmed} WHERE regexp_matches(fingerprint, '{UNCONFIRMED}')"
+        )

@@ -1,0 +1,168 @@
+"""Queries are bounded: how many, how long, how large; and can be given up."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import time
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from app_framework.database import (
+    Database,
+    DatabaseLimits,
+    EngineError,
+    OverloadedError,
+    QueryTimeoutError,
+    ResultTooLargeError,
+)
+from app_framework.errors import ServiceUnavailableError
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+
+ENDLESS = "SELECT sum(a.range * b.range) FROM range(10000000) AS a, range(10000000) AS b"
+
+
+@pytest.fixture
+def database() -> Iterator[Database]:
+    with Database.open(limits=DatabaseLimits(threads=1, pool_size=1, queue_size=1)) as opened:
+        yield opened
+
+
+def test_a_query_that_takes_too_long_is_stopped(database: Database) -> None:
+    """The caller hears at once, and the thread is free for the next query."""
+    with pytest.raises(QueryTimeoutError, match=r"after 0\.05 s"):
+        database.submit(ENDLESS, timeout_s=0.05).result()
+    assert database.query("SELECT 1") == [(1,)]
+
+
+def test_giving_up_interrupts_the_query(database: Database) -> None:
+    """A client that disconnects cancels its task; nobody computes on for it."""
+
+    async def give_up() -> float:
+        task = asyncio.create_task(database.submit(ENDLESS).wait())
+        await asyncio.sleep(0.02)
+        task.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await task
+        started = time.monotonic()
+        assert await database.submit("SELECT 1").wait() == [(1,)]
+        return time.monotonic() - started
+
+    assert asyncio.run(give_up()) < 5
+
+
+@pytest.mark.parametrize("inline", [False, True])
+def test_a_job_that_fails_leaves_nothing_to_the_next_one(*, inline: bool) -> None:
+    """The next job finds no transaction, no setting and no table of one that was broken off half way."""
+
+    def break_off(cursor: Cursor) -> None:
+        cursor.execute("SET VARIABLE half = 1")
+        cursor.execute("BEGIN TRANSACTION")
+        cursor.execute("CREATE TEMP TABLE half AS SELECT 1 AS x")
+        cursor.rows("SELECT error('stop')")
+
+    with Database.open(limits=DatabaseLimits(pool_size=1), inline=inline) as database:
+        with pytest.raises(EngineError):
+            database.submit_job(break_off).result()
+        assert database.query("SELECT getvariable('half')") == [(None,)]
+        assert database.query("SELECT count(*) FROM duckdb_tables() WHERE temporary") == [(0,)]
+
+
+def test_a_transaction_whose_begin_is_interrupted_breaks_no_later_query(database: Database) -> None:
+    """An interrupt between two statements hits the next one, which may be the beginning of a transaction."""
+    newest = database.version
+
+    def read(cursor: Cursor) -> object:
+        def interrupted(_: object) -> list[tuple[object, ...]]:
+            cursor.interrupt()
+            return cursor.rows(ENDLESS)
+
+        return database.read(cursor, interrupted, newest)
+
+    for _ in range(3):
+        with pytest.raises(QueryTimeoutError):
+            database.submit_job(read, 0.02).result()
+        assert database.query("SELECT 1") == [(1,)]
+
+
+def test_one_query_too_many_is_refused_and_the_bound_is_named(database: Database) -> None:
+    """One runs, one waits, the third is told when to come back."""
+    gate = threading.Event()
+    running = database.submit_job(lambda cursor: gate.wait())
+    waiting = database.submit("SELECT 2")
+    with pytest.raises(OverloadedError, match="2 queries are already running or waiting") as caught:
+        database.submit("SELECT 3")
+    assert caught.value.retry_after_s > 0
+    gate.set()
+    assert running.result()
+    assert waiting.result() == [(2,)]
+    assert database.load == (0, 2) or database.query("SELECT 4") == [(4,)]
+
+
+def test_a_query_whose_time_ends_in_the_line_never_runs(database: Database) -> None:
+    gate = threading.Event()
+    running = database.submit_job(lambda cursor: gate.wait())
+    ran: list[int] = []
+
+    def note(cursor: Cursor) -> None:
+        ran.append(1)
+
+    with pytest.raises(QueryTimeoutError):
+        database.submit_job(note, timeout_s=0.01).result()
+    gate.set()
+    assert running.result()
+    database.query("SELECT 1")
+    assert ran == []
+
+
+def test_an_answer_that_is_too_large_is_refused_whole(database: Database) -> None:
+    with pytest.raises(ResultTooLargeError, match="more than 10 rows"):
+        database.submit("SELECT * FROM range(11)", rows_max=10).result()
+    assert len(database.submit("SELECT * FROM range(10)", rows_max=10).result()) == 10
+
+
+def test_closing_stops_what_runs_and_says_so() -> None:
+    database = Database.open(limits=DatabaseLimits(pool_size=1))
+    running, waiting = database.submit(ENDLESS), database.submit("SELECT 1")
+    while not running.future.running():
+        threading.Event().wait(0.001)
+    database.close()
+    for ticket in (running, waiting):
+        with pytest.raises(ServiceUnavailableError):
+            ticket.result()
+    with pytest.raises(ServiceUnavailableError):
+        database.submit("SELECT 1")
+
+
+def test_python_variables_are_no_tables(database: Database) -> None:
+    """DuckDB would read a local variable of that name."""
+    secret = [1, 2, 3]
+    with pytest.raises(EngineError, match="secret"):
+        database.query("SELECT * FROM secret")
+    assert secret
+
+
+def test_sessions_think_in_utc(database: Database) -> None:
+    assert database.query("SELECT current_setting('TimeZone')") == [("UTC",)]
+    assert database.query("SELECT hour(TIMESTAMPTZ '2024-01-01 00:30:00+02')") == [(22,)]
+
+
+def test_a_query_that_comes_while_the_database_closes_is_refused_with_the_reason() -> None:
+    database = Database.open()
+    pool = database._pool
+    submit = pool._executor.submit
+
+    def late(*arguments: Any) -> Any:
+        closing = threading.Thread(target=pool.close)
+        closing.start()
+        closing.join(0.1)
+        return submit(*arguments)
+
+    pool._executor.submit = late  # type: ignore[method-assign]
+    with pytest.raises(ServiceUnavailableError):
+        database.submit(ENDLESS).result()
+    database.close()
