@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from app_framework.background import BackgroundTasks
+from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.clock import Clock
+from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.backup.properties import BackupProperties
 from app_framework.boot import ApplicationContext, Environment, Lifecycle, Metrics, bean, on_component, on_property
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.scheduler import TaskClaims
-from app_framework.clock import Clock
 from app_framework.database.autoconfigure import COPIES
 from app_framework.documents.autoconfigure import UNUSED
-from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
     from app_framework.backup.cubes import CubeRegistry

@@ -18,9 +18,9 @@ from typing import Protocol
 
 from typing_extensions import override
 
+from app_framework._internal.clock import Clock
 from app_framework.backup.node import NodeBackups
 from app_framework.backup.repository import Backup, BackupRepository, Kind
-from app_framework.clock import Clock
 from app_framework.documents.tasks.ongoing_task import OngoingTask, TaskSource
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 

@@ -10,6 +10,7 @@ class GreetingAutoConfiguration:
 
 from __future__ import annotations
 
+from app_framework._internal.clock import Clock
 from app_framework.boot.actuator import Endpoint, EndpointRegistry, EndpointRequest, EndpointResponse
 from app_framework.boot.application import Application
 from app_framework.boot.assembly import Requirement
@@ -73,7 +74,6 @@ from app_framework.boot.starters import StarterError
 from app_framework.boot.task_supervisor import BackgroundTask, TaskSupervisor
 from app_framework.boot.wiring import NoSuchComponentError
 from app_framework.boot.wiring_problems import WiringError
-from app_framework.clock import Clock
 
 __all__ = [
     "AddressBound",

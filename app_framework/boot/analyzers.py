@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from app_framework._internal.disk import is_full, with_free_space
 from app_framework.boot.assembly import UnknownExclusionError
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.environment import Environment
@@ -14,7 +15,6 @@ from app_framework.boot.sources import InvalidSourceError
 from app_framework.boot.starters import StarterError
 from app_framework.boot.wiring import NoSuchComponentError
 from app_framework.boot.wiring_problems import WiringError, advise as advise_problem, describe_problem
-from app_framework.disk import is_full, with_free_space
 from app_framework.errors import UserError
 
 

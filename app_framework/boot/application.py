@@ -21,6 +21,7 @@ from logging import getLogger
 from pathlib import Path
 from typing import Any
 
+from app_framework._internal.disk import is_full, temporary_files
 from app_framework.boot.actuator import EndpointRegistry
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.context import ApplicationContext
@@ -28,7 +29,6 @@ from app_framework.boot.management.startup import StarterLine, startup_summary
 from app_framework.boot.process_end import ProcessEnd
 from app_framework.boot.run_options import RunOptions
 from app_framework.boot.stop_signals import StopSignals
-from app_framework.disk import is_full, temporary_files
 from app_framework.errors import FrameworkError
 
 _logger = getLogger("app_framework.application")

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator, Mapping
 
+from app_framework._internal.clock import Clock
 from app_framework.boot.actuator.endpoint import Endpoint
 from app_framework.boot.actuator.endpoints import (
     BeansEndpoint,
@@ -49,7 +50,6 @@ from app_framework.boot.management.startup import StartupSteps
 from app_framework.boot.management.watchdog import Watchdog
 from app_framework.boot.scheduler import Scheduler, TaskClaims
 from app_framework.boot.task_supervisor import TaskSupervisor
-from app_framework.clock import Clock
 
 
 @auto_configuration(properties=[ManagementProperties])

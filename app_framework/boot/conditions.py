@@ -15,11 +15,11 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from app_framework._internal.installation import install_command
 from app_framework.boot.autowiring.selection import best_fitting
 from app_framework.boot.definition import Definition, Definitions, type_name
 from app_framework.boot.origin import Origin
 from app_framework.boot.starters import is_in_range, read_requirement
-from app_framework.installation import install_command
 
 if TYPE_CHECKING:
     from app_framework.boot.config.environment import Environment

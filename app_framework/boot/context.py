@@ -23,7 +23,9 @@ from logging import getLogger
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from app_framework.background import BackgroundTasks
+from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.disk import DiskReserve
 from app_framework.boot.assembly import Assembly, Requirement, assemble, method_requirements, property_models
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_signature
 from app_framework.boot.autowiring.diagnosis import find_flaw, near_misses
@@ -53,8 +55,6 @@ from app_framework.boot.schedule import configured
 from app_framework.boot.scheduler import ScheduledTask
 from app_framework.boot.starters import Installed, auto_configuration_of, discover_starters, with_included
 from app_framework.boot.wiring import Binding, NoSuchComponentError, Wiring, binding_of, wire
-from app_framework.clock import Clock, SystemClock
-from app_framework.disk import DiskReserve
 from app_framework.errors import FrameworkError, near_matches
 
 if TYPE_CHECKING:

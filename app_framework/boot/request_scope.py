@@ -15,11 +15,11 @@ from functools import partial
 from types import TracebackType
 from typing import Any, TypeVar
 
+from app_framework._internal.uninterrupted import CancelledAfterSuccessError, in_thread
 from app_framework.boot.container import CURRENT_REQUEST, ComponentStore
 from app_framework.boot.deferred_calls import make_deferred
 from app_framework.boot.definition import Definition, FactoryKind
 from app_framework.boot.wiring import Binding, Wiring
-from app_framework.uninterrupted import CancelledAfterSuccessError, in_thread
 
 T = TypeVar("T")
 Exit = Callable[[type[BaseException] | None, BaseException | None, TracebackType | None], Awaitable[object]]

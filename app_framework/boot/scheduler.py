@@ -12,12 +12,12 @@ from datetime import datetime, timedelta
 from logging import getLogger
 from typing import Protocol
 
+from app_framework._internal.clock import Clock
 from app_framework.boot.decorators import ScheduledMark
 from app_framework.boot.events import Events, Ready
 from app_framework.boot.lifecycle import Lifecycle
 from app_framework.boot.management.health import error_text
 from app_framework.boot.management.metrics import Metrics
-from app_framework.clock import Clock
 
 _logger = getLogger(__name__)
 

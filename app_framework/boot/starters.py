@@ -15,9 +15,9 @@ from functools import partial
 from itertools import zip_longest
 from pkgutil import resolve_name
 
+from app_framework._internal.installation import ENTRY_POINT_GROUP, FRAMEWORK, install_command
 from app_framework.boot.decorators import AutoConfigurationMark, mark_of
 from app_framework.errors import FrameworkError
-from app_framework.installation import ENTRY_POINT_GROUP, FRAMEWORK, install_command
 
 _REQUIREMENT = re.compile(r"\s*(?P<name>[\w.-]*\w)\s*(?:\[[^]]*\])?\s*\(?(?P<range>[^;)]*)")
 """Matches ``app-framework[olap] (>=0.1,<0.2) ; extra == 'x'`` in the metadata of a distribution."""

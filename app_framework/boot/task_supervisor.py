@@ -11,12 +11,12 @@ from datetime import datetime
 from enum import StrEnum
 from logging import getLogger
 
+from app_framework._internal.clock import Clock
 from app_framework.boot.decorators import BackgroundTaskMark
 from app_framework.boot.events import Events, Ready
 from app_framework.boot.lifecycle import Lifecycle
 from app_framework.boot.management.health import Health, error_text
 from app_framework.boot.management.metrics import Metrics
-from app_framework.clock import Clock
 from app_framework.errors import FrameworkError
 
 _logger = getLogger(__name__)

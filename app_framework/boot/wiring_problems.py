@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from app_framework._internal.installation import install_command
 from app_framework.boot.assembly import InvalidMethod
 from app_framework.boot.autowiring.annotations import UnresolvableHintError
 from app_framework.boot.autowiring.forms import is_plain_value
@@ -15,7 +16,6 @@ from app_framework.boot.definition import Definition, describe, locate, type_nam
 from app_framework.boot.report import ReportEntry
 from app_framework.boot.sources import InvalidSourceError
 from app_framework.errors import FrameworkError
-from app_framework.installation import install_command
 
 
 @dataclass(frozen=True, slots=True)

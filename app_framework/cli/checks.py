@@ -22,10 +22,10 @@ from urllib.parse import unquote, urlsplit
 
 import app_framework
 from app_framework import __version__
+from app_framework._internal.disk import nearest_existing
+from app_framework._internal.installation import ENTRY_POINT_GROUP, FRAMEWORK, install_command, source_of
+from app_framework._internal.machine import file_system
 from app_framework.cli.failures import CommandError
-from app_framework.disk import nearest_existing
-from app_framework.installation import ENTRY_POINT_GROUP, FRAMEWORK, install_command, source_of
-from app_framework.machine import file_system
 
 if TYPE_CHECKING:
     from packaging.requirements import Requirement

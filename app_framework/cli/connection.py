@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from app_framework._internal.installation import install_command
 from app_framework.cli.failures import CommandError
-from app_framework.installation import install_command
 
 if TYPE_CHECKING:
     import ssl

@@ -11,11 +11,11 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
+from app_framework._internal.json_text import parse, write
 from app_framework.cli.failures import CommandError
 from app_framework.cli.output import table
 from app_framework.cli.query_words import combined
 from app_framework.client.documents.access import document_path
-from app_framework.json_text import parse, write
 
 if TYPE_CHECKING:
     from app_framework.client import Client

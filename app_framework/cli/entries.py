@@ -7,10 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
+from app_framework._internal.json_text import parse, write
 from app_framework.cli.failures import CommandError
 from app_framework.cli.shell_words import QuotedWord
 from app_framework.client.errors import ProblemError
-from app_framework.json_text import parse, write
 
 if TYPE_CHECKING:
     from app_framework.client.tables import KeyedTable

@@ -70,7 +70,9 @@ def report(error: Exception, *, debug: bool) -> int:
 
 
 def _words(error: Exception) -> tuple[str, str]:
-    from app_framework.disk import is_full  # it loads asyncio, which would be a fifth of the time of `af --help`
+    from app_framework._internal.disk import (
+        is_full,  # it loads asyncio, which would be a fifth of the time of `af --help`
+    )
 
     if isinstance(error, CommandError):
         return error.description, error.action

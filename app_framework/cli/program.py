@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
 
+from app_framework._internal.installation import COMMANDS_GROUP
 from app_framework.cli.lazy import LazyCommand, LazyGroup
 from app_framework.cli.output import colour
-from app_framework.installation import COMMANDS_GROUP
 
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint

@@ -14,8 +14,8 @@ from string import Template
 from typing import Literal
 
 from app_framework import __version__
+from app_framework._internal.yaml_text import scalar
 from app_framework.cli.wheels import write_wheels
-from app_framework.yaml_text import scalar
 
 Kind = Literal["cubes", "sql-cubes", "sql-web", "web", "starter"]
 

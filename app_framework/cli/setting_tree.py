@@ -7,10 +7,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from app_framework._internal.installation import install_command
+from app_framework._internal.yaml_text import scalar
 from app_framework.cli.failures import CommandError
 from app_framework.errors import did_you_mean
-from app_framework.installation import install_command
-from app_framework.yaml_text import scalar
 
 if TYPE_CHECKING:
     from app_framework.boot import Environment

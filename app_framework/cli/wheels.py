@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import app_framework
-from app_framework.installation import FRAMEWORK, STARTER
+from app_framework._internal.installation import FRAMEWORK, STARTER
 
 _METADATA = ("METADATA", "entry_points.txt", "licenses/LICENSE")
 _WHEEL = "Wheel-Version: 1.0\nGenerator: app-framework\nRoot-Is-Purelib: true\nTag: py3-none-any\n"

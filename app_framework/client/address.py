@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 from urllib.parse import unquote, urlsplit
 
+from app_framework._internal.loopback import is_loopback
 from app_framework.client.errors import AddressError
-from app_framework.loopback import is_loopback
 
 Credentials: TypeAlias = "str | Callable[[], str] | None"
 """The header ``Authorization``, or a function that returns the one for the next request."""

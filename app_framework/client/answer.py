@@ -12,6 +12,7 @@ from functools import cached_property, lru_cache, partial
 from html import escape
 from typing import TYPE_CHECKING, Any, Self
 
+from app_framework._internal.format import Format, FormatError, NumberFormat, time_format
 from app_framework.client.frames import pivot, to_arrow, to_index, to_pandas, to_polars, warn
 from app_framework.client.query_document import Names, names
 from app_framework.client.text import (
@@ -25,7 +26,6 @@ from app_framework.client.text import (
     text_table,
 )
 from app_framework.errors import did_you_mean, near_matches
-from app_framework.format import Format, FormatError, NumberFormat, time_format
 
 if TYPE_CHECKING:
     import pandas

@@ -11,6 +11,8 @@ from inspect import Parameter, signature
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 from urllib.parse import quote, urlencode
 
+from app_framework._internal.deprecation import renamed_argument
+from app_framework._internal.format import seconds_of
 from app_framework.client.answer import Answer, CellRows
 from app_framework.client.description import (
     Document,
@@ -28,9 +30,7 @@ from app_framework.client.errors import ProblemError, problem_error
 from app_framework.client.frames import read_arrow
 from app_framework.client.query_document import Names, Order, Where, json_value, names, query_document
 from app_framework.client.text import terminal_width
-from app_framework.deprecation import renamed_argument
 from app_framework.errors import plain_words
-from app_framework.format import seconds_of
 
 if TYPE_CHECKING:
     import pyarrow

@@ -23,9 +23,9 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 from urllib.parse import quote, urlencode
 from zlib import crc32
 
+from app_framework._internal.json_text import parse, write
 from app_framework.client.errors import ProblemError
 from app_framework.client.query_document import plain
-from app_framework.json_text import parse, write
 
 if TYPE_CHECKING:
     from app_framework.client.client import Client

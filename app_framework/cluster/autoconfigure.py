@@ -8,7 +8,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
-from app_framework.background import BackgroundTasks
+from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.clock import Clock
+from app_framework._internal.features import Feature
+from app_framework._internal.lazy_exports import lazy_exports
+from app_framework._internal.loopback import is_loopback
 from app_framework.boot import (
     AddressBound,
     ApplicationContext,
@@ -33,11 +37,7 @@ from app_framework.boot import (
 from app_framework.boot.actuator.info import InfoContributor
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.scheduler import TaskClaims
-from app_framework.clock import Clock
 from app_framework.cluster.properties import ClusterProperties
-from app_framework.features import Feature
-from app_framework.lazy_exports import lazy_exports
-from app_framework.loopback import is_loopback
 from app_framework.messaging.connection import NatsConnection, NatsSource, NodeAddress
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.messaging.messengers import Messengers, canonical_name

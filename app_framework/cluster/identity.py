@@ -17,8 +17,8 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import IO, Any, Literal
 
+from app_framework._internal.disk import replace_file, try_lock
 from app_framework.cluster.errors import ClusterDataError
-from app_framework.disk import replace_file, try_lock
 
 StoreKind = Literal["sqlite", "jetstream", "memory"]
 

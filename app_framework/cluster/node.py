@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from typing_extensions import override
 
+from app_framework._internal.features import ClusterFeatures, Feature, former_meanings
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.event_loop import CallerLoop, ThreadLoop
 from app_framework.cluster.membership.conflicts import conflicts_folder, explain_conflicts
 from app_framework.cluster.service import ClusterService
 from app_framework.cluster.state.view import UNTAGGED, ClusterView, Decision, NodeDocument
-from app_framework.features import ClusterFeatures, Feature, former_meanings
 
 if TYPE_CHECKING:
     from app_framework.cluster.membership.agent import ClusterAgent

@@ -9,8 +9,8 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Any
 
-from app_framework.background import BackgroundTasks
-from app_framework.clock import Clock
+from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.clock import Clock
 from app_framework.cluster.errors import ConflictError
 from app_framework.cluster.store.interface import ConsensusStore
 from app_framework.cluster.store.lease import Lease

@@ -8,6 +8,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
+from app_framework._internal.clock import Clock
 from app_framework.boot import (
     Availability,
     ConditionContext,
@@ -29,7 +30,6 @@ from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.errors import advise, describe
 from app_framework.boot.lifecycle import uncounted_time
 from app_framework.boot.management.builtin_health import DiskSpaceHealth
-from app_framework.clock import Clock
 from app_framework.database.database import Database
 from app_framework.database.errors import (
     DatabaseError,

@@ -11,7 +11,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
 
-from app_framework.clock import Clock, SystemClock
+from app_framework._internal.clock import Clock, SystemClock
 from app_framework.database.commits.commit_listener import CommitListener
 from app_framework.database.commits.integrity import ReferenceCheck, check_rows
 from app_framework.database.commits.writer import Writer

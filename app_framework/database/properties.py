@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Literal
 
 from pydantic import ValidationError, create_model, model_validator
 
+from app_framework._internal.machine import processors
 from app_framework.boot import ConfigGlob, ConfigPath, ConfigProperties, DataSize, Duration, Field
 from app_framework.database.database import DatabaseLimits
 from app_framework.database.files.formats import FORMATS, SOURCES
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import Source
-from app_framework.machine import processors
 
 DOCUMENT_ID = "id"
 """The column with the id of the document, in a table that follows a collection."""

@@ -12,8 +12,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from app_framework.deprecation import renamed_exports
-from app_framework.lazy_exports import lazy_exports
+from app_framework._internal.deprecation import renamed_exports
+from app_framework._internal.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
     from app_framework.distribution.contribution import (

@@ -12,7 +12,8 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING
 
-from app_framework.background import BackgroundTasks
+from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
     ApplicationContext,
     ConditionContext,
@@ -34,7 +35,6 @@ from app_framework.database.errors import ModelError
 from app_framework.database.properties import DatabaseProperties
 from app_framework.distribution.properties import DistributionProperties
 from app_framework.errors import ServiceUnavailableError, UserError
-from app_framework.lazy_exports import lazy_exports
 from app_framework.messaging.messengers import Messengers
 from app_framework.security.cube_rules import CubeRules
 

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from app_framework.background import BackgroundTasks
+from app_framework._internal.background import BackgroundTasks
 from app_framework.database.commits.commit_listener import CommitFeed, CommitNews
 from app_framework.database.errors import ModelError
 from app_framework.database.versions.branches import MASTER

@@ -6,9 +6,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
+from app_framework._internal.installation import MESSAGING, install_command
 from app_framework.database.errors import ModelProblem
 from app_framework.errors import near_matches
-from app_framework.installation import MESSAGING, install_command
 from app_framework.messaging.messengers import Messengers, UnknownMessengerError
 from app_framework.security.cube_rules import CubeRules
 

@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, 
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from app_framework._internal.features import ClusterFeatures
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.distribution.data_cube import DataCube
 from app_framework.distribution.definition import DataCubeDefinition, QueryCubeDefinition
@@ -25,7 +26,6 @@ from app_framework.distribution.query_cube import DataNode, QueryCube
 from app_framework.distribution.required_data_cubes import cubes_of, node_left, node_stayed
 from app_framework.distribution.subjects import SubjectNames
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, near_matches
-from app_framework.features import ClusterFeatures
 from app_framework.olap.manager import CubeSource, Queryable
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 

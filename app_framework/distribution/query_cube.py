@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
+from app_framework._internal.features import ClusterFeatures, former_meanings
 from app_framework.cluster.store.records import change_record
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.versions.branches import MASTER
@@ -39,7 +40,6 @@ from app_framework.distribution.scatter_gather import (
 from app_framework.distribution.subjects import SubjectNames
 from app_framework.distribution.view import View, missing_of, missing_record, why_undiscovered
 from app_framework.errors import ServiceUnavailableError
-from app_framework.features import ClusterFeatures, former_meanings
 from app_framework.olap.errors import UNKNOWN_VERSION, QueryError, QueryProblem
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.partial.cell_merger import CellMerger

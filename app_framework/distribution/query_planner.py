@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from app_framework._internal.features import ClusterFeatures, former_meanings
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.contribution import path_levels
 from app_framework.distribution.data_cube_client import DataCubeFailedError
@@ -12,7 +13,6 @@ from app_framework.distribution.errors import DataNodeUnavailableError, InvalidC
 from app_framework.distribution.scatter_gather import all_of, requested_versions
 from app_framework.distribution.view import ARRIVING, View, check_discovered, missing_of
 from app_framework.errors import near_matches
-from app_framework.features import ClusterFeatures, former_meanings
 from app_framework.olap.cube import MEMBERS_MAX
 from app_framework.olap.errors import (
     INVALID_QUERY,

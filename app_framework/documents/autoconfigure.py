@@ -9,7 +9,9 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Protocol
 
-from app_framework.background import BackgroundTasks, begin_again
+from app_framework._internal.background import BackgroundTasks, begin_again
+from app_framework._internal.features import Feature
+from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
     ApplicationContext,
     ConditionContext,
@@ -36,8 +38,6 @@ from app_framework.database.autoconfigure import TableFeeds
 from app_framework.database.properties import DatabaseProperties
 from app_framework.documents.properties import DocumentsProperties
 from app_framework.errors import ServiceUnavailableError, UserError
-from app_framework.features import Feature
-from app_framework.lazy_exports import lazy_exports
 from app_framework.messaging.messengers import Messengers
 from app_framework.messaging.properties import messenger_type
 from app_framework.security.properties import SslProperties

@@ -16,10 +16,11 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Literal, TypeVar
 
-from app_framework.background import wait_briefly
+from app_framework._internal.background import wait_briefly
+from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.deprecation import deprecated
+from app_framework._internal.json_text import parse
 from app_framework.client.documents.errors import ConflictingVersion
-from app_framework.clock import Clock, SystemClock
-from app_framework.deprecation import deprecated
 from app_framework.documents.errors import (
     AttachmentTooLargeError,
     DatabaseUnavailableError,
@@ -51,7 +52,6 @@ from app_framework.documents.storage.attachments import (
 from app_framework.documents.storage.commit_queue import CommitQueue
 from app_framework.documents.storage.database_file import Change, DatabaseFile, Page, Pull, StoredDocument
 from app_framework.documents.storage.document import time_text
-from app_framework.json_text import parse
 from app_framework.storage.free_space import release_space
 
 T = TypeVar("T")

@@ -16,8 +16,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from app_framework.background import BackgroundTasks
-from app_framework.clock import Clock, SystemClock
+from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.deprecation import deprecated
 from app_framework.cluster.errors import (
     ConflictError,
     EntryExistsError,
@@ -28,7 +29,6 @@ from app_framework.cluster.errors import (
 from app_framework.cluster.state.view import Decision
 from app_framework.cluster.store.interface import FollowedStore
 from app_framework.cluster.store.records import KnownEntries
-from app_framework.deprecation import deprecated
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.errors import (
     DatabaseExistsError,

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from app_framework._internal.deprecation import renamed_argument
 from app_framework.client.documents.errors import (
     ConcurrencyError as ConcurrencyError,
     DocumentConflictError as DocumentConflictError,
     DocumentExistsError as DocumentExistsError,
     ReplicationTimeoutError as ReplicationTimeoutError,
 )
-from app_framework.deprecation import renamed_argument
 from app_framework.errors import FrameworkError, NoSuchNameError, ServiceUnavailableError, UserError, with_near
 
 

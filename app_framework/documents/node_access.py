@@ -13,6 +13,7 @@ from contextlib import aclosing, suppress
 from dataclasses import astuple, dataclass
 from typing import Any
 
+from app_framework._internal.json_text import parse, write
 from app_framework.client.documents.access import Document, DocumentChange, DocumentWrite, Replicas
 from app_framework.client.documents.errors import AllNodesDownError, DocumentConflictError, ReplicationTimeoutError
 from app_framework.client.documents.outcome import CONCURRENCY_CODES, already_written, error_of
@@ -27,7 +28,6 @@ from app_framework.documents.storage.document import change_of, document_text
 from app_framework.documents.subjects import subject_of
 from app_framework.documents.tasks.subscriptions import Subscriptions, answer_worker
 from app_framework.errors import UserError
-from app_framework.json_text import parse, write
 from app_framework.messaging.errors import DeadlineExceededError, MessengerError, NoRespondersError, RemoteError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.packing import Packing

@@ -6,7 +6,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Sequence
 
-from app_framework.clock import Clock, SystemClock
+from app_framework._internal.clock import Clock, SystemClock
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.placement.reports import TIMEOUT_S, NodeReport, request_report
 from app_framework.documents.placement.supervisor import ReplicaRules, supervise

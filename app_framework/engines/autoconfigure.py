@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import AsyncIterator, Iterable
 from typing import TYPE_CHECKING
 
+from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import Environment, auto_configuration, bean, on_property
 from app_framework.database.properties import DatabaseProperties
 from app_framework.engines.properties import SECTION, EnginesProperties
-from app_framework.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
     from app_framework.engines.engine import CellEngine

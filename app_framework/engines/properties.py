@@ -7,9 +7,9 @@ from datetime import timedelta
 
 from pydantic import field_validator, model_validator
 
+from app_framework._internal.installation import install_command
 from app_framework.boot import ConfigProperties, Duration, Field, SecretStr
 from app_framework.engines.engine import EngineSettings
-from app_framework.installation import install_command
 
 SECTION = "engines"
 

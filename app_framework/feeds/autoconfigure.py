@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, cast
 
+from app_framework._internal.installation import MESSAGING, install_command
+from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
     Environment,
     Lifecycle,
@@ -21,8 +23,6 @@ from app_framework.database.database import Database
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.properties import DatabaseProperties
 from app_framework.feeds.properties import FeedProperties, FeedsProperties
-from app_framework.installation import MESSAGING, install_command
-from app_framework.lazy_exports import lazy_exports
 from app_framework.messaging.messengers import Messengers
 
 if TYPE_CHECKING:

@@ -11,9 +11,9 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import IO, Literal
 
+from app_framework._internal.deprecation import deprecated, renamed_argument
 from app_framework.database.files.formats import format_of
 from app_framework.database.files.source_file import LOCK
-from app_framework.deprecation import deprecated, renamed_argument
 
 Order = Literal["name", "time"]
 PIECE_BYTES = 1 << 20

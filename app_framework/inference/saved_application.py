@@ -5,11 +5,11 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from app_framework._internal.yaml_text import Path as KeyPath, comment, configuration
 from app_framework.database.files.source_file import is_remote
 from app_framework.database.model.schema import Table
 from app_framework.errors import UserError
 from app_framework.inference.application import InferredApplication
-from app_framework.yaml_text import Path as KeyPath, comment, configuration
 
 FILE = "application.yml"
 SCHEMA = "Data"

@@ -8,6 +8,7 @@ import logging
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
+from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
     ApplicationContext,
     Environment,
@@ -19,7 +20,6 @@ from app_framework.boot import (
 )
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.cluster.decision_store import decision_store
-from app_framework.lazy_exports import lazy_exports
 from app_framework.security import Authenticator, ClusterSecret, Credentials, Principal
 from app_framework.security.autoconfigure import configured_credentials
 from app_framework.security.cube_rules import EVERYBODY

@@ -13,14 +13,14 @@ from urllib.parse import urlencode
 
 from typing_extensions import override
 
-from app_framework.background import BackgroundTasks
+from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.recent import RecentValues
 from app_framework.boot import Lifecycle
 from app_framework.errors import ServiceUnavailableError
 from app_framework.login.errors import LoginRefusedError
 from app_framework.login.session import STORED, Session, SessionKey
 from app_framework.login.session_records import SessionDetails, SessionRecord, SessionRecords
 from app_framework.login.session_stamps import SessionStamps, VersionOf
-from app_framework.recent import RecentValues
 from app_framework.security import Principal
 from app_framework.security.sessions import PROGRAM, Sessions
 

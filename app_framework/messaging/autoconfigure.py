@@ -7,6 +7,9 @@ import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from app_framework._internal.installation import install_command
+from app_framework._internal.lazy_exports import lazy_exports
+from app_framework._internal.loopback import is_loopback
 from app_framework.boot import (
     ApplicationContext,
     ConditionContext,
@@ -26,9 +29,6 @@ from app_framework.boot import (
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.definition import Definitions
 from app_framework.errors import FrameworkError, did_you_mean, near_matches
-from app_framework.installation import install_command
-from app_framework.lazy_exports import lazy_exports
-from app_framework.loopback import is_loopback
 from app_framework.messaging.bus import Bus
 from app_framework.messaging.connection import NatsSource, NodeAddress
 from app_framework.messaging.direct import DirectStreams

@@ -21,7 +21,7 @@ from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from app_framework.disk import replace_file, size_of, try_lock
+from app_framework._internal.disk import replace_file, size_of, try_lock
 from app_framework.messaging.connection import NatsConnection
 from app_framework.messaging.errors import NatsServerError
 from app_framework.messaging.server_binary import check_version, server_version

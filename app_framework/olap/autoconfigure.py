@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import ClassVar
 
+from app_framework._internal.features import ClusterFeatures
 from app_framework.boot import (
     ApplicationContext,
     ConfigProblem,
@@ -32,7 +33,6 @@ from app_framework.database.database import Database
 from app_framework.database.errors import ModelError, ModelProblem, path_text
 from app_framework.database.properties import DatabaseProperties
 from app_framework.errors import UserError
-from app_framework.features import ClusterFeatures
 from app_framework.olap.execution.external_engine import OutsideTables
 from app_framework.olap.health import AggregatesEndpoint, CubesHealth
 from app_framework.olap.manager import CubeSource, Manager

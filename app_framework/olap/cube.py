@@ -13,11 +13,11 @@ from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Generic, TypeVar
 
+from app_framework._internal.deprecation import deprecated
+from app_framework._internal.features import ClusterFeatures, former_meanings
 from app_framework.database.errors import EngineError, ResultTooLargeError, VersionGoneError
 from app_framework.database.versions.branches import MASTER
-from app_framework.deprecation import deprecated
 from app_framework.errors import near_matches
-from app_framework.features import ClusterFeatures, former_meanings
 from app_framework.olap.errors import (
     INVALID_QUERY,
     UNKNOWN_BRANCH,

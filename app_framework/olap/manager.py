@@ -15,10 +15,10 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
+from app_framework._internal.recent import RecentValues
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import UserError, near_matches
 from app_framework.olap.errors import QueryError, QueryProblem, TooLargeError, TooManyQuestionsError, UnknownCubeError
-from app_framework.recent import RecentValues
 
 if TYPE_CHECKING:
     from app_framework.database.commits.commit_listener import CommitListener

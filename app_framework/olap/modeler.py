@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
+from app_framework._internal.features import ClusterFeatures
 from app_framework.database import Database
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.errors import near_matches
-from app_framework.features import ClusterFeatures
 from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.cube import ROWS_MAX, Cube
 from app_framework.olap.errors import UnknownCubeError

@@ -17,10 +17,10 @@ from typing import Any, Literal, TypeVar, cast, get_args
 from uuid import UUID
 from zoneinfo import ZoneInfo, available_timezones
 
+from app_framework._internal.format import seconds_of
 from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import near_matches
-from app_framework.format import seconds_of
 from app_framework.olap.errors import INVALID_QUERY, INVALID_REQUEST, ProblemList, QueryError, QueryProblem
 
 T = TypeVar("T")

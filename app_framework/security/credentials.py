@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 
 from typing_extensions import override
 
-from app_framework.recent import RecentValues
+from app_framework._internal.recent import RecentValues
 from app_framework.security.authenticator import Authenticator
 from app_framework.security.errors import TooManyAttemptsError, UnauthenticatedError
 from app_framework.security.password import PASSWORD_BYTES_MAX, STRONG, PasswordHash

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, cast
 
+from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
     ApplicationContext,
     Condition,
@@ -24,7 +25,6 @@ from app_framework.boot import (
 from app_framework.boot.container import CURRENT_REQUEST
 from app_framework.database.properties import DatabaseProperties, SourceProperties
 from app_framework.errors import RepeatRequestError
-from app_framework.lazy_exports import lazy_exports
 from app_framework.sql.properties import MAIN, SECTION, SqlProperties, section_of
 
 if TYPE_CHECKING:

@@ -16,6 +16,7 @@ from typing import Any
 from sqlalchemy.exc import SQLAlchemyError
 from typing_extensions import override
 
+from app_framework._internal.uninterrupted import in_thread
 from app_framework.database.database import BACKGROUND_TIMEOUT_S, Database
 from app_framework.database.feeding.row_copy import KEYS_MAX, RowCopy, with_keys
 from app_framework.database.feeding.table_feed import FAILURES_LOGGED, RETRY_S, TableFeed
@@ -24,7 +25,6 @@ from app_framework.database.model.quoting import quote
 from app_framework.errors import ServiceUnavailableError
 from app_framework.sql.followed_changes import CopiedChanges, FollowedChanges, remove_old_records
 from app_framework.sql.table_query import TableQuery
-from app_framework.uninterrupted import in_thread
 
 _logger = logging.getLogger(__name__)
 

@@ -24,12 +24,12 @@ from sqlalchemy.exc import DBAPIError, IllegalStateChangeError, ResourceClosedEr
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
+from app_framework._internal.uninterrupted import CancelledAfterSuccessError, in_thread, uninterrupted
 from app_framework.boot.deferred_calls import CURRENT_WORK, make_deferred
 from app_framework.errors import RepeatRequestError
 from app_framework.sql.errors import AbortedTransactionError, BusyDatabaseError, TransactionError
 from app_framework.sql.postgresql import refuse_aborted
 from app_framework.sql.savepoints import Savepoints
-from app_framework.uninterrupted import CancelledAfterSuccessError, in_thread, uninterrupted
 
 F = TypeVar("F", bound=Callable[..., Any])
 AnySession: TypeAlias = AsyncSession | Session

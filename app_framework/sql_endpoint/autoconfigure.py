@@ -7,6 +7,8 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
+from app_framework._internal.lazy_exports import lazy_exports
+from app_framework._internal.loopback import is_loopback
 from app_framework.boot import (
     ApplicationContext,
     ConditionContext,
@@ -24,8 +26,6 @@ from app_framework.boot import (
     on_module,
 )
 from app_framework.boot.config.app_properties import AppProperties
-from app_framework.lazy_exports import lazy_exports
-from app_framework.loopback import is_loopback
 from app_framework.security import Authenticator
 from app_framework.sql_endpoint.properties import SECTION, SqlEndpointProperties
 from app_framework.web.app import Later, Routes, WebApp

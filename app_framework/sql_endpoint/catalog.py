@@ -10,7 +10,7 @@ from functools import cached_property
 import duckdb
 import pyarrow as pa
 
-from app_framework.daemon_threads import DaemonThread
+from app_framework._internal.daemon_threads import DaemonThread
 from app_framework.sql_endpoint import catalog_tables
 from app_framework.sql_endpoint.binding import NameBinding
 from app_framework.sql_endpoint.errors import INVALID_VALUE, SqlError

@@ -8,7 +8,7 @@ import socket
 import ssl
 from dataclasses import dataclass
 
-from app_framework.loopback import is_loopback
+from app_framework._internal.loopback import is_loopback
 from app_framework.sql_endpoint.errors import PROTOCOL_VIOLATION, TOO_LARGE, SqlError
 from app_framework.sql_endpoint.messages import malformed
 

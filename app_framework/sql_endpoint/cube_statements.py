@@ -10,8 +10,8 @@ from functools import partial
 
 import pyarrow as pa
 
+from app_framework._internal.recent import RecentValues
 from app_framework.olap import Manager
-from app_framework.recent import RecentValues
 from app_framework.sql_endpoint.catalog import CatalogCursor, SqlCatalog
 from app_framework.sql_endpoint.constants import with_values
 from app_framework.sql_endpoint.cube_names import CubeNames

@@ -13,10 +13,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from app_framework._internal.disk import replace_file
 from app_framework.cluster.errors import ConflictError
 from app_framework.cluster.store.interface import ConsensusStore
 from app_framework.cluster.store.records import write_record
-from app_framework.disk import replace_file
 from app_framework.errors import ServiceUnavailableError
 
 _logger = logging.getLogger(__name__)

@@ -6,6 +6,8 @@ import functools
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from app_framework._internal.features import Feature
+from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
     ApplicationContext,
     Environment,
@@ -20,8 +22,6 @@ from app_framework.boot.config.app_properties import AppProperties
 from app_framework.cluster.decision_store import DECISIONS, decision_store
 from app_framework.database.properties import DatabaseProperties
 from app_framework.documents.autoconfigure import UNUSED, DocumentTables, StorageService, follows_documents
-from app_framework.features import Feature
-from app_framework.lazy_exports import lazy_exports
 from app_framework.messaging.messengers import Messengers
 from app_framework.tables.properties import KeyedTableProperties, TablesProperties
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from statistics import median_low
 from typing import Any
 
-from app_framework.clock import Clock
+from app_framework._internal.clock import Clock
 
 SAMPLES = 4
 """The number of announcements from which the time is taken. The one that arrived after the shortest time counts."""

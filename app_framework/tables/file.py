@@ -15,10 +15,10 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
+from app_framework._internal.disk import with_free_space
+from app_framework._internal.json_text import parse
 from app_framework.cluster.membership.conflicts import conflicts_folder, keep_conflicts
-from app_framework.disk import with_free_space
 from app_framework.documents.errors import DatabaseFileError, DatabaseWriteError
-from app_framework.json_text import parse
 from app_framework.storage.file_mark import FileMark, new_text
 from app_framework.storage.free_space import SHRINKABLE, prepare_release, release_space
 from app_framework.tables.log import RECENT_MAX, SCHEMA, ChangeLog

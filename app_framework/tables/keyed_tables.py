@@ -20,8 +20,9 @@ from typing import Any
 
 from typing_extensions import override
 
-from app_framework.background import BackgroundTasks
-from app_framework.clock import Clock, SystemClock
+from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.json_text import parse
 from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import KnownEntries, wait_for_records
 from app_framework.documents.databases import DocumentDatabases
@@ -29,7 +30,6 @@ from app_framework.documents.errors import DatabaseChangeError, DatabaseExistsEr
 from app_framework.documents.placement.record import NAME
 from app_framework.documents.subjects import ROOT
 from app_framework.errors import ServiceUnavailableError, UserError
-from app_framework.json_text import parse
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
 from app_framework.storage.waiting import WaitingStorage

@@ -18,7 +18,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from app_framework.background import BackgroundTasks
+from app_framework._internal.background import BackgroundTasks
 from app_framework.documents.subjects import ROOT
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.bus import Message

@@ -15,11 +15,11 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from app_framework.background import BackgroundTasks
+from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.disk import replace_file
 from app_framework.cluster.errors import ConflictError, NoQuorumError
 from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import change_record
-from app_framework.disk import replace_file
 from app_framework.documents.errors import DatabaseChangeError, DatabaseExistsError
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, near_matches
 from app_framework.storage.deletion import confirm_deletion, write_new

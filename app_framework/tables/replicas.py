@@ -10,8 +10,8 @@ from concurrent.futures import Executor
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
-from app_framework.background import BackgroundTasks
-from app_framework.disk import disk_trouble
+from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.disk import disk_trouble
 from app_framework.documents.errors import DatabaseWriteError, TooManyWritesError
 from app_framework.tables.file import TableFile
 from app_framework.tables.partition import (

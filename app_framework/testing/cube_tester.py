@@ -13,7 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from app_framework.clock import Clock
+from app_framework._internal.clock import Clock
 from app_framework.database.database import Database, DatabaseLimits
 from app_framework.database.errors import EngineError
 from app_framework.database.model.changes import Change, Commit, Insert

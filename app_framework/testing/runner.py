@@ -26,9 +26,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, TypeVar
 
+from app_framework._internal.daemon_threads import DaemonThread
 from app_framework.boot import Application, ApplicationContext, FailureReport, RunOptions
 from app_framework.boot.starters import discover_starters
-from app_framework.daemon_threads import DaemonThread
 from app_framework.errors import did_you_mean, near_matches
 
 T = TypeVar("T")

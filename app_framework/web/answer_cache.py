@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from app_framework.recent import RecentValues
+from app_framework._internal.recent import RecentValues
 
 if TYPE_CHECKING:
     from starlette.responses import Response

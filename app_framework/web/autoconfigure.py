@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iter
 from types import FunctionType
 from typing import TYPE_CHECKING, Any
 
+from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.backup.autoconfigure import BackupComponents
 from app_framework.backup.properties import BackupProperties
 from app_framework.boot import (
@@ -36,7 +37,6 @@ from app_framework.boot import (
 )
 from app_framework.boot.actuator import RouteMappings
 from app_framework.boot.config.app_properties import AppProperties
-from app_framework.lazy_exports import lazy_exports
 from app_framework.security import AccessRules, Audit, Authenticator, Authorization, CubeRules, actuator_rules
 from app_framework.security.access_rules import LOGIN
 from app_framework.security.errors import TlsFileError

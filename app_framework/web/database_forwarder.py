@@ -18,8 +18,8 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Message
 
+from app_framework._internal.features import ClusterFeatures, Feature
 from app_framework.errors import ServiceUnavailableError
-from app_framework.features import ClusterFeatures, Feature
 from app_framework.security.access_rules import ONLY_READ_BY_POST
 from app_framework.security.node_certificate import NodeCertificate
 from app_framework.security.tls import TlsFiles

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from typing import TYPE_CHECKING
 
-from app_framework.loopback import is_loopback
+from app_framework._internal.loopback import is_loopback
 from app_framework.web.errors import ForeignRequestError
 
 if TYPE_CHECKING:

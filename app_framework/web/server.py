@@ -19,8 +19,8 @@ from itertools import takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
+from app_framework._internal.loopback import is_loopback
 from app_framework.boot import AddressBound, Events, Lifecycle
-from app_framework.loopback import is_loopback
 from app_framework.security.tls import RenewedCertificate, TlsFiles
 from app_framework.web.application.paths import on_management_port
 from app_framework.web.errors import AddressUnavailableError, PortInUseError

@@ -15,7 +15,7 @@ from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from typing import Any
 
-from app_framework.format import FormatError, NumberFormat
+from app_framework._internal.format import FormatError, NumberFormat
 from app_framework.olap import CellSet, RowSet
 from app_framework.olap.cellset import NOT_AVAILABLE, ROLLED_UP, CellColumn, value_text
 from app_framework.web.errors import NotInWorkbookError

@@ -6,8 +6,8 @@ import sys
 import time
 from datetime import UTC, datetime, timedelta
 
+from app_framework._internal.clock import SystemClock
 from app_framework.cli import main
-from app_framework.clock import SystemClock
 
 _time = time.time
 _time_ns = time.time_ns

@@ -7,26 +7,8 @@ from fnmatch import fnmatchcase
 
 from tests.architecture.source_tree import Module, When, is_ours, is_third_party, modules, packages
 
-ROOTS = (
-    *(
-        "background",
-        "clock",
-        "daemon_threads",
-        "deprecation",
-        "disk",
-        "errors",
-        "features",
-        "format",
-        "installation",
-        "json_text",
-        "lazy_exports",
-        "machine",
-        "loopback",
-        "progress",
-    ),
-    *("recent", "uninterrupted", "yaml_text"),
-)
-"""Modules that every package may import. They import only the standard library."""
+ROOTS = ("_internal", "errors")
+"""The package and the module that every package may import. They import only the standard library."""
 
 LAYERS: tuple[tuple[str, ...], ...] = (
     ROOTS,
@@ -82,8 +64,22 @@ BUILT_ON_BOOT = ("sql", "web", "login", "mcp", "sql_endpoint", "cli", "testing")
 ALONE = ("client",)
 """Packages for clients, which import no package of the server."""
 
-ALONE_MAY_IMPORT = ("background", "deprecation", "errors", "format", "json_text", "lazy_exports", "loopback")
+ALONE_MAY_IMPORT = (
+    "errors",
+    *(f"_internal.{name}" for name in ("background", "deprecation", "format", "json_text", "lazy_exports", "loopback")),
+)
 """The modules that they may import."""
+
+SUB_PACKAGES: dict[str, tuple[str, ...]] = {
+    "cluster": ("state", "store", "backends", "membership"),
+    "database": ("bounds", "model", "expressions", "engine", "versions", "files", "commits", "loading", "feeding"),
+    "documents": ("model", "storage", "search", "placement", "replication", "transactions", "tasks"),
+    "olap": ("model", "planner", "execution", "builder", "access", "aggregates", "continuous", "partial"),
+}
+"""The stages of the large packages. A sub-package imports only those before it."""
+
+DECLARE_FILES = {"database.model.schema", "database.model.source"}
+"""Modules that may import `database.files`, because a declared source names its files, format and settings."""
 
 WITH_LATE_CIRCLES = ("boot", "olap", "web")
 """Packages in which modules still import each other in a circle, with one of the imports in a function."""
@@ -134,8 +130,21 @@ def wrong_imports() -> Iterator[str]:
     for module in modules():
         for use in module.imports:
             target = use.target.split(".")[1] if is_ours(use.target) and "." in use.target else ""
+            if module.package in ALONE and target in ROOTS:
+                target = use.target.partition(".")[2]
             if is_ours(use.target) and not may_import(module, target, use.when):
                 yield f"{module.at(use.line)} imports {use.target}, {module.package or 'app_framework'} may not"
+
+
+def imports_against_the_order() -> Iterator[str]:
+    """Yield the imports of a sub-package that lead to a later one of SUB_PACKAGES."""
+    for module in modules():
+        order = [f"app_framework.{module.package}.{name}." for name in SUB_PACKAGES.get(module.package, ())]
+        place = next((number for number, start in enumerate(order) if module.name.startswith(start)), len(order))
+        for use in module.imports:
+            is_declared = module.local_name in DECLARE_FILES and ".files." in use.target
+            if use.when != "never" and use.target.startswith(tuple(order[place + 1 :])) and not is_declared:
+                yield f"{module.at(use.line)} imports {use.target}, which comes later in SUB_PACKAGES"
 
 
 def may_import(module: Module, target: str, when: When = "at once") -> bool:
@@ -216,6 +225,14 @@ def page() -> str:
         "| layer | package | imports | the modules that connect it to `boot` also import |",
         "| ---: | --- | --- | --- |",
         *_layer_rows(),
+        "",
+        "## Sub-packages",
+        "",
+        "A sub-package imports only those before it. The declarations in `database.model` may name `database.files`.",
+        "",
+        "| package | order |",
+        "| --- | --- |",
+        *(f"| `{package}` | {', '.join(f'`{name}`' for name in order)} |" for package, order in SUB_PACKAGES.items()),
         "",
         "## Libraries",
         "",

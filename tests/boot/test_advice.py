@@ -23,11 +23,11 @@ from app_framework import (
     on_profile,
     on_property,
 )
+from app_framework._internal.installation import install_command
 from app_framework.boot.analyzers import starter_failure
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.properties import ConfigProperties, Deprecated, Field
 from app_framework.boot.starters import StarterError
-from app_framework.installation import install_command
 from app_framework.olap import Manager
 from app_framework.testing import ContextRunner
 from tests.boot.config.conftest import MODELS, ConfigFolder

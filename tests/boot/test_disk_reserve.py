@@ -12,8 +12,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from app_framework._internal.disk import MEGABYTE, DiskReserve, disk_trouble, temporary_files
 from app_framework.boot import bean
-from app_framework.disk import MEGABYTE, DiskReserve, disk_trouble, temporary_files
 from app_framework.testing import ContextRunner
 
 TOTAL = 64 * MEGABYTE

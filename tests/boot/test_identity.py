@@ -9,8 +9,8 @@ from typing import Annotated
 import pytest
 
 from app_framework import Named, bean, component, configuration
+from app_framework._internal.clock import Clock
 from app_framework.boot import ConfigProperties, Health, HealthIndicator
-from app_framework.clock import Clock
 from app_framework.testing import ContextRunner
 
 

@@ -10,12 +10,12 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from app_framework import ApplicationContext, component, scheduled
+from app_framework._internal.clock import Clock, SystemClock
 from app_framework.boot.actuator import EndpointRegistry, EndpointRequest
 from app_framework.boot.decorators import ScheduledMark
 from app_framework.boot.events import Events, Ready
 from app_framework.boot.schedule import Schedule
 from app_framework.boot.scheduler import ScheduledTask, Scheduler, TaskClaims
-from app_framework.clock import Clock, SystemClock
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import LoopClock, run_virtually
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.installation import install_command
+from app_framework._internal.installation import install_command
 from app_framework.testing import GoldenFiles
 from tests.cli.conftest import Af
 

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from app_framework import __version__
+from app_framework._internal.installation import install_command
 from app_framework.cli.checks import (
     GIB,
     Finding,
@@ -28,7 +29,6 @@ from app_framework.cli.checks import (
     time_zone_finding,
     writable_finding,
 )
-from app_framework.installation import install_command
 from app_framework.testing import GoldenFiles
 from tests.cli.conftest import Af
 

@@ -13,9 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from app_framework import __version__, installation
+from app_framework import __version__
+from app_framework._internal import installation
+from app_framework._internal.installation import install_command
 from app_framework.cli.project import write_project
-from app_framework.installation import install_command
 from tests.cli.conftest import ROOT
 from tests.cli.test_run import DEADLINE_S, node
 from tests.new_environment import NewEnvironment

@@ -10,9 +10,9 @@ from typing import NoReturn
 import click
 import pytest
 
+from app_framework._internal.installation import install_command
 from app_framework.cli.commands import node, witness
 from app_framework.cli.selection import Selection
-from app_framework.installation import install_command
 from tests.cli.conftest import Af
 
 J6 = {

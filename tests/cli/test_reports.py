@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from app_framework import __version__
-from app_framework.installation import install_command
+from app_framework._internal.installation import install_command
 from app_framework.testing import GoldenFiles
 from tests.cli.conftest import Af
 

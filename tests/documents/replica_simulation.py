@@ -13,13 +13,13 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from unittest import mock
 
+from app_framework._internal.json_text import write
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.placement import nodes
 from app_framework.documents.settings import DocumentDatabaseSettings
 from app_framework.documents.storage.database_file import Change, Page
 from app_framework.documents.storage.document import change_of
 from app_framework.errors import FrameworkError
-from app_framework.json_text import write
 from tests.documents.replicas import Replicas, numbers_in, stored_documents
 
 STEPS = 80

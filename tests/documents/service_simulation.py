@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+from app_framework._internal.json_text import parse, write
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.state.registry import KEY, Member, Registry
 from app_framework.cluster.store.interface import Change, ConsensusStore
@@ -34,7 +35,6 @@ from app_framework.documents.supervisor_loop import DatabaseSupervisor
 from app_framework.documents.transactions.cluster_transactions import TRANSACTIONS, ClusterTransactions
 from app_framework.documents.transactions.compare_exchange import CompareExchange, TransactionLog
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
-from app_framework.json_text import parse, write
 from app_framework.messaging import MemoryNetwork
 from app_framework.testing.simulated_node import MortalStore, SimulatedNode
 from app_framework.testing.virtual_time import EPOCH, LoopClock, SimulationLoop

@@ -9,11 +9,11 @@ import duckdb
 import httpx
 import pytest
 
+from app_framework._internal.yaml_text import configuration
 from app_framework.inference.autoconfigure import InferenceConfiguration
 from app_framework.inference.data_files import tables_of_files
 from app_framework.inference.saved_application import ApplicationExistsError, declaration, save_application
 from app_framework.testing import ContextRunner
-from app_framework.yaml_text import configuration
 from tests.examples import sample
 from tests.inference.conftest import open_files, write
 from tests.inference.test_several_files import FLIGHTS

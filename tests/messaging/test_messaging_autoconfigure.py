@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 
 from app_framework import component
+from app_framework._internal.installation import install_command
 from app_framework.boot import ApplicationContext, Metrics, Status, bean
-from app_framework.installation import install_command
 from app_framework.messaging.autoconfigure import (
     MessagingAutoConfiguration,
     NatsAutoConfiguration,

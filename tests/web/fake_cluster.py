@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from typing import Any
 
+from app_framework._internal.features import ClusterFeatures, Feature
 from app_framework.boot import auto_configuration, bean
 from app_framework.cluster.errors import (
     NoQuorumError,
@@ -23,7 +24,6 @@ from app_framework.cluster.errors import (
 )
 from app_framework.cluster.service import ClusterService
 from app_framework.cluster.state.view import ClusterView, Decision, NodeDocument
-from app_framework.features import ClusterFeatures, Feature
 
 
 class FakeCluster:

@@ -18,13 +18,13 @@ from typing import Annotated, Any, Literal, TypeVar, Union, get_args, get_origin
 from pydantic import BaseModel, SecretBytes, SecretStr, create_model
 from pydantic.fields import FieldInfo
 
+from app_framework._internal.installation import install_command
 from app_framework.boot.autowiring.forms import is_alias, unwrap
 from app_framework.boot.config.errors import ConfigProblem
 from app_framework.boot.config.properties import ConfigProperties, Deprecated, RelativeToOrigin, kebab, prefix_of
 from app_framework.boot.config.property_source import ConfigValue, KeyPath, by_variable, dotted, edit_distance, segments
 from app_framework.boot.origin import Origin
 from app_framework.errors import near_matches
-from app_framework.installation import install_command
 
 _LISTS = (list, tuple, set, frozenset, Sequence, AbstractSet, Iterable)
 _MAPS = (dict, Mapping)

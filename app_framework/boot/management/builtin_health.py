@@ -5,9 +5,9 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+from app_framework._internal.disk import nearest_existing
 from app_framework.boot.management.availability import Availability, LivenessState, ReadinessState
 from app_framework.boot.management.health import Health, HealthIndicator
-from app_framework.disk import nearest_existing
 
 DISK_FREE_MIN = 10 * 1024 * 1024
 """The free space in bytes below which the status is DOWN, because databases and logs are about to fail."""

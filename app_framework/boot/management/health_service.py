@@ -10,6 +10,7 @@ import time
 from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from app_framework._internal.daemon_threads import DaemonThread
 from app_framework.boot.management.health import (
     HTTP_STATUSES,
     STATUS_ORDER,
@@ -20,7 +21,6 @@ from app_framework.boot.management.health import (
     Status,
 )
 from app_framework.boot.management.redaction import Redactor
-from app_framework.daemon_threads import DaemonThread
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,6 +18,7 @@ from logging.handlers import RotatingFileHandler, TimedRotatingFileHandler
 from pathlib import Path
 from typing import TYPE_CHECKING, TextIO
 
+from app_framework._internal.progress import clear
 from app_framework.boot.management.log_context import LogOwner, current_log_owner, set_log_owner
 from app_framework.boot.management.log_format import LEVELS, StructuredFormat, level_name, make_formatter, parse_level
 from app_framework.boot.management.log_process import (
@@ -32,7 +33,6 @@ from app_framework.boot.management.log_repeats import flush_repeats
 from app_framework.boot.management.properties import LoggingProperties
 from app_framework.boot.management.redaction import Redactor, known_secrets
 from app_framework.errors import FrameworkError
-from app_framework.progress import clear
 
 if TYPE_CHECKING:
     from app_framework.boot.config.environment import Environment

@@ -9,8 +9,8 @@ import threading
 import time
 from pathlib import Path
 
+from app_framework._internal.machine import processors
 from app_framework.boot.management.metrics import Metrics
-from app_framework.machine import processors
 
 _STATM = Path("/proc/self/statm")
 _FD = Path("/proc/self/fd")

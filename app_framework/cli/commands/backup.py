@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from app_framework._internal.progress import progress
 from app_framework.cli.cluster_call import cluster_call, problem_of
 from app_framework.cli.connection import Connection, connecting
 from app_framework.cli.failures import CommandError
 from app_framework.cli.lazy import CommandGroup
 from app_framework.cli.output import DEBUG, OUTPUT, as_json, say, table
 from app_framework.errors import ServiceUnavailableError, did_you_mean, near_matches
-from app_framework.progress import progress
 
 if TYPE_CHECKING:
     from app_framework.backup import Backup, BackupRepository

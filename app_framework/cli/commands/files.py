@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 import click
 
+from app_framework._internal.progress import progress
 from app_framework.cli.failures import CommandError
 from app_framework.cli.file_settings import SET, read_settings
 from app_framework.cli.output import DEBUG, say, table
-from app_framework.progress import progress
 
 if TYPE_CHECKING:
     from app_framework.database.files.settings import FileSettings

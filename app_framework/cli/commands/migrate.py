@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from app_framework._internal.installation import install_command
 from app_framework.cli.failures import CommandError
 from app_framework.cli.lazy import CommandGroup
 from app_framework.cli.output import say, toned
 from app_framework.cli.selection import MAIN_MODULE, TAKES_SETTINGS, Selection, selecting
-from app_framework.installation import install_command
 
 if TYPE_CHECKING:
     from app_framework.sql import Migrations

@@ -10,9 +10,9 @@ from typing import Literal
 
 import click
 
+from app_framework._internal.installation import ENTRY_POINT_GROUP
 from app_framework.cli.failures import CommandError, NotPreparedError
 from app_framework.cli.output import DEBUG, say
-from app_framework.installation import ENTRY_POINT_GROUP
 
 _NAME = re.compile(r"[a-z][a-z0-9]*(-[a-z0-9]+)*")
 _NAME_LENGTH_MAX = 64

@@ -86,8 +86,8 @@ def _application() -> Application:
 
 def _configuration(tables: list[Table], folder: Path, port: int | None) -> str:
     """Return the configuration of the node. Its data folder is temporary, and its log has warnings only."""
+    from app_framework._internal.yaml_text import configuration
     from app_framework.inference.saved_application import declaration
-    from app_framework.yaml_text import configuration
 
     return configuration(
         {

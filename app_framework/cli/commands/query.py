@@ -14,13 +14,13 @@ from zipfile import ZipFile
 import click
 from click.core import ParameterSource
 
+from app_framework._internal.progress import progress
 from app_framework.cli.cluster_call import cluster_call
 from app_framework.cli.completion import complete_cube, completes
 from app_framework.cli.connection import Connection, connecting, use_configured_node
 from app_framework.cli.failures import CommandError
 from app_framework.cli.output import DEBUG, say
 from app_framework.cli.query_words import alternatives, definitions, names, orders, where
-from app_framework.progress import progress
 
 if TYPE_CHECKING:
     from app_framework.client import Cube, Rows

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 
 import click
 
+from app_framework._internal.progress import progress
 from app_framework.cli.cluster_call import cluster_call
 from app_framework.cli.commands.backup import open_repository, summary, time_of
 from app_framework.cli.connection import Connection, connecting
 from app_framework.cli.failures import CommandError
 from app_framework.cli.output import DEBUG, say
 from app_framework.errors import ServiceUnavailableError, UserError, did_you_mean, near_matches
-from app_framework.progress import progress
 
 if TYPE_CHECKING:
     from app_framework.backup import BackupRepository

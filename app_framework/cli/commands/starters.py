@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import click
 
+from app_framework._internal.installation import install_command
 from app_framework.cli.failures import NotPreparedError
 from app_framework.cli.output import as_json, say, table
 from app_framework.cli.selection import TAKES_SETTINGS, Selection, prepare, selecting
-from app_framework.installation import install_command
 
 if TYPE_CHECKING:
     from app_framework.boot import ApplicationContext

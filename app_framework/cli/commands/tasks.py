@@ -8,12 +8,12 @@ from typing import IO, Any
 
 import click
 
+from app_framework._internal.json_text import parse
 from app_framework.cli.cluster_call import CommandRefusedError, cluster_call, problem_of
 from app_framework.cli.connection import Connection, connecting
 from app_framework.cli.failures import CommandError
 from app_framework.cli.lazy import CommandGroup
 from app_framework.cli.output import DEBUG, OUTPUT, as_json, say, table
-from app_framework.json_text import parse
 
 HELP = """Show and change the tasks that send documents to other systems and tables.
 

@@ -9,11 +9,11 @@ from urllib.parse import quote
 
 import click
 
+from app_framework._internal.progress import progress
 from app_framework.cli.cluster_call import cluster_call
 from app_framework.cli.completion import complete_cube
 from app_framework.cli.connection import Connection, connecting
 from app_framework.cli.output import as_json
-from app_framework.progress import progress
 
 if TYPE_CHECKING:
     from app_framework.client import Client

@@ -12,6 +12,7 @@ from urllib.parse import quote, urlencode
 
 import httpx
 
+from app_framework._internal.json_text import parse, write
 from app_framework.client.continued_stream import continued
 from app_framework.client.documents.access import Document, DocumentChange, DocumentWrite, Replicas, document_path
 from app_framework.client.documents.errors import AllNodesDownError
@@ -28,7 +29,6 @@ from app_framework.client.failover import (
     problem_of,
 )
 from app_framework.client.topology import NodeTopology
-from app_framework.json_text import parse, write
 
 BUSY_S = 1.0
 """The time that a node has too much to do before another one gets the request."""

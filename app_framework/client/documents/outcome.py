@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from app_framework._internal.json_text import parse
 from app_framework.client.documents.access import METADATA, DatabaseAccess, DocumentWrite
 from app_framework.client.documents.errors import (
     ConcurrencyError,
@@ -15,7 +16,6 @@ from app_framework.client.documents.errors import (
 )
 from app_framework.client.errors import problem_error
 from app_framework.errors import ServiceUnavailableError, UserError
-from app_framework.json_text import parse
 
 CONCURRENCY_CODES = (ConcurrencyError.code, DocumentExistsError.code)
 """The codes with which a node refuses a change that it has already."""

@@ -18,6 +18,7 @@ from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Generic, TypeVar
 
+from app_framework._internal.json_text import write
 from app_framework.client.background_loop import Run, iterate
 from app_framework.client.continued_stream import continued
 from app_framework.client.documents.access import METADATA, DatabaseAccess
@@ -25,7 +26,6 @@ from app_framework.client.documents.errors import SessionError
 from app_framework.client.documents.models import object_of
 from app_framework.client.errors import UnavailableProblemError
 from app_framework.errors import ServiceUnavailableError, UserError
-from app_framework.json_text import write
 
 _logger = logging.getLogger(__name__)
 T = TypeVar("T")

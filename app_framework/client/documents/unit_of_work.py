@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
+from app_framework._internal.json_text import write
 from app_framework.client.documents.access import METADATA, Document, DocumentWrite
 from app_framework.client.documents.errors import DocumentTypeError, SessionError
 from app_framework.client.documents.ids import new_id
@@ -18,7 +19,6 @@ from app_framework.client.documents.models import (
     merged,
     object_of,
 )
-from app_framework.json_text import write
 
 T = TypeVar("T")
 ID, COLLECTION, VECTOR, LAST_MODIFIED = "@id", "@collection", "@change-vector", "@last-modified"

@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from app_framework._internal.disk import MEGABYTE, disk_trouble
 from app_framework.cluster.backends.interface import ClusterBackend, QuorumStore
 from app_framework.cluster.backends.servers import ServerSet
 from app_framework.cluster.backends.voter_repair import VoterRepair
@@ -25,7 +26,6 @@ from app_framework.cluster.state.voters import Observation
 from app_framework.cluster.store.jetstream import JetStreamConsensusStore
 from app_framework.cluster.store.jetstream_api import group_members, peer_id
 from app_framework.cluster.store.snapshot import Snapshot
-from app_framework.disk import MEGABYTE, disk_trouble
 from app_framework.errors import FrameworkError
 from app_framework.messaging.connection import NatsConnection
 from app_framework.messaging.credentials import NatsCredentials

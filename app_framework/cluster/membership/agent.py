@@ -18,7 +18,8 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 from typing import Any
 
-from app_framework.clock import Clock
+from app_framework._internal.clock import Clock
+from app_framework._internal.features import OF_STARTERS, Feature
 from app_framework.cluster.backends.interface import ClusterBackend
 from app_framework.cluster.errors import (
     ClusterDataError,
@@ -45,7 +46,6 @@ from app_framework.cluster.state.timings import ClusterRules
 from app_framework.cluster.state.view import ClusterView, Decision, NodeDocument, NodeType
 from app_framework.cluster.store.snapshot import find_snapshot
 from app_framework.errors import FrameworkError, UserError
-from app_framework.features import OF_STARTERS, Feature
 from app_framework.security.secret import ClusterSecret
 
 _logger = logging.getLogger("app_framework.cluster.agent")

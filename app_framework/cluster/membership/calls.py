@@ -7,6 +7,7 @@ import json
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
+from app_framework._internal.json_text import write
 from app_framework.cluster.errors import (
     NoQuorumError,
     NotLeaderError,
@@ -15,7 +16,6 @@ from app_framework.cluster.errors import (
     UnstableError,
 )
 from app_framework.cluster.membership.status import ClusterStatus
-from app_framework.json_text import write
 from app_framework.messaging.bus import Subscription
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.messaging.messenger import Messenger

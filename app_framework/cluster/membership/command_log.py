@@ -13,6 +13,7 @@ import secrets
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any
 
+from app_framework._internal.json_text import write
 from app_framework.cluster.errors import (
     ConflictError,
     EntryExistsError,
@@ -25,7 +26,6 @@ from app_framework.cluster.state.registry import COMMANDS, Command, Registry
 from app_framework.cluster.state.view import Decision
 from app_framework.cluster.store.interface import Change, Entry
 from app_framework.errors import FrameworkError, UserError
-from app_framework.json_text import write
 
 Run = Callable[[Coroutine[Any, Any, None], str], None]
 """Runs a coroutine with a name in the background."""

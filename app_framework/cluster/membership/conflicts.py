@@ -10,8 +10,8 @@ import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from app_framework._internal.json_text import write
 from app_framework.cluster.store.interface import Entry
-from app_framework.json_text import write
 
 FOLDER = "conflicts"
 DECISIONS = "decisions"

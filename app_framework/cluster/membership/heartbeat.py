@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass, fields
 
 from typing_extensions import override
 
-from app_framework.clock import Clock
+from app_framework._internal.clock import Clock
 from app_framework.cluster.identity import StoreKind
 from app_framework.cluster.state.supervisor import HeartbeatReport
 from app_framework.cluster.state.timings import ClusterRules

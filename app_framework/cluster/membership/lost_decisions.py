@@ -19,6 +19,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from app_framework._internal.json_text import parse, write
 from app_framework.cluster.errors import ConflictError, NoQuorumError, StoreMovedError
 from app_framework.cluster.state.registry import KEY, LeaderLease, Registry
 from app_framework.cluster.state.view import UNTAGGED
@@ -28,7 +29,6 @@ from app_framework.cluster.store.remote import RemoteConsensusStore
 from app_framework.cluster.store.snapshot import PASSING, VOTER_STARTS, Snapshot
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.errors import FrameworkError, UserError
-from app_framework.json_text import parse, write
 
 _logger = logging.getLogger("app_framework.cluster.lost_decisions")
 

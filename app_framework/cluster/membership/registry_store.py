@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 
-from app_framework.clock import Clock
+from app_framework._internal.clock import Clock
 from app_framework.cluster.errors import (
     ConflictError,
     NoQuorumError,

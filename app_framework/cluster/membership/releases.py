@@ -10,9 +10,9 @@ import json
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 
+from app_framework._internal.features import OF_STARTERS, Feature
 from app_framework.cluster.membership.discovery import Greeting
 from app_framework.cluster.membership.heartbeat import Heartbeat
-from app_framework.features import OF_STARTERS, Feature
 
 HEADER = "Release"
 BEFORE = "before 0.2"

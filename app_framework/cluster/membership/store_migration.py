@@ -13,7 +13,7 @@ import logging
 from collections.abc import Mapping
 from dataclasses import replace
 
-from app_framework.clock import Clock
+from app_framework._internal.clock import Clock
 from app_framework.cluster.backends.interface import QuorumStore
 from app_framework.cluster.errors import EntryExistsError, NoQuorumError, UnstableError
 from app_framework.cluster.identity import OwnServer

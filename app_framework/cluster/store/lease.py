@@ -26,7 +26,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
-from app_framework.clock import Clock, SystemClock
+from app_framework._internal.clock import Clock, SystemClock
 from app_framework.cluster.errors import ConflictError, NoQuorumError, StoreMovedError, UnknownOutcomeError
 from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import write_record

@@ -22,10 +22,10 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
+from app_framework._internal.disk import replace_file
 from app_framework.cluster.errors import ClusterDataError
 from app_framework.cluster.state.registry import KEY, Registry
 from app_framework.cluster.store.interface import Entry
-from app_framework.disk import replace_file
 
 VOTER_STARTS = "starts"
 """The key of the list of starts once voters have the decisions, and the prefix of an entry for each start."""

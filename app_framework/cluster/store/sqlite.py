@@ -24,6 +24,7 @@ from pathlib import Path
 
 from typing_extensions import override
 
+from app_framework._internal.disk import with_free_space
 from app_framework.cluster.errors import (
     ClusterDataError,
     ConflictError,
@@ -35,7 +36,6 @@ from app_framework.cluster.errors import (
 )
 from app_framework.cluster.store.interface import Change, Entry, FollowedStore, check_key, check_value
 from app_framework.cluster.store.watch import StoreWatch
-from app_framework.disk import with_free_space
 
 DELETIONS_KEPT = 10_000
 """The number of deletions that are kept. Watchers that resume from an earlier revision miss older ones."""

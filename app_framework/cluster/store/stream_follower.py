@@ -15,7 +15,7 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
-from app_framework.background import wait_briefly
+from app_framework._internal.background import wait_briefly
 from app_framework.cluster.errors import NoAnswerError, NoQuorumError
 from app_framework.cluster.store.interface import Change
 from app_framework.cluster.store.jetstream_api import JetStreamApi, RefusedError, Stored

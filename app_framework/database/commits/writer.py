@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
-from app_framework.clock import Clock
+from app_framework._internal.clock import Clock
 from app_framework.database.commits.commit_listener import CommitFeed, CommitNews
 from app_framework.database.commits.staging import BATCH, Staging
 from app_framework.database.errors import (

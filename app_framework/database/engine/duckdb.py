@@ -19,6 +19,9 @@ from weakref import WeakSet
 
 import duckdb
 
+from app_framework._internal.disk import size_of, with_free_space
+from app_framework._internal.machine import data_memory_bytes, processors
+from app_framework._internal.recent import RecentValues
 from app_framework.database.bounds.tokens import EXPRESSION_PARTS, BoundExceededError, check_tokens
 from app_framework.database.errors import (
     DatabaseError,
@@ -33,9 +36,6 @@ from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import literal, quote
 from app_framework.database.model.rows import ArrowBatch, ArrowStream, ArrowTable, Row
 from app_framework.database.model.schema import Column
-from app_framework.disk import size_of, with_free_space
-from app_framework.machine import data_memory_bytes, processors
-from app_framework.recent import RecentValues
 
 SyntaxTree = dict[str, object]
 MEMORY = ":memory:"

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from app_framework._internal.machine import data_memory_bytes
 from app_framework.database.engine.duckdb import MEMORY, Cursor, Engine
 from app_framework.database.errors import EngineError, InvalidRowsError, RowProblem
 from app_framework.database.files.csv_layout import VALUE_CHARS_MAX
@@ -19,7 +20,6 @@ from app_framework.database.model.datatype import VARCHAR, DataType
 from app_framework.database.model.quoting import literal, names, quote
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.model.values import ValueRefusedError, column_reader
-from app_framework.machine import data_memory_bytes
 
 if TYPE_CHECKING:
     from app_framework.database.database import DatabaseLimits

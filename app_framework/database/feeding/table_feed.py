@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, ClassVar
 
-from app_framework.background import BackgroundTasks, wait_briefly
+from app_framework._internal.background import BackgroundTasks, wait_briefly
 from app_framework.database.database import Database
 from app_framework.database.errors import DatabaseError
 from app_framework.database.model.changes import Commit

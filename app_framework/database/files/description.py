@@ -10,6 +10,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
+from app_framework._internal.yaml_text import flow, scalar
 from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.database.files.column_types import ColumnReading
 from app_framework.database.files.file_table import FileReader, FileTable
@@ -19,7 +20,6 @@ from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.datatype import DataType, UnknownTypeError
 from app_framework.database.model.rows import Row
-from app_framework.yaml_text import flow, scalar
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
-from app_framework.clock import Clock
+from app_framework._internal.clock import Clock
+from app_framework._internal.progress import progress
 from app_framework.database.errors import DatabaseError, ExpressionError, ModelProblem
 from app_framework.database.expressions.parser import ExpressionParser, Name, UnresolvedNameError
 from app_framework.database.files.errors import FileRefusedError
@@ -31,7 +32,6 @@ from app_framework.database.versions.load_record import READER, LoadRecord
 from app_framework.database.versions.receipt import Receipts
 from app_framework.database.versions.version import META, NOTHING, Branch, Ledger
 from app_framework.errors import near_matches
-from app_framework.progress import progress
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
 
-from app_framework.clock import Clock
+from app_framework._internal.clock import Clock
 from app_framework.database.errors import VersionGoneError
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.versions.branches import MASTER, Overlay

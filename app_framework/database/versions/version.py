@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from app_framework.clock import Clock
+from app_framework._internal.clock import Clock
 from app_framework.database.errors import NoSuchBranchError
 from app_framework.database.model.quoting import literal
 from app_framework.database.model.rows import whole

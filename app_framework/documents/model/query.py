@@ -14,10 +14,10 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any, Literal
 
+from app_framework._internal.format import seconds_of
+from app_framework._internal.json_text import parse
 from app_framework.documents.errors import DocumentQueryError
 from app_framework.errors import near_matches
-from app_framework.format import seconds_of
-from app_framework.json_text import parse
 
 LIMIT = 1_000
 LIMIT_MAX = 100_000

@@ -16,9 +16,9 @@ from hashlib import sha256
 from types import CellType, CodeType, ModuleType
 from typing import Any
 
+from app_framework._internal.json_text import write
 from app_framework.documents.errors import DifferentResolversError
 from app_framework.documents.settings import ConflictResolver, DocumentDatabaseSettings
-from app_framework.json_text import write
 
 _EMPTY = CellType()
 _LIBRARIES = tuple(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib"))

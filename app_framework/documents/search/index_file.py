@@ -31,7 +31,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
-from app_framework.disk import size_of
+from app_framework._internal.disk import size_of
 from app_framework.documents.model.query import parse_path
 from app_framework.documents.search.sql import Elements, Parameters, add_functions, sort_terms, value_of
 from app_framework.documents.storage.database_file import PARTITION, DatabaseFile

@@ -15,6 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 
+from app_framework._internal.json_text import write
 from app_framework.documents.errors import DocumentQueryError
 from app_framework.documents.model.query import (
     ID,
@@ -29,7 +30,6 @@ from app_framework.documents.model.query import (
 from app_framework.documents.search.index_file import IDS, Index, IndexView
 from app_framework.documents.search.sql import Parameters, all_of, any_of, around, order_terms
 from app_framework.documents.storage.database_file import PARTITION
-from app_framework.json_text import write
 
 FEW = 10_000
 """The number of documents up to which an index for a condition is better than one for the order."""

@@ -21,6 +21,7 @@ from contextlib import ExitStack
 from functools import partial
 from typing import ParamSpec, TypeVar
 
+from app_framework._internal.json_text import quoted
 from app_framework.documents.errors import DatabaseFileError, DocumentQueryError, DocumentQueryTimeoutError
 from app_framework.documents.model.query import ID, LAST_MODIFIED, METADATA, DocumentQuery
 from app_framework.documents.search.index_file import TEXT, DocumentIndexes, IndexView
@@ -28,7 +29,6 @@ from app_framework.documents.search.plan import DocumentQueryPlan, fields_to_ind
 from app_framework.documents.search.sql import SQLITE_MIN, Parameters, add_functions, value_of
 from app_framework.documents.storage.database_file import CONFLICTED, DatabaseFile
 from app_framework.documents.storage.document import metadata_text, time_text, with_metadata
-from app_framework.json_text import quoted
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from decimal import Context, Decimal
 from functools import lru_cache
 
+from app_framework._internal.json_text import write
 from app_framework.documents.model.query import (
     CHANGE_VECTOR,
     COLLECTION,
@@ -31,7 +32,6 @@ from app_framework.documents.model.query import (
     Scalar,
     Test,
 )
-from app_framework.json_text import write
 
 SQLITE_MIN = (3, 38)
 """The first version with the operator `->`, which returns a number with all its digits."""

@@ -18,8 +18,8 @@ from contextlib import ExitStack
 from dataclasses import asdict, dataclass
 from typing import Any
 
+from app_framework._internal.json_text import parse, write
 from app_framework.documents.errors import InvalidDocumentError
-from app_framework.json_text import parse, write
 
 FIELD = "@attachments"
 """The field of `@metadata` with the attachments."""

@@ -12,12 +12,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from app_framework._internal.json_text import parse, without_escapes
 from app_framework.documents.errors import InvalidDocumentError
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.storage.database_file import Change
 from app_framework.documents.storage.document import METADATA, change_of_object, check_id
 from app_framework.errors import near_matches
-from app_framework.json_text import parse, without_escapes
 
 ACTIONS = ("document", "patch", "delete")
 FIELDS = ("id", *ACTIONS, "changeVector")

@@ -30,7 +30,8 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from pathlib import Path
 
-from app_framework.disk import with_free_space
+from app_framework._internal.disk import with_free_space
+from app_framework._internal.json_text import parse, write
 from app_framework.documents.errors import (
     ConcurrencyError,
     DatabaseFileError,
@@ -50,7 +51,6 @@ from app_framework.documents.storage.attachments import (
 )
 from app_framework.documents.storage.number_gaps import NumberGaps
 from app_framework.errors import UserError
-from app_framework.json_text import parse, write
 from app_framework.storage.file_mark import FileMark, new_text
 from app_framework.storage.free_space import SHRINKABLE, prepare_release
 

@@ -12,11 +12,11 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
+from app_framework._internal.json_text import NESTING_MAX, is_too_deep, parse, quoted, without_escapes, write
 from app_framework.documents.errors import DocumentTooLargeError, InvalidDocumentError
 from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.documents.model.versions import Version
 from app_framework.documents.storage.database_file import Change
-from app_framework.json_text import NESTING_MAX, is_too_deep, parse, quoted, without_escapes, write
 
 ID_BYTES_MAX = 512
 METADATA = "@metadata"

@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from app_framework._internal.json_text import parse
 from app_framework.documents.tasks.errors import DeliveryError
-from app_framework.json_text import parse
 
 if TYPE_CHECKING:
     import httpx

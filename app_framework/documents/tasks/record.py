@@ -10,9 +10,9 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
+from app_framework._internal.json_text import is_equal
 from app_framework.documents.tasks.definition import TaskDefinition
 from app_framework.documents.tasks.subscription import ProgressRecord, ReadDocuments
-from app_framework.json_text import is_equal
 
 PREFIX = "documents.tasks"
 """The prefix of the keys of all records. The id of the database and the name of the task follow."""

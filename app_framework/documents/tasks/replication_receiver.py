@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import IO
 
+from app_framework._internal.json_text import parse
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.model.change_vector import ChangeVector, InvalidVectorError
 from app_framework.documents.model.versions import Version
@@ -15,7 +16,6 @@ from app_framework.documents.storage.attachments import attachments_of, hashes_i
 from app_framework.documents.storage.database_file import Item, Revision
 from app_framework.documents.storage.document import check_id
 from app_framework.documents.tasks.errors import OtherReplicaError, ReplicationPageError
-from app_framework.json_text import parse
 
 MISSING_MAX = 1_000
 """The number of missing attachments in one answer, which has a limited size."""

@@ -20,8 +20,8 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any
 
-from app_framework.background import BackgroundTasks, wait_briefly
-from app_framework.clock import Clock, SystemClock
+from app_framework._internal.background import BackgroundTasks, wait_briefly
+from app_framework._internal.clock import Clock, SystemClock
 from app_framework.cluster.errors import ConflictError, UnknownOutcomeError
 from app_framework.cluster.store.records import follow_records, write_record
 from app_framework.documents.database import DocumentDatabase

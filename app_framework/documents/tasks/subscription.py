@@ -25,9 +25,9 @@ from dataclasses import dataclass, field, fields, replace
 from decimal import Decimal
 from typing import Any, Self
 
+from app_framework._internal.json_text import parse, write
 from app_framework.documents.errors import SubscriptionBatchError
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector, InvalidVectorError
-from app_framework.json_text import parse, write
 
 FORMAT = 1
 PREFIX = "documents.subscriptions"

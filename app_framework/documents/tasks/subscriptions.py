@@ -21,9 +21,10 @@ from datetime import datetime
 from decimal import Decimal
 from typing import Any, Literal, NoReturn
 
-from app_framework.background import loop_time_s, wait_briefly
-from app_framework.clock import Clock, SystemClock
-from app_framework.deprecation import deprecated
+from app_framework._internal.background import loop_time_s, wait_briefly
+from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.deprecation import deprecated
+from app_framework._internal.json_text import parse, write
 from app_framework.documents.change_stream import position_of
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases
@@ -42,7 +43,6 @@ from app_framework.documents.tasks.records import DatabaseRecords
 from app_framework.documents.tasks.subscription import PREFIX, ReadDocuments, SubscriptionState
 from app_framework.documents.tasks.subscription_reader import count_new, read_batch
 from app_framework.errors import near_matches
-from app_framework.json_text import parse, write
 
 QUERY_KEYS = ("collection", "where", "any")
 QUERY_CHARS_MAX = 16_384

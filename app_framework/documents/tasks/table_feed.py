@@ -14,7 +14,8 @@ from typing import Any
 
 from typing_extensions import override
 
-from app_framework.background import wait_briefly
+from app_framework._internal.background import wait_briefly
+from app_framework._internal.json_text import parse, write
 from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import RETRY_S, TableFeed
 from app_framework.database.model.changes import Change, Condition, Delete, IncomingRow, Insert
@@ -25,7 +26,6 @@ from app_framework.documents.errors import OutdatedReplicaError
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.model.resolution import Strategies, resolve
 from app_framework.documents.storage.database_file import Item, Page, Revision
-from app_framework.json_text import parse, write
 from app_framework.messaging.errors import MessengerError, RemoteError
 
 PIECE = 20_000

@@ -14,12 +14,12 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+from app_framework._internal.disk import replace_file
 from app_framework.cluster.store.interface import Entry
 from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import FIRST_COPY_S, TableFeed
 from app_framework.database.model.quoting import quote
 from app_framework.database.properties import DOCUMENT_ID
-from app_framework.disk import replace_file
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.subjects import Operation, subject_of
 from app_framework.documents.tasks.definition import TableTarget

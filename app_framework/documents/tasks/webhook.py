@@ -10,6 +10,7 @@ import hashlib
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from app_framework._internal.json_text import parse, quoted
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.errors import DocumentConflictError
 from app_framework.documents.model.query import DocumentQuery
@@ -21,7 +22,6 @@ from app_framework.documents.tasks.errors import DeliveryError
 from app_framework.documents.tasks.outgoing_http import HttpAnswer, OutgoingHttp
 from app_framework.documents.tasks.record import TaskRecord
 from app_framework.documents.tasks.subscription_reader import DELETED, read_batch
-from app_framework.json_text import parse, quoted
 
 CHARS_MAX = 4 << 20
 """The size of its documents after which a request ends. It always has one document."""

@@ -18,7 +18,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from app_framework.clock import Clock, SystemClock
+from app_framework._internal.clock import Clock, SystemClock
 from app_framework.cluster.errors import ConflictError, NoQuorumError, UnknownOutcomeError
 from app_framework.cluster.store.interface import VALUE_BYTES_MAX
 from app_framework.cluster.store.records import follow_records, write_record

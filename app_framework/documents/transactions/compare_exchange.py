@@ -12,11 +12,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
+from app_framework._internal.json_text import parse, write
 from app_framework.cluster.store.interface import VALUE_BYTES_MAX
 from app_framework.documents.errors import CompareExchangeError, InvalidDocumentError
 from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.errors import ServiceUnavailableError, UserError
-from app_framework.json_text import parse, write
 
 SHELVES = 64
 """The number of entries that share the values of a database."""

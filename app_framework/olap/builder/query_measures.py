@@ -11,6 +11,7 @@ from dataclasses import KW_ONLY, dataclass, field, replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from app_framework._internal.recent import RecentValues
 from app_framework.database.errors import ModelProblem
 from app_framework.errors import ServiceUnavailableError, UserError, near_matches
 from app_framework.olap.builder.computed_levels import EXPRESSION, LevelComputer, with_computed
@@ -20,7 +21,6 @@ from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.language import LOOKUP, PYTHON
 from app_framework.olap.model.reader import MeasureReader
-from app_framework.recent import RecentValues
 
 if TYPE_CHECKING:
     from app_framework.database import Database

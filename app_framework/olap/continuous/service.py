@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from app_framework.background import BackgroundTasks
+from app_framework._internal.background import BackgroundTasks
 from app_framework.database.commits.commit_listener import CommitListener, CommitNews
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap.cellset import CellSet

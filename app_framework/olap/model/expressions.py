@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
+from app_framework._internal.format import Format, FormatError, NumberFormat, time_format
 from app_framework.database.database import Database
 from app_framework.database.errors import EngineError, ExpressionError, ModelProblem, QueryTimeoutError
 from app_framework.database.expressions.parser import Expression, Name, Resolve
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.model_constraint import ModelConstraint
-from app_framework.format import Format, FormatError, NumberFormat, time_format
 from app_framework.olap.model.calendar import CALENDAR
 from app_framework.olap.model.definition import ConfigurationPath
 from app_framework.olap.model.dimension import JoinTree, Path

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from app_framework.features import Feature
+from app_framework._internal.features import Feature
 from app_framework.olap.model.calculation import Closing, Cumulative, DateShift, Shift
 from app_framework.olap.model.calendar import ABOVE, TIMES, TimeWindow
 from app_framework.olap.model.dimension import Condition, Level, Predicate, decides, divides, place_of, read_by

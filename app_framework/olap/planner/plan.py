@@ -11,10 +11,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from decimal import Decimal
 
+from app_framework._internal.features import Feature
 from app_framework.database.expressions.parser import Expression
 from app_framework.database.model.datatype import DataType
 from app_framework.errors import near_matches
-from app_framework.features import Feature
 from app_framework.olap.cellset import CellColumn
 from app_framework.olap.errors import (
     INVALID_QUERY,

@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import cast
 
+from app_framework._internal.features import Feature
 from app_framework.database.model.quoting import quote
-from app_framework.features import Feature
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.aggregation import COUNT_DISTINCT, COUNTS, SUM
 from app_framework.olap.model.calculation import (

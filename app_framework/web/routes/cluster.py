@@ -19,11 +19,11 @@ from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
+from app_framework._internal.loopback import is_loopback
 from app_framework.cluster.errors import UnknownNodeError
 from app_framework.cluster.service import ClusterService
 from app_framework.cluster.state.view import COLLECTION, ClusterView, NodeDocument
 from app_framework.errors import FrameworkError, ServiceUnavailableError, near_matches
-from app_framework.loopback import is_loopback
 from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.cluster_verdict import describe_cluster
 from app_framework.web.database_forwarder import may_forward

@@ -16,11 +16,11 @@ from pydantic import Field, model_validator
 from starlette.requests import Request
 from starlette.responses import Response
 
+from app_framework._internal.json_text import parse, write
 from app_framework.documents.errors import CompareExchangeError
 from app_framework.documents.storage.batch import changes_of
 from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
 from app_framework.documents.transactions.compare_exchange import TRANSACTION_SIZE_MAX, CompareExchange
-from app_framework.json_text import parse, write
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.errors import InvalidBodyError

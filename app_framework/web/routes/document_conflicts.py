@@ -18,6 +18,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
+from app_framework._internal.json_text import parse, write
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.errors import DatabaseSettingsError, NoConflictError, UnknownDocumentError
 from app_framework.documents.model.resolution import collection_of, resolve
@@ -25,7 +26,6 @@ from app_framework.documents.model.versions import Version, Versions
 from app_framework.documents.storage.conflicts import author, common_ancestor, suggested_merge
 from app_framework.documents.storage.database_file import Revision, StoredDocument
 from app_framework.documents.storage.document import METADATA, change_of, check_id, collection_for, time_text
-from app_framework.json_text import parse, write
 from app_framework.web.disconnect import refuse_without_client
 from app_framework.web.encoding import json_text
 from app_framework.web.errors import InvalidBodyError

@@ -15,11 +15,11 @@ from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
+from app_framework._internal.json_text import parse
 from app_framework.documents.database import DocumentDatabase, Replicas
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import DocumentTooLargeError
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
-from app_framework.json_text import parse
 from app_framework.web.autowired import Autowired
 from app_framework.web.encoding import dumps
 from app_framework.web.errors import InvalidBodyError

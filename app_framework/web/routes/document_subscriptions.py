@@ -16,8 +16,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
+from app_framework._internal.json_text import write
 from app_framework.documents.tasks.subscriptions import BATCH, QUERY_KEYS, SILENCE_S, Subscriptions
-from app_framework.json_text import write
 from app_framework.web.autowired import REQUEST_CONTEXT, Autowired
 from app_framework.web.disconnect import while_connected
 from app_framework.web.openapi import about, answers

@@ -17,6 +17,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
+from app_framework._internal.json_text import parse, write
 from app_framework.documents.errors import DocumentTooLargeError
 from app_framework.documents.tasks.dead_letters import Undelivered
 from app_framework.documents.tasks.definition import ATTEMPTS, ATTEMPTS_MAX, SIZE, SIZE_MAX, hide_secrets
@@ -25,7 +26,6 @@ from app_framework.documents.tasks.ongoing_task import OngoingTasks
 from app_framework.documents.tasks.record import TaskRecord
 from app_framework.documents.tasks.replication_receiver import check_replica, take_page
 from app_framework.documents.tasks.runner import DatabaseTasks
-from app_framework.json_text import parse, write
 from app_framework.web.autowired import Autowired
 from app_framework.web.database_forwarder import DatabaseForwarder
 from app_framework.web.encoding import read_json

@@ -16,6 +16,7 @@ from fastapi import APIRouter
 from starlette.requests import Request
 from starlette.responses import Response
 
+from app_framework._internal.json_text import parse
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import ConcurrencyError, DocumentConflictError, UnknownDocumentError
@@ -23,7 +24,6 @@ from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.documents.storage.batch import FIELDS, changes_of
 from app_framework.documents.storage.database_file import Change, new_key
 from app_framework.documents.storage.document import METADATA, change_of, check_id, document_text
-from app_framework.json_text import parse
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired, Resolver
 from app_framework.web.disconnect import refuse_without_client

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
     AddressBound,
     ApplicationContext,
@@ -14,7 +15,6 @@ from app_framework.boot import (
     on_module,
 )
 from app_framework.documents.properties import DocumentsProperties
-from app_framework.lazy_exports import lazy_exports
 from app_framework.web.app import Later, Routes
 from app_framework.web.studio.properties import StudioProperties
 from app_framework.web.studio.section import CUBES_PAGE, VIEWS_PAGE, CubePages, cube_url

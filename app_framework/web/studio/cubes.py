@@ -11,11 +11,11 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 
+from app_framework._internal.recent import RecentValues
 from app_framework.boot import ApplicationContext
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap import Manager
 from app_framework.olap.model.aggregation import ADDITIVE
-from app_framework.recent import RecentValues
 from app_framework.security.access_rules import VIEWS_DATABASE
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired

@@ -10,6 +10,7 @@ from typing import Annotated, Any, Literal
 import pytest
 from pydantic import field_validator, model_validator
 
+from app_framework._internal.installation import install_command
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.errors import ConfigurationError, advise, describe
 from app_framework.boot.config.properties import (
@@ -21,7 +22,6 @@ from app_framework.boot.config.properties import (
     Field,
     SecretStr,
 )
-from app_framework.installation import install_command
 from app_framework.testing import GoldenFiles
 from tests.boot.config.conftest import (
     MODELS,

@@ -7,8 +7,8 @@ from typing import Any, Literal
 import pytest
 from pydantic import model_validator
 
+from app_framework._internal.installation import install_command
 from app_framework.boot.config.properties import ConfigProperties, Field
-from app_framework.installation import install_command
 from tests.boot.config.conftest import ConfigFolder
 
 

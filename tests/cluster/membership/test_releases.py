@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from app_framework import __version__
+from app_framework._internal.features import MEANINGS, Feature, former_meanings
 from app_framework.cluster.membership.agent import ClusterAgent
 from app_framework.cluster.membership.heartbeat import Heartbeat
 from app_framework.cluster.membership.releases import BEFORE, HEADER, MemberReleases
 from app_framework.cluster.node import ClusterNode
-from app_framework.features import MEANINGS, Feature, former_meanings
 from app_framework.messaging.bus import Message
 from tests.cluster.membership.test_membership import run
 from tests.cluster.nodes import World

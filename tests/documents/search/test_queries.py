@@ -15,13 +15,13 @@ from typing import Any
 import pytest
 from hypothesis import example, given, settings, strategies as st
 
+from app_framework._internal.json_text import write
 from app_framework.documents.model.query import DocumentQuery
 from app_framework.documents.search import plan as query_plan, results as query_answer
 from app_framework.documents.search.index_file import IDS, UNUSED_MS, DocumentIndexes
 from app_framework.documents.search.results import DocumentAnswer
 from app_framework.documents.storage.database_file import Change, DatabaseFile, new_log_id
 from app_framework.documents.storage.document import change_of
-from app_framework.json_text import write
 from tests.examples import examples
 
 MISSING = object()

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from decimal import Decimal
 from typing import Any
 
+from app_framework._internal.features import ClusterFeatures, Feature
 from app_framework.database import Database, Insert, Table
-from app_framework.features import ClusterFeatures, Feature
 from app_framework.olap import Catalog, CubeDefinition, CubeQuery, Manager
 from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage
 from app_framework.olap.modeler import build_cubes

@@ -61,7 +61,7 @@ def _place_of_ours(name: str) -> list[str]:
     """Return the arguments for the framework, and for one of its starters, from where the framework came."""
     from app_framework import __version__
 
-    clone = Path(__file__).parents[1]
+    clone = Path(__file__).parents[2]
     source = source_of(FRAMEWORK)
     if not source and (clone / "starters").is_dir():  # the framework runs from its folder, without being installed
         source = {"url": clone.as_uri(), "dir_info": {}}

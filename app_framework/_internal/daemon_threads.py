@@ -12,7 +12,7 @@ import threading
 import time
 from collections.abc import Callable
 
-_logger = logging.getLogger(__name__)
+_logger = logging.getLogger("app_framework.daemon_threads")
 
 EXIT_WAIT_S = 10.0
 """The time that the exit waits for all threads together. `Application.run` has `app.lifecycle.exit-timeout` instead."""

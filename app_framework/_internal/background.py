@@ -10,7 +10,7 @@ from contextvars import Context
 from typing import Any, TypeVar
 
 T = TypeVar("T")
-_logger = logging.getLogger(__name__)
+_logger = logging.getLogger("app_framework.background")
 
 
 class BackgroundTasks:
