@@ -205,8 +205,8 @@ async def _answer_http(request: Request, error: Exception) -> Response:
     if problem.status == 404 and "endpoint" not in request.scope:
         path = request.scope["path"]
         detail = f"There is nothing at {request.method} {path}."
-        routes = await asyncio.to_thread(_routes_near, request)  # the first call imports all deferred routes
-        near = near_matches(routed_path(request.scope), _plain_paths(routes))
+        nearby = await asyncio.to_thread(_routes_near, request)  # the first call imports all deferred routes
+        near = near_matches(routed_path(request.scope), _plain_paths(nearby))
         problem = Problem("NOT_FOUND", detail, (Mistake("NOT_FOUND", detail, "path", near),))
         return explained(problem, request.scope).response()
     if problem.status == 405:

@@ -22,7 +22,7 @@ DOCUMENTED = [
     for module in modules()
     if module.path.name == "__init__.py"
     and module.name.count(".") <= 1
-    and "__all__" in module.path.read_text(encoding="utf-8")
+    and hasattr(importlib.import_module(module.name), "__all__")
 ]
 
 
@@ -49,7 +49,7 @@ def test_every_public_name_can_be_imported_and_is_documented(package: ModuleType
 def test_every_package_lists_its_public_names() -> None:
     """Other packages may import only these names."""
     packages = {module.package for module in modules() if module.local_name.count(".") and not module.connects_to_boot}
-    quiet = {"cli"}
+    quiet = {"_internal", "cli"}
     assert {f"{PACKAGE}.{package}" for package in packages - quiet} <= set(DOCUMENTED)
 
 

@@ -8,16 +8,18 @@ Start reading at `store.py`.
 
 from __future__ import annotations
 
-from app_framework.olap.aggregates.advisor import Advice, Choice
-from app_framework.olap.aggregates.aggregate import Aggregate, AggregateShape, covers, requirements_of
-from app_framework.olap.aggregates.store import AggregateStore
+from typing import TYPE_CHECKING
 
-__all__ = [
-    "Advice",
-    "Aggregate",
-    "AggregateShape",
-    "AggregateStore",
-    "Choice",
-    "covers",
-    "requirements_of",
-]
+from app_framework._internal.lazy_exports import lazy_exports
+
+if TYPE_CHECKING:
+    from app_framework.olap.aggregates.advisor import Advice as Advice, Choice as Choice
+    from app_framework.olap.aggregates.aggregate import (
+        Aggregate as Aggregate,
+        AggregateShape as AggregateShape,
+        covers as covers,
+        requirements_of as requirements_of,
+    )
+    from app_framework.olap.aggregates.store import AggregateStore as AggregateStore
+
+__getattr__, __dir__ = lazy_exports(globals())
