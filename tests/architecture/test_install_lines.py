@@ -19,7 +19,7 @@ PLACES = (
 INSTALL = re.compile(r"\b(?:pip[3x]?|uv(?: tool)?)[\"', ]+(?:install|add|download|wheel)\b((?:\\\n|[^`\n#]|(?<! )#)*)")
 BY_NAME = re.compile(r"(?<![\w/.-])app[-_.]framework(?![\w-]*(?:\[[\w,-]+\])? @ |[\w.*-]*\.whl)", re.IGNORECASE)
 STARTER = re.compile(r"starters/\w|app_framework_starter")
-FRAMEWORK = re.compile(r"""[ "]\.[ \["]|app_framework-[\d*]|\.git@[\w.]+["' ]""")
+FRAMEWORK = re.compile(r"""[ "]\.[ \["]|app_framework-[\d*]|\.git(?:@[\w.]+)?["' ]""")
 
 
 def looks_on_an_index(arguments: str) -> bool:

@@ -1,4 +1,4 @@
-"""Installed by the lines of the README: new projects run and can be images, and hints install from the same source."""
+"""Installed by the lines of the manual: new projects run and can be images, and hints install from the same source."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ from tests.cli.test_run import DEADLINE_S, node
 from tests.new_environment import NewEnvironment
 
 MARKS = {"wheels": "dist/", "clone": "./starters", "git": "git+"}
-"""What the line of the README for each source contains."""
+"""What the line of the manual for each source contains."""
+PAGE = ROOT / "docs" / "how-to" / "install.md"
 ADDRESS = "https://HOST/app-framework.git"
 PARTS = ("app_framework", "starters", "pyproject.toml", "README.md", "LICENSE")
 
@@ -56,11 +57,11 @@ def release() -> Path:
 
 @pytest.fixture
 def install(request: pytest.FixtureRequest, tmp_path: Path) -> Callable[[str, str], NewEnvironment]:
-    """Run a line of the README in a new environment, where it should be run, for one of the starters."""
+    """Run a line of the manual in a new environment, where it should be run, for one of the starters."""
 
     def installed(source: str, starter: str) -> NewEnvironment:
         folder: Path = request.getfixturevalue("release" if source == "wheels" else "clone")
-        (line,) = (line for line in install_lines(ROOT / "README.md") if MARKS[source] in line)
+        (line,) = (line for line in install_lines(PAGE) if MARKS[source] in line and "server" in line)
         environment = NewEnvironment(tmp_path / "environment")
         environment.environ |= instead_of_the_host(folder)
         environment.run(line.replace("server", starter), folder)

@@ -49,12 +49,10 @@ def pages() -> list[Path]:
 def marked(page: Path) -> object:
     """Return a page for a test. Those that take long run with `make docs` and `make acceptance`."""
     text = page.read_text(encoding="utf-8")
-    takes_long = (
-        STARTS_CLUSTER.search(text)
-        or (len(STARTS_PROCESS.findall(text)) > PROCESSES_MAX and page != ROOT / "README.md")
-        or page.name in LATER
-    )
-    marks = [pytest.mark.processes] if page != ROOT / "README.md" and STARTS_PROCESS.search(text) else []
+    if page == ROOT / "README.md":
+        return page
+    takes_long = STARTS_CLUSTER.search(text) or len(STARTS_PROCESS.findall(text)) > PROCESSES_MAX or page.name in LATER
+    marks = [pytest.mark.processes] if STARTS_PROCESS.search(text) else []
     return pytest.param(page, marks=[pytest.mark.acceptance] if takes_long else marks)
 
 
