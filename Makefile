@@ -31,7 +31,7 @@ READY := $(ENV)/.ready-$(shell cat requirements.lock pyproject.toml starters/*/p
 help: ## show this list
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' Makefile | awk -F '\t' '{ printf "  make %-15s %s\n", $$1, $$2 }'
 
-demo: $(READY) ## start the sample application on real data and print its URLs; Ctrl-C ends everything
+demo: $(READY) ## start the sample application on real data and print its URLs; press Ctrl+C to stop
 	@exec $(BIN)/python -m sample_app.demo $(ARGS)
 
 run: $(READY) ## start one node of the sample application

@@ -12,7 +12,7 @@ Names are imported when they are first used, so that a command which needs none 
 
 __version__ = "0.3.0"
 
-# This module imports nothing, not even `typing`: until `af` has replaced Python's handler, Ctrl-C prints a traceback.
+# This module imports nothing, not even `typing`: until `af` has replaced Python's handler, Ctrl+C prints a traceback.
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from app_framework.boot import (

@@ -275,6 +275,6 @@ def _names(text: str) -> list[str]:
 
 
 if __name__ == "__main__":
-    # A supervisor's SIGTERM unwinds like Ctrl-C, so that no server is left behind.
+    # A supervisor's SIGTERM unwinds like Ctrl+C, so that no server is left behind.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     raise SystemExit(main(sys.argv[1:]))

@@ -2,7 +2,7 @@
 
     python -m sample_app.demo --server.port=0
 
-Each node has the flights of one airport, and each answers queries about all three. Ctrl-C and SIGTERM end the nodes and
+Each node has the flights of one airport, and each answers queries about all three. Ctrl+C and SIGTERM end the nodes and
 then the demo.
 """
 
@@ -74,7 +74,7 @@ class DemoNode:
         return ("af", "node", "start", TARGET, "--profile", "three-nodes", *named, *peer, *self.arguments)
 
     def start(self) -> None:
-        """Start the node in a session of its own, so that only the demo receives a Ctrl-C and passes it on once."""
+        """Start the node in a session of its own, so that only the demo receives a Ctrl+C and passes it on once."""
         af = Path(sys.executable).with_name("af")
         command = [str(af), *self.command[1:], "--ready-file", str(self.ready_file)]
         environment = {**os.environ, "AIRPORT": self.airport}
@@ -126,7 +126,7 @@ class Demo:
                 node.process.terminate()
 
     def pass_signals_on(self) -> None:
-        """Pass signals that end the demo on to the nodes. After a second Ctrl-C they stop at once."""
+        """Pass signals that end the demo on to the nodes. After a second Ctrl+C they stop at once."""
 
         def stop(_number: int, _frame: FrameType | None) -> None:
             self.stop()
@@ -226,7 +226,7 @@ def signpost(nodes: Sequence[DemoNode]) -> str:
         f"  {node.name}         {node.url}/cubes/flights   the flights out of {node.airport}" for node in nodes
     )
     return f"""
-NYC Ops is running on three nodes, each with the flights out of one airport. Ctrl-C ends them.
+NYC Ops is running on three nodes, each with the flights out of one airport. Press Ctrl+C to stop.
 
 {listed}
   all of them {first.url}/cubes/nyc       the same from any node

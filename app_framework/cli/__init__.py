@@ -15,7 +15,7 @@ __all__ = ["main"]
 
 def main() -> None:
     """Run the command line of this process. This is the entry point of `af` and `app-framework`."""
-    # Ctrl-C ends the process directly until an application handles the signal. Nothing has to be closed before that,
+    # Ctrl+C ends the process directly until an application handles the signal. Nothing has to be closed before that,
     # and a KeyboardInterrupt during an import may be swallowed or changed to another error by the imported library.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     from app_framework.cli.program import program

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from app_framework.boot.management.redaction import Redactor
 
 INTERRUPTED = 130
-"""The exit code of a command that was ended by Ctrl-C."""
+"""The exit code of a command that was ended by Ctrl+C."""
 
 
 @dataclass(eq=False)

@@ -94,7 +94,7 @@ class ReloadedProcess:
 
 
 class Reloader:
-    """Runs an application until Ctrl-C, and restarts it after each change of its files.
+    """Runs an application until Ctrl+C, and restarts it after each change of its files.
 
     Args:
         arguments: the command line of `af run`, without ``--reload``.

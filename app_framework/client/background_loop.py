@@ -71,7 +71,7 @@ def run_in(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
 
     try:
         return asyncio.run_coroutine_threadsafe(interruptible(), loop).result()
-    except BaseException:  # also Ctrl-C, which reaches only the caller's thread, perhaps before it has the future
+    except BaseException:  # also Ctrl+C, which reaches only the caller's thread, perhaps before it has the future
         is_interrupted = True
         if task is None or not task.done():
             loop.call_soon_threadsafe(interrupt)
@@ -101,7 +101,7 @@ def iterate(run: Run, opened: Callable[[], AsyncIterator[T]]) -> Generator[T, No
 
 
 async def _close(generator: Any) -> None:
-    """Close an asynchronous generator, also one that Ctrl-C has interrupted and that is still cleaning up."""
+    """Close an asynchronous generator, also one that Ctrl+C has interrupted and that is still cleaning up."""
     while generator.ag_running:  # noqa: ASYNC110 (a generator does not report that it has ended)
         await asyncio.sleep(CLOSE_POLL_S)
     await generator.aclose()

@@ -210,7 +210,7 @@ class NatsServer:
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 stderr=errors,
-                # Ctrl-C signals all processes of a terminal session. The server must outlive our own orderly stop.
+                # Ctrl+C signals all processes of a terminal session. The server must outlive our own orderly stop.
                 start_new_session=True,
                 pass_fds=lock,
             )

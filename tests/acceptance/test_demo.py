@@ -38,7 +38,7 @@ class Demo:
                 [str(AF.with_name("python")), "-m", "sample_app.demo", "--server.port=0"],
                 cwd=ROOT,
                 env=clean_environ(**{MARK: self._mark}),
-                start_new_session=True,  # as the group of processes that a terminal sends a Ctrl-C to
+                start_new_session=True,  # as the group of processes that a terminal sends a Ctrl+C to
                 stdout=subprocess.PIPE,
                 stderr=log,
                 text=True,
@@ -87,7 +87,7 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="looks for proce
 
 @pytest.mark.acceptance
 def test_the_demo_answers_over_three_nodes_and_names_the_one_that_is_killed(tmp_path: Path) -> None:
-    """What its last lines promise can be done; Ctrl-C ends everything."""
+    """What its last lines promise can be done; Ctrl+C ends everything."""
     with running_demo(tmp_path) as demo:
         nodes = demo.nodes()
         assert [*nodes] == ["ewr", "jfk", "lga"]

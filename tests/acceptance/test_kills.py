@@ -31,7 +31,7 @@ def python_handles_ctrl_c(node: subprocess.Popen[str]) -> bool:
 
 
 def wait_for_the_first_line_of_af(node: subprocess.Popen[str]) -> None:
-    """Wait until Python has installed its handler for Ctrl-C, and `af` has replaced it."""
+    """Wait until Python has installed its handler for Ctrl+C, and `af` has replaced it."""
     for expected in (True, False):
         end = time.monotonic() + DEADLINE_S
         while python_handles_ctrl_c(node) is not expected:

@@ -123,7 +123,7 @@ def test_three_nodes_end_with_their_block_and_so_do_their_servers() -> None:
 @pytest.mark.acceptance
 @pytest.mark.parametrize("ended_by", [signal.SIGINT, signal.SIGTERM])
 def test_a_run_that_is_ended_leaves_no_node_behind(ended_by: signal.Signals, tmp_path: Path) -> None:
-    """Ctrl-C and a supervisor's signal unwind: nodes and folders are gone when the program is."""
+    """Ctrl+C and a supervisor's signal unwind: nodes and folders are gone when the program is."""
     run = subprocess.Popen(
         [sys.executable, "-m", "benchmarks", "--only", "idle", "--trials", "1"],
         cwd=ROOT, env={**os.environ, "TMPDIR": str(tmp_path)}, stderr=subprocess.DEVNULL,

@@ -39,7 +39,7 @@ def read(url: str) -> Any:
 def test_a_file_opens_with_a_first_view(
     folder: Path, environ: Callable[..., dict[str, str]], installed: Callable[..., Path]
 ) -> None:
-    """Another process has the usual port. Ctrl-C ends the node, and only the saved application is left."""
+    """Another process has the usual port. Ctrl+C ends the node, and only the saved application is left."""
     (folder / "sales.csv").write_text(SALES, encoding="utf-8")
     (folder / "application.yml").write_text("this is: [no configuration of ours")
     server = environ("server")
@@ -64,7 +64,7 @@ def test_a_file_opens_with_a_first_view(
         "",
         f"  {facts['http']}/studio/cubes/sales",
         "",
-        "Ctrl-C ends it.",
+        "Press Ctrl+C to stop.",
     ]
     assert not facts["http"].endswith(":8080")
     assert {file.name for file in folder.iterdir()} == {"sales.csv", "application.yml", "my shop"}

@@ -65,7 +65,7 @@ class Reloading:
         self._wait(lambda: text in self.log.read_text() and text, text)
 
     def interrupt(self) -> None:
-        """Press Ctrl-C, which reaches all processes. Fail if one of them stays."""
+        """Press Ctrl+C, which reaches all processes. Fail if one of them stays."""
         os.killpg(self.process.pid, signal.SIGINT)
         assert self.process.wait(DEADLINE_S) == 0
         with pytest.raises(ProcessLookupError):

@@ -44,7 +44,7 @@ def node(
 
 @pytest.mark.processes
 def test_a_folder_with_one_file_is_an_application(folder: Path, environ: Callable[..., dict[str, str]]) -> None:
-    """It answers, Ctrl-C stops it in order, and the ready file is gone (FA1, FA6)."""
+    """It answers, Ctrl+C stops it in order, and the ready file is gone (FA1, FA6)."""
     (folder / "application.yml").write_text("app: {name: corner}\nserver: {port: 1}\n")
     with node(folder, environ("web")) as (process, facts):
         assert facts["node"] == "corner"

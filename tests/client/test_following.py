@@ -151,7 +151,7 @@ def test_a_node_that_cannot_answer_now_is_passed_over(
 
 
 def test_the_command_writes_the_table_again(node: ApplicationContext, client: Client) -> None:
-    """`af query --follow`, until Ctrl-C, which is no failure."""
+    """`af query --follow`, until Ctrl+C, which is no failure."""
     arguments = ["query", "till", "--by", "item", "--measure", "sold", "--follow", "--url", node.addresses["http"]]
     command = [sys.executable, "-m", "app_framework", *arguments]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as process:

@@ -1,4 +1,4 @@
-"""A terminal in which something runs until Ctrl-C: a node, started as the page writes it."""
+"""A terminal in which something runs until Ctrl+C: a node, started as the page writes it."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ class Foreground:
         return self.code is not None
 
     def interrupt(self) -> None:
-        """Press Ctrl-C, unless it stops already: a second signal would end it at once."""
+        """Press Ctrl+C, unless it stops already: a second signal would end it at once."""
         if self.code is None and not STOPPING.search(self.printed):
             os.killpg(self._process.pid, signal.SIGINT)
 

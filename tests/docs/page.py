@@ -13,7 +13,7 @@ and ``AF_URL`` is the address of the first, which commands ask that are given no
 
 Nodes run in terminals of their own. Where the page shows a node's address, ``af run`` and ``af open`` stay there until
 the next of them or a node with their port, and ``af node start`` and ``af witness`` until the end of their section, a
-heading of level two. Then they are ended with Ctrl-C, and exit code 0 is demanded (after a ``kill -9`` in the section,
+heading of level two. Then they are ended with Ctrl+C, and exit code 0 is demanded (after a ``kill -9`` in the section,
 that of the kill is as good).
 Where the page shows no address, the node must end by itself. While nodes of a cluster run, commands that only read are
 repeated until they fit. ``make TARGET`` is looked up in the Makefile and not run: a suite cannot run itself.

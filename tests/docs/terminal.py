@@ -94,7 +94,7 @@ class Terminal:
         return "".join(printed).removesuffix("\n")
 
     def stop_cluster(self) -> str | None:
-        """End the nodes of a cluster, with Ctrl-C in each terminal; return what is wrong with how one ended."""
+        """End the nodes of a cluster, with Ctrl+C in each terminal; return what is wrong with how one ended."""
         fine = (0, -signal.SIGKILL) if self._kills else (0,)
         self._kills = False
         return _stopped(self._cluster, fine)
@@ -175,7 +175,7 @@ def _stopped(nodes: list[Foreground], fine: tuple[int, ...] = (0,)) -> str | Non
 
 
 def _how_it_ended(node: Foreground) -> str:
-    how = "did not end after Ctrl-C" if node.code is None else f"ended with exit code {node.code}"
+    how = "did not end after Ctrl+C" if node.code is None else f"ended with exit code {node.code}"
     return f"$ {node.command}\n{how}:\n{indent(node.printed, '    ')}"
 
 

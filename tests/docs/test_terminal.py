@@ -18,7 +18,7 @@ from tests.docs.ports import SHOWN, Ports
 from tests.docs.terminal import Terminal
 
 AF = """#!/bin/bash
-# Stands for the real command: a node that answers until Ctrl-C, and a status that changes when it is looked at again.
+# Stands for the real command: a node that answers until Ctrl+C, and a status that changes when it is looked at again.
 trap 'exit "${CODE:-0}"' INT
 case "$1" in
   cluster) echo x >> looks; echo "looked $(wc -l < looks | tr -d ' ') times" ;;

@@ -135,7 +135,7 @@ def _announce_when_ready(
         if changed := [file for file, size in _sizes(application.tables).items() if size != sizes.get(file)]:
             lines += ["", f"{', '.join(changed)} changed while it was read. Open it again to see all of it."]
         url = context.addresses.get("management", context.addresses["http"]) + cube_url(application.cube.name)
-        click.echo("\n".join([*lines, "", f"  {url}", "", "Ctrl-C ends it."]))
+        click.echo("\n".join([*lines, "", f"  {url}", "", "Press Ctrl+C to stop."]))
         sys.stdout.flush()
         if opens_browser and _has_display():
             _open_browser(url)

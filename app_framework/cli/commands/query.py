@@ -252,12 +252,12 @@ def _at_terminal() -> bool:
 
 
 def _follow(cube: Cube, query: dict[str, Any]) -> None:
-    """Print each answer of a continuous query until Ctrl-C."""
-    signal.signal(signal.SIGINT, signal.default_int_handler)  # Ctrl-C ends the query and is not an error
+    """Print each answer of a continuous query until Ctrl+C."""
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # Ctrl+C ends the query and is not an error
     with contextlib.suppress(KeyboardInterrupt), cube.follow(**query) as follow:
         for answer in follow:
             click.echo(_table(answer))
-            say(f"Version {', '.join(map(str, follow.versions.values()))}; Ctrl-C ends it.")
+            say(f"Version {', '.join(map(str, follow.versions.values()))}. Press Ctrl+C to stop.")
 
 
 def _table(answer: Rows) -> str:

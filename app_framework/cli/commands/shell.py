@@ -58,7 +58,7 @@ def _run_all(shell: Shell, lines: Iterable[str], *, debug: bool) -> int:
 
 def _run_interactively(shell: Shell, *, debug: bool) -> int:
     """Run commands from a terminal until the user leaves. Errors are printed and do not end the shell."""
-    signal.signal(signal.SIGINT, signal.default_int_handler)  # Ctrl-C cancels the command, not the shell
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # Ctrl+C cancels the command, not the shell
     read = _reader(shell)
     say("`help` lists the commands, `exit` or Ctrl-D ends.")
     while True:

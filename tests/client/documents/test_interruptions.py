@@ -62,7 +62,7 @@ def test_ctrl_c_ends_a_loop_with_its_own_exception(kind: str) -> None:
     }
 
     def interrupt() -> None:
-        """Press Ctrl-C, and again if nothing happens: a signal just before the thread begins to wait is not noticed."""
+        """Press Ctrl+C, and again if nothing happens: a signal just before the thread begins to wait is not noticed."""
         database.waiting.wait()
         while not database.interrupted.is_set():
             signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
