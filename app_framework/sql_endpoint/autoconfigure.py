@@ -36,9 +36,9 @@ from app_framework.web.server import safe_address
 if TYPE_CHECKING:
     from fastapi import APIRouter
 
-    from app_framework.sql_endpoint.catalog import SqlCatalog
+    from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog
     from app_framework.sql_endpoint.health import SqlEndpointHealth
-    from app_framework.sql_endpoint.server import SqlServer
+    from app_framework.sql_endpoint.protocol.server import SqlServer
 
 __getattr__, __dir__ = lazy_exports(globals())
 
@@ -80,7 +80,7 @@ class SqlEndpointAutoConfiguration:
     def _catalog(self, environment: Environment) -> SqlCatalog:
         """Return the catalogue, which answers what tools ask beside cubes. Only nodes that need it load it."""
         from app_framework.database.properties import DatabaseProperties
-        from app_framework.sql_endpoint.catalog import MEMORY_BYTES, SqlCatalog
+        from app_framework.sql_endpoint.catalogue.catalog import MEMORY_BYTES, SqlCatalog
         from app_framework.sql_endpoint.limits.statements import StatementLimits
 
         if self._opened is None:
@@ -122,12 +122,12 @@ class SqlEndpointAutoConfiguration:
     ) -> SqlServer:
         """The server of the PostgreSQL protocol."""
         from app_framework.olap import Manager
-        from app_framework.sql_endpoint.client_stream import StreamLimits
-        from app_framework.sql_endpoint.connection import ConnectionSetup, SqlConnection
-        from app_framework.sql_endpoint.cursors import AnswerMemory
-        from app_framework.sql_endpoint.login import CubeLogin
-        from app_framework.sql_endpoint.server import SqlServer
-        from app_framework.sql_endpoint.session import SessionLimits
+        from app_framework.sql_endpoint.protocol.client_stream import StreamLimits
+        from app_framework.sql_endpoint.protocol.connection import ConnectionSetup, SqlConnection
+        from app_framework.sql_endpoint.protocol.cursors import AnswerMemory
+        from app_framework.sql_endpoint.protocol.login import CubeLogin
+        from app_framework.sql_endpoint.protocol.server import SqlServer
+        from app_framework.sql_endpoint.protocol.session import SessionLimits
 
         catalog = self._catalog(environment)
         catalog.prepare()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from app_framework.boot import Health, HealthIndicator, Lazy
-from app_framework.sql_endpoint.server import SqlServer
+from app_framework.sql_endpoint.protocol.server import SqlServer
 
 
 class SqlEndpointHealth(HealthIndicator):

@@ -14,8 +14,8 @@ from app_framework.olap import Manager, RowSet
 from app_framework.olap.execution.arrow import ArrowRows
 from app_framework.olap.execution.drillthrough import RowSetColumn
 from app_framework.olap.planner.statement import Statement as CubeStatement
-from app_framework.sql_endpoint.catalog import SqlCatalog
-from app_framework.sql_endpoint.cube_statements import CubeStatements
+from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog
+from app_framework.sql_endpoint.translation.cube_statements import CubeStatements
 from app_framework.web.access import access_of, principal_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.disconnect import while_connected

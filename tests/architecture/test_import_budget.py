@@ -130,7 +130,7 @@ async def start():
 asyncio.run(start())
 """
 
-UNUSED_BY_A_SMALL_NODE = ("cluster.view", "documents.errors", "messaging.nats_bus", "sql_endpoint.server")
+UNUSED_BY_A_SMALL_NODE = ("cluster.view", "documents.errors", "messaging.nats_bus", "sql_endpoint.protocol.server")
 """Modules that type hints of components name whose conditions do not match."""
 
 

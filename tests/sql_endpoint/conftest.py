@@ -3,9 +3,9 @@ from typing import Any
 
 import pytest
 
-from app_framework.sql_endpoint.catalog import CatalogCursor, SqlCatalog
-from app_framework.sql_endpoint.dialect import parse, sql_of
+from app_framework.sql_endpoint.catalogue.catalog import CatalogCursor, SqlCatalog
 from app_framework.sql_endpoint.tables import CubeColumn, CubeTable
+from app_framework.sql_endpoint.typing.dialect import parse, sql_of
 
 NYC = CubeTable(
     "nyc",

@@ -16,12 +16,12 @@ import pyarrow as pa
 from app_framework.boot import Events, component
 from app_framework.security import UnauthenticatedError
 from app_framework.sql_endpoint import SqlError, types
-from app_framework.sql_endpoint.client_stream import StreamLimits
-from app_framework.sql_endpoint.connection import ConnectionSetup, SqlConnection
-from app_framework.sql_endpoint.cursors import AnswerMemory
-from app_framework.sql_endpoint.server import SqlServer
-from app_framework.sql_endpoint.session import SessionLimits
-from app_framework.sql_endpoint.startup import Startup
+from app_framework.sql_endpoint.protocol.client_stream import StreamLimits
+from app_framework.sql_endpoint.protocol.connection import ConnectionSetup, SqlConnection
+from app_framework.sql_endpoint.protocol.cursors import AnswerMemory
+from app_framework.sql_endpoint.protocol.server import SqlServer
+from app_framework.sql_endpoint.protocol.session import SessionLimits
+from app_framework.sql_endpoint.protocol.startup import Startup
 from app_framework.testing import ContextRunner
 
 RECEIVERS = {

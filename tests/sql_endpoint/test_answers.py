@@ -14,8 +14,8 @@ from app_framework.database import Database, Insert, Table
 from app_framework.mcp import CubeTools
 from app_framework.olap import Catalog as CubeCatalog, Cube, CubeDefinition, CubeQuery, Manager, QueryError
 from app_framework.sql_endpoint import SqlError
-from app_framework.sql_endpoint.catalog import SqlCatalog
-from app_framework.sql_endpoint.cube_statements import CubeStatements
+from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog
+from app_framework.sql_endpoint.translation.cube_statements import CubeStatements
 from app_framework.web.access import AccessCheck
 from tests.examples import sample
 from tests.olap.planner.test_measure_pairs import (

@@ -18,8 +18,8 @@ from app_framework.database import Database, Insert, Table
 from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.olap import Catalog as CubeCatalog, Cube, CubeDefinition, Manager, QueryError, TooLargeError
 from app_framework.sql_endpoint import SqlError
-from app_framework.sql_endpoint.catalog import SqlCatalog
-from app_framework.sql_endpoint.cube_statements import CubeStatements
+from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog
+from app_framework.sql_endpoint.translation.cube_statements import CubeStatements
 from app_framework.testing import DistributionTestHelper
 from app_framework.web.access import AccessCheck
 from tests.examples import sample
@@ -78,7 +78,7 @@ class Tables:
         return asyncio.run(answered())
 
     def raw(self, statement: str) -> pa.Table:
-        from app_framework.sql_endpoint.dialect import parse, sql_of
+        from app_framework.sql_endpoint.typing.dialect import parse, sql_of
 
         return self._raw.sql(sql_of(self._raw, parse(self._raw, over_rows(statement)))).to_arrow_table()
 

@@ -18,8 +18,8 @@ from app_framework.client import Client, ProblemError
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
-from app_framework.sql_endpoint import server
 from app_framework.sql_endpoint.autoconfigure import SqlEndpointAutoConfiguration
+from app_framework.sql_endpoint.protocol import server
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.server import bind

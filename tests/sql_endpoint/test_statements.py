@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.sql_endpoint.dialect import parse, sql_of
 from app_framework.sql_endpoint.relations import FOLDER
-from app_framework.sql_endpoint.result_types import with_oids
 from app_framework.sql_endpoint.types import oid_of
+from app_framework.sql_endpoint.typing.dialect import parse, sql_of
+from app_framework.sql_endpoint.typing.result_types import with_oids
 from tests.examples import sample
 
 OTHER_VERSIONS = ("psql", "sqlalchemy14")

@@ -22,8 +22,8 @@ from app_framework.boot import ApplicationContext, EndpointRegistry
 from app_framework.mcp.tools import TOOL_DATA, TOOLS
 from app_framework.security.access_rules import WEBSOCKET
 from app_framework.security.data_use import ENDPOINTS, HEALTH_COMPONENTS, ROUTES, DataUse
-from app_framework.sql_endpoint.commands import _READERS, STATEMENT_DATA
-from app_framework.sql_endpoint.session_commands import SESSION_COMMANDS
+from app_framework.sql_endpoint.protocol.commands import _READERS, STATEMENT_DATA
+from app_framework.sql_endpoint.protocol.session_commands import SESSION_COMMANDS
 from app_framework.testing import Client, ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web import WebApp

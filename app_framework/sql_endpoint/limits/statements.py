@@ -9,8 +9,8 @@ from dataclasses import dataclass
 
 from app_framework.database.bounds.tokens import STATEMENT_PARTS, BoundExceededError, check_tokens
 from app_framework.sql_endpoint.errors import TOO_LARGE, SqlError
-from app_framework.sql_endpoint.script import SqlText, count_tokens, statements
-from app_framework.sql_endpoint.syntax_tree import Node, nodes
+from app_framework.sql_endpoint.syntax.script import SqlText, count_tokens, statements
+from app_framework.sql_endpoint.syntax.syntax_tree import Node, nodes
 
 SHORT_CHARS = 4_000
 """The longest text that is split into tokens on the event loop, and the longest command such as `SET`."""

@@ -8,12 +8,12 @@ import duckdb
 import pyarrow as pa
 
 from app_framework.database.bounds.values import BATCH_ROWS, RunTimeCheck, check_values
-from app_framework.sql_endpoint import syntax_tree as tree
-from app_framework.sql_endpoint.dialect import sql_of
 from app_framework.sql_endpoint.errors import TOO_LARGE, SqlError
 from app_framework.sql_endpoint.limits.statements import bound_errors
 from app_framework.sql_endpoint.relations import SCHEMAS
-from app_framework.sql_endpoint.syntax_tree import Node, arguments_of, limited_nesting
+from app_framework.sql_endpoint.syntax import syntax_tree as tree
+from app_framework.sql_endpoint.syntax.syntax_tree import Node, arguments_of, limited_nesting
+from app_framework.sql_endpoint.typing.dialect import sql_of
 
 REFUSAL = "A limit is exceeded: "
 """The beginning of the errors that checks raise inside DuckDB."""

@@ -1,0 +1,133 @@
+"""PostgreSQL's names of the columns of a result that have no name in the statement."""
+
+from __future__ import annotations
+
+import re
+
+from app_framework.sql_endpoint.syntax.syntax_tree import Node, arguments_of, name_of, place_of
+
+UNNAMED = "?column?"
+
+MARKERS = ("measure", "agg", "aggregate")
+"""The functions that return a measure, whatever its aggregation is. Their column has the name of the measure."""
+
+_CALL = re.compile(rb'(?:"?\w+"?\s*\.\s*)?"?(\w+)"?\s*\(')
+
+_READ_AS = {
+    "count_star": ("count",),
+    "date_part": ("date_part", "extract"),
+    "quantile_cont": ("percentile_cont",),
+    "quantile_disc": ("percentile_disc",),
+    "trim": ("trim", "btrim"),
+    "row": ("row",),
+}
+"""The names in a statement of functions to which DuckDB's parser gives other names."""
+
+_NAMED_AS = {"trim": "btrim"}
+
+_TYPES = {
+    "integer": "int4",
+    "int": "int4",
+    "bigint": "int8",
+    "smallint": "int2",
+    "boolean": "bool",
+    "decimal": "numeric",
+    "double": "float8",
+    "real": "float4",
+    "float": "float4",
+    "timestamp with time zone": "timestamptz",
+    "time with time zone": "timetz",
+}
+
+
+def column_name(node: Node, statement: bytes) -> str:
+    """Return the name that PostgreSQL gives to an expression of a select list.
+
+    Args:
+        node: the expression, as DuckDB reads it.
+        statement: the text of the statement.
+    """
+    return _name(node, statement)[0] or UNNAMED
+
+
+def _name(node: Node, statement: bytes) -> tuple[str, bool]:
+    """Return a name, and whether it is a good one: that of a column or function, not that of a type."""
+    match node["class"]:
+        case "COLUMN_REF":
+            return node["column_names"][-1], True
+        case "FUNCTION":
+            return _of_call(node, statement), True
+        case "WINDOW":
+            return name_of(node)[-1].replace("count_star", "count"), True
+        case "CAST":
+            return _of_cast(node, statement)
+        case "COLLATE":
+            return _name(node["child"], statement)
+        case "CASE":
+            name, is_good = _name(node["else_expr"], statement)
+            return (name, True) if is_good else ("case", False)
+        case "CONSTANT":
+            return ("bool", False) if node["literal"]["kind"] == "BOOLEAN" else ("", False)
+        case "SUBQUERY":
+            return _of_subquery(node, statement)
+        case "OPERATOR":
+            return _of_operator(node, statement)
+        case _:
+            return "", False
+
+
+def _of_call(node: Node, statement: bytes) -> str:
+    name = name_of(node)[-1]
+    if name == "timezone":
+        return name
+    measured: list[str] = [each["column_names"][-1] for each in arguments_of(node) if each["class"] == "COLUMN_REF"]
+    if name in MARKERS and len(measured) == 1:
+        return measured[0]
+    place = place_of(node)
+    written = _CALL.match(statement, place) if place is not None else None
+    found = written[1].decode().lower() if written else ""
+    if found in _READ_AS.get(name, (name,)):
+        return _NAMED_AS.get(found, found)
+    return "" if node["is_operator"] or name.startswith("regexp_") else name
+
+
+def _of_cast(node: Node, statement: bytes) -> tuple[str, bool]:
+    name, is_good = _name(node["child"], statement)
+    if is_good:
+        return name, True
+    kind = node["type_expr"]
+    while kind["children"] and name_of(kind)[-1] == "list":
+        kind = kind["children"][0]
+    found = name_of(kind)[-1]
+    return _TYPES.get(found, found), False
+
+
+def _of_subquery(node: Node, statement: bytes) -> tuple[str, bool]:
+    if node["subquery_type"] == "EXISTS":
+        return "exists", True
+    if node["subquery_type"] != "SCALAR":
+        return "", False
+    place = place_of(node) or 0
+    if statement[place : place + 5].lower() == b"array":
+        return "array", True
+    select = node["subquery"]["node"]
+    while "select_list" not in select:
+        select = select["children"][0]
+    first: Node = select["select_list"][0]
+    return (first["alias"], True) if first["alias"] else _name(first, statement)
+
+
+def _of_operator(node: Node, statement: bytes) -> tuple[str, bool]:
+    match node["type"]:
+        case "OPERATOR_COALESCE":
+            return "coalesce", True
+        case "ARRAY_CONSTRUCTOR":
+            return "array", True
+        case "GROUPING_FUNCTION":
+            return "grouping", True
+        case "STRUCT_EXTRACT":
+            return node["children"][1]["literal"]["text"], True
+        case "ARRAY_EXTRACT" | "ARRAY_SLICE":
+            return _name(node["children"][0], statement)
+        case _:
+            return "", False

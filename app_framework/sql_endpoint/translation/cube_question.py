@@ -1,0 +1,117 @@
+"""Writes the query to a cube that a part of a statement is."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import count
+
+import duckdb
+
+from app_framework.database.model.quoting import quote
+from app_framework.sql_endpoint.syntax.syntax_tree import Node
+from app_framework.sql_endpoint.translation.constants import Constants, select_of
+from app_framework.sql_endpoint.translation.cube_names import CubeNames
+from app_framework.sql_endpoint.translation.cube_reads import CubeRead, FirstRows
+from app_framework.sql_endpoint.translation.filters import Filter, FilterReader, Unfit, parts_of
+from app_framework.sql_endpoint.typing.dialect import sql_of
+
+ROW_COUNT = {"count": "*"}
+"""The measure that is the number of rows."""
+
+
+@dataclass
+class CubeQuestion:
+    """The parts of one query, while they are written."""
+
+    cube: CubeNames  # the names of the cube
+    constants: Constants  # computes the values beside the columns
+    connection: duckdb.DuckDBPyConnection  # writes expressions as text
+    time_zone: str  # the time zone of the connection
+    defines: bool = True  # whether the query may define levels. A drillthrough may not.
+    levels: list[str] = field(default_factory=list)  # the levels by which the query groups
+    where: dict[str, Filter] = field(default_factory=dict)  # its filters
+    define: dict[str, Mapping[str, object]] = field(default_factory=dict)  # the levels and measures that it defines
+    left: list[Node] = field(default_factory=list)  # the conditions that are not among the filters
+
+    def measures_of(self, read: CubeRead) -> list[str]:
+        """Return the name of each measure of a read in the query."""
+        measures = []
+        for each in read.measures:
+            measure = each.measure or self.defined(ROW_COUNT)
+            if each.where is not None:
+                own = CubeQuestion(self.cube, self.constants, self.connection, self.time_zone, define=self.define)
+                own.filter(parts_of(each.where))
+                measure = self.defined({"filter": measure, "where": own.where})
+            measures.append(measure)
+        return measures
+
+    def filter(self, conditions: Sequence[Node]) -> None:
+        """Add conditions to the filters. Those that are no filters become levels that the query defines."""
+        reader, levels = FilterReader(self.cube, self.constants, self.time_zone), self.cube.levels
+        for condition in conditions:
+            try:
+                name, filter_ = reader.read(condition)
+                before = self.where.get(levels[name])
+                if before is None:
+                    self.where[levels[name]] = filter_
+                    continue
+                if isinstance(before, dict) and isinstance(filter_, dict) and _are_apart(before, filter_):
+                    self.where[levels[name]] = {**before, **filter_}
+                    continue
+            except Unfit:
+                pass
+            if self.defines:
+                self.where[self._expression(condition)] = [True]
+            else:
+                self.left.append(condition)
+
+    def level(self, expression: Node) -> str:
+        """Return the name of the level that an expression is. The query defines it if the cube does not have it."""
+        if expression["class"] == "COLUMN_REF":
+            return self.cube.levels[expression["column_names"][-1]]
+        return self._expression(expression)
+
+    def order(
+        self, measures: Sequence[str], columns: Sequence[str], first: FirstRows
+    ) -> tuple[list[dict[str, object]], list[str]]:
+        """Return the order of the query, and the measures that it needs besides.
+
+        Cubes sort null last. Where it comes first, a measure says which groups have none.
+
+        Args:
+            measures: the measures of the query.
+            columns: the names of the levels and measures in the result.
+            first: the order of the result.
+        """
+        order: list[dict[str, object]] = []
+        short = [self.cube.short.get(level, level) for level in self.levels]
+        shown = [name if short.count(name) == 1 else full for name, full in zip(short, self.levels, strict=True)]
+        names, more = dict(zip(columns, [*shown, *measures], strict=False)), list[str]()
+        for name, descends, is_null_first in first.order:
+            if is_null_first:
+                formula = f"CASE WHEN {quote(names[name])} IS NULL THEN 1 ELSE 0 END"
+                more.append(self.defined({"formula": formula}))
+                order.append({"by": more[-1], "descending": True})
+            order.append({"by": names[name], "descending": descends})
+        return order, more
+
+    def defined(self, body: Mapping[str, object]) -> str:
+        """Return the name under which the query defines something."""
+        for name, known in self.define.items():
+            if known == body:
+                return name
+        names = (f"expression {i}" for i in count(1))
+        name = next(each for each in names if each not in self.define and self.cube.column(each) is None)
+        self.define[name] = body
+        return name
+
+    def _expression(self, expression: Node) -> str:
+        folded = self.constants.folded({**expression, "alias": ""}, lambda name: self.cube.levels[name])
+        return self.defined({"expression": sql_of(self.connection, select_of([folded])).removeprefix("SELECT ")})
+
+
+def _are_apart(before: Mapping[str, object], after: Mapping[str, object]) -> bool:
+    """Return whether two filters are a lower and an upper bound."""
+    ends = [{"from": "low", "above": "low", "to": "high", "below": "high"}.get(key, "") for key in (*before, *after)]
+    return "" not in ends and len({*ends}) == len(ends)

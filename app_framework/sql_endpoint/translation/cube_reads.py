@@ -1,0 +1,53 @@
+"""The queries of cubes in a statement: one step for each `SELECT` over a cube."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from app_framework.sql_endpoint.syntax.syntax_tree import Node
+from app_framework.sql_endpoint.translation.cube_names import CubeNames
+
+
+@dataclass(frozen=True, slots=True)
+class MeasureRead:
+    """A measure of the cube in each group."""
+
+    column: str  # its column in the result
+    measure: str  # the measure; "" for the number of rows
+    where: Node | None = None  # the condition after `FILTER`
+
+
+@dataclass(frozen=True, slots=True)
+class LevelRead:
+    """An aggregate of an expression over levels in each group, such as `max(day)`."""
+
+    column: str  # its column in the result
+    function: str  # `count`, `sum`, `avg`, `min` or `max`
+    argument: Node  # the expression
+    distinct: bool = False
+    where: Node | None = None  # the condition after `FILTER`
+
+
+@dataclass(frozen=True, slots=True)
+class FirstRows:
+    """The first rows of a result in an order. With it, a cube need not return all of its groups."""
+
+    count: int
+    order: tuple[tuple[str, bool, bool], ...] = ()  # columns, each with whether it descends, and whether null is first
+
+
+@dataclass(slots=True)
+class CubeRead:
+    """A `SELECT` over a cube, whose answer becomes a table of the statement around it."""
+
+    table: str  # the name of that table
+    cube: CubeNames
+    conditions: tuple[Node, ...]  # what every row must pass
+    is_grouped: bool = True  # whether groups are read; else the result has rows, with the columns `columns`
+    groups: dict[str, Node] = field(
+        default_factory=dict
+    )  # the columns by which rows are grouped, with their expressions
+    measures: list[MeasureRead] = field(default_factory=list)
+    levels: list[LevelRead] = field(default_factory=list)
+    columns: list[str] = field(default_factory=list)
+    first: FirstRows | None = None  # the rows that are enough for the result; None if all are needed

@@ -1,0 +1,311 @@
+"""Reads what a statement needs of a cube, and returns it as a table of the statement."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from copy import deepcopy
+from dataclasses import dataclass
+from itertools import count
+from typing import Any, TypeVar
+
+import duckdb
+import pyarrow as pa
+
+from app_framework.errors import ServiceUnavailableError, UserError
+from app_framework.olap import CubeQuery, Drillthrough, Manager
+from app_framework.olap.execution.arrow import arrow_type, to_table
+from app_framework.olap.planner.cells import indented
+from app_framework.sql_endpoint.catalogue.catalog import CatalogCursor
+from app_framework.sql_endpoint.catalogue.parameter_types import parameter_types
+from app_framework.sql_endpoint.errors import INTERRUPTED, INVALID_VALUE, SYNTAX_ERROR, TOO_LARGE, SqlError
+from app_framework.sql_endpoint.limits.values import REFUSAL, read_rows
+from app_framework.sql_endpoint.syntax.column_names import MARKERS
+from app_framework.sql_endpoint.syntax.syntax_tree import Node, column, limited_nesting, name_of, nodes
+from app_framework.sql_endpoint.translation.constants import Constants, select_of, table
+from app_framework.sql_endpoint.translation.cube_names import CubeNames
+from app_framework.sql_endpoint.translation.cube_question import ROW_COUNT, CubeQuestion
+from app_framework.sql_endpoint.translation.cube_reads import CubeRead, FirstRows, LevelRead
+from app_framework.sql_endpoint.translation.filters import parts_of
+from app_framework.sql_endpoint.translation.level_aggregates import ARGUMENT, ROWS, write_aggregates
+from app_framework.web.access import AccessCheck
+
+T = TypeVar("T")
+DIVISION_BY_ZERO = "22012"
+COLUMNS = "columns of the cube"
+"""A table without rows that has the columns of a cube, to find the types of expressions."""
+
+
+@contextmanager
+def sql_errors() -> Iterator[None]:
+    """Raise errors of DuckDB as those of a statement."""
+    try:
+        yield
+    except duckdb.Error as error:
+        text = str(error).partition("\n")[0].partition("Error: ")[2]
+        if text.startswith("Division by zero"):
+            raise SqlError("Division by zero.", DIVISION_BY_ZERO) from error
+        if text.startswith(REFUSAL):
+            raise SqlError(text, TOO_LARGE) from error
+        state = next((state for kind, state in _STATES if isinstance(error, kind)), SYNTAX_ERROR)
+        raise SqlError(text, state) from error
+
+
+_STATES = (
+    (duckdb.InterruptException, INTERRUPTED),
+    (duckdb.OutOfMemoryException, TOO_LARGE),
+    (duckdb.ConversionException, INVALID_VALUE),
+    (duckdb.OutOfRangeException, INVALID_VALUE),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutedQuery:
+    """A query to a cube, with the state of the cube that it read."""
+
+    cube: str
+    query: CubeQuery
+    model: str
+    versions: Mapping[str, int]
+    rows: int
+
+
+class CubeResults:
+    """Reads the cubes for one run of a statement.
+
+    Args:
+        manager: the cubes, as the user sees them.
+        access: checks and logs what is read.
+        cursor: the connection on which the statement runs.
+        settings: the settings of the connection.
+    """
+
+    def __init__(
+        self, manager: Manager, access: AccessCheck, cursor: CatalogCursor, settings: Mapping[str, str]
+    ) -> None:
+        self._manager = manager
+        self._access = access
+        self._cursor = cursor
+        self._zone = settings.get("timezone", "UTC")
+        self._shared: dict[str, Any] = {} if self._zone == "UTC" else {"time_zone": self._zone}
+        self._known: list[str] = []
+        self.asked: list[ExecutedQuery] = []  # the queries of the last answer
+        self._numbers = count(1)
+
+    @property
+    def constants(self) -> Constants:
+        """Computes expressions over the results so far."""
+        return Constants(self._cursor, self._known)
+
+    def register(self, name: str, table: pa.Table) -> None:
+        """Make a result known to the statement under a name."""
+        self._cursor.connection.register(name, table)
+        self._known.append(name)
+
+    def forget(self) -> None:
+        """Remove all results."""
+        while self._known:
+            self._cursor.connection.unregister(self._known.pop())
+
+    async def in_thread(self, work: Callable[[], T]) -> T:
+        """Return the result of work with the connection, which runs in a thread. Cancelling the task interrupts it."""
+        with sql_errors(), limited_nesting():
+            return await self._cursor.threads.run(work, self._cursor.connection.interrupt)
+
+    def columns(self, sql: str) -> pa.Schema:
+        """Return the columns of a statement over the results, without running it."""
+        return self._cursor.columns(sql)
+
+    def rows(self, sql: str) -> pa.Table:
+        """Return the rows of a statement over the results."""
+        return read_rows(self._cursor.connection, sql, self._cursor.limits.result_bytes_max)
+
+    def parameter_types(
+        self, tree: Node, given: Sequence[pa.DataType | None], cubes: Mapping[str, CubeNames]
+    ) -> Sequence[pa.DataType]:
+        """Return the types of the parameters of a statement that reads cubes."""
+        tree = deepcopy(tree)
+        for node in nodes(tree):
+            if node.get("type") == "BASE_TABLE" and (cube := cubes.get(name_of(node)[-1])) is not None:
+                node.update(table(cube.table.name, node["alias"] or cube.table.name))
+                self.register(cube.table.name, cube.schema.empty_table())
+            elif node.get("class") == "FUNCTION" and name_of(node)[-1] in MARKERS:
+                node["qualified_name"] = {"path": ["any_value"]}
+        try:
+            self._cursor.bind(tree, self._known)
+            return parameter_types(self._cursor.connection, tree, given)
+        finally:
+            self.forget()
+
+    def are_current(self, asked: Sequence[ExecutedQuery]) -> bool:
+        """Return whether queries would have the same answers again. If so, they are logged as reads."""
+        try:
+            for each in asked:
+                cube = self._manager.cube(each.cube)
+                if (cube.fingerprint, dict(cube.versions(each.query))) != (each.model, each.versions):
+                    return False
+        except (ServiceUnavailableError, UserError):  # nodes are missing, or the cube is gone: ask again
+            return False
+        for each in asked:
+            self._access.check_query(each.cube, each.query).note(each.rows)
+        return True
+
+    async def explain(self) -> str:
+        """Return how the last queries were answered."""
+        parts = []
+        for each in self.asked:
+            found = await self._manager.explain(each.cube, each.query)
+            written = json.dumps(each.query.to_dict(), ensure_ascii=False, default=str)
+            parts.append(f"Query of cube {each.cube}: {written}\n{indented(str(found['plan']))}")
+        return "\n".join(parts)
+
+    # Without rows
+
+    def empty(self, read: CubeRead) -> pa.Table:
+        """Return the columns of a result without rows."""
+        cube = read.cube
+        if not read.is_grouped:
+            return cube.schema.empty_table().select(read.columns)
+        plain = {name: each["column_names"][-1] for name, each in read.groups.items() if each["class"] == "COLUMN_REF"}
+        values = [pa.field(each.column, self._type(cube, each.measure)) for each in read.measures]
+        if len(plain) < len(read.groups) or read.levels:
+            self.register(COLUMNS, cube.schema.empty_table())
+        found = pa.schema(
+            [
+                pa.field(name, cube.schema.field(plain[name]).type if name in plain else self._type_of(expression))
+                for name, expression in read.groups.items()
+            ]
+        )
+        main = pa.schema([*found, *values] or [pa.field(ROWS, pa.int64())]).empty_table()
+        parts = []
+        for each in read.levels:
+            own = pa.field(ARGUMENT, self._type_of(each.argument))
+            parts.append(pa.schema([*found, own, pa.field(ROWS, pa.int64())]).empty_table())
+        return self._combined(read, main, parts)
+
+    def _type_of(self, expression: Node) -> pa.DataType:
+        """Return the type of an expression over the registered columns of a cube."""
+        return self.constants.table(select_of([{**expression, "alias": "value"}], COLUMNS)).schema.types[0]
+
+    def _type(self, cube: CubeNames, measure: str) -> pa.DataType:
+        column = cube.column(measure)
+        return arrow_type(column.type) if column is not None and measure else pa.int64()
+
+    # With rows
+
+    async def result(self, read: CubeRead) -> pa.Table:
+        """Return a result."""
+        name = read.cube.table.name
+        self._access.check("POST", f"/cubes/{name}/{'query' if read.is_grouped else 'drillthrough'}")
+        if not read.is_grouped:
+            return await self._rows(read)
+        main = await self._groups(read)
+        parts = [await self._members(read, each) for each in read.levels]
+        return await self.in_thread(lambda: self._combined(read, main, parts)) if parts else main
+
+    async def _groups(self, read: CubeRead) -> pa.Table:
+        """Return the measures of each group."""
+
+        def write() -> tuple[CubeQuestion, list[str]]:
+            question = self._question(read, read.conditions)
+            return question, question.measures_of(read) or [question.defined(ROW_COUNT)]
+
+        question, measures = await self.in_thread(write)
+        columns = [*read.groups, *(each.column for each in read.measures)] or [ROWS]
+        return await self._answer(question, measures, columns, read.first)
+
+    async def _members(self, read: CubeRead, level: LevelRead) -> pa.Table:
+        """Return the members of an aggregated level in each group, with the number of their rows."""
+
+        def write() -> tuple[CubeQuestion, str]:
+            question = self._question(read, (*read.conditions, *parts_of(level.where)))
+            return question, question.level(level.argument)
+
+        (question, own), columns = await self.in_thread(write), [*read.groups]
+        same = columns[question.levels.index(own)] if own in question.levels else ""
+        if not same:
+            question.levels.append(own)
+            columns.append(ARGUMENT)
+        table = await self._answer(question, [question.defined(ROW_COUNT)], [*columns, ROWS])
+        return table.add_column(len(columns), ARGUMENT, table.column(same)) if same else table
+
+    async def _answer(
+        self, question: CubeQuestion, measures: Sequence[str], columns: Sequence[str], first: FirstRows | None = None
+    ) -> pa.Table:
+        order, places = question.order(measures, columns, first) if first is not None else ([], [])
+        limit = None if first is None or not question.levels else first.count
+        query = CubeQuery(
+            measures=list(dict.fromkeys([*measures, *places])), levels=question.levels, where=question.where,
+            define=question.define, limit=limit, order=order, **self._shared,
+        )  # fmt: skip
+        name = question.cube.table.name
+        audited = self._access.check_query(name, query)
+        model = self._manager.cube(name).fingerprint
+        cells = await self._manager.query_arrow(name, query)
+        table = to_table(cells)
+        audited.note(table.num_rows)
+        self.asked.append(ExecutedQuery(name, query, model, dict(cells.versions), table.num_rows))
+        found = [*range(len(question.levels)), *(table.column_names.index(measure) for measure in measures)]
+        return pa.table([table.column(place) for place in found[: len(columns)]], names=list(columns))
+
+    async def _rows(self, read: CubeRead) -> pa.Table:
+        """Return rows of the cube. They have no measures."""
+        cube = read.cube
+        question = await self.in_thread(lambda: self._question(read, read.conditions, defines=False))
+        needed = {name for each in question.left for name in _columns_of(each)}
+        levels = [name for name in dict.fromkeys([*read.columns, *sorted(needed)]) if name in cube.levels]
+        levels = levels or [next(iter(cube.levels))]
+        drillthrough = Drillthrough(
+            columns=[cube.levels[name] for name in levels], where=question.where,
+            limit=None if question.left or not read.first else read.first.count, **self._shared,
+        )  # fmt: skip
+        audited = self._access.check_drillthrough(cube.table.name, drillthrough)
+        rows = await self._manager.drillthrough(cube.table.name, drillthrough)
+        schema = cube.schema
+        with rows:
+            batches = await asyncio.to_thread(lambda: list(rows.record_batches()))
+        found = pa.Table.from_batches(batches) if batches else schema.empty_table().select(levels)
+        audited.note(found.num_rows)
+        columns = {name: found.column(place).cast(schema.field(name).type) for place, name in enumerate(levels)}
+        columns |= {
+            name: pa.nulls(found.num_rows, schema.field(name).type) for name in read.columns if name not in columns
+        }
+        table = pa.table(columns)
+        return await self.in_thread(lambda: self._passing(table, question.left)) if question.left else table
+
+    def _passing(self, table: pa.Table, conditions: Sequence[Node]) -> pa.Table:
+        """Return the rows that pass conditions which a drillthrough cannot have."""
+        name = f"rows {next(self._numbers)}"
+        self.register(name, table)
+        tree = select_of([column(each) for each in table.column_names], name)
+        both = {"class": "CONJUNCTION", "type": "CONJUNCTION_AND", "alias": "", "children": [*conditions]}
+        tree["statements"][0]["node"]["where_clause"] = conditions[0] if len(conditions) == 1 else both
+        return self.constants.table(tree)
+
+    def _question(self, read: CubeRead, conditions: Sequence[Node], *, defines: bool = True) -> CubeQuestion:
+        question = CubeQuestion(read.cube, self.constants, self._cursor.connection, self._zone, defines)
+        question.filter(conditions)
+        question.levels = [question.level(each) for each in read.groups.values()]
+        return question
+
+    def _combined(self, read: CubeRead, main: pa.Table, parts: Sequence[pa.Table]) -> pa.Table:
+        """Return the groups with their measures and the aggregates of levels."""
+        if not parts:
+            return main
+        names = [f"members {next(self._numbers)}" for _ in parts]
+        groups = f"groups {next(self._numbers)}"
+        for name, each in zip([groups, *names], [main, *parts], strict=True):
+            self.register(name, each)
+        return self.rows(write_aggregates(read, groups, names))
+
+
+def _columns_of(node: object) -> list[str]:
+    if isinstance(node, list):
+        return [name for each in node for name in _columns_of(each)]
+    if not isinstance(node, dict):
+        return []
+    if node.get("class") == "COLUMN_REF":
+        return [node["column_names"][-1]]
+    return [name for value in node.values() for name in _columns_of(value)]

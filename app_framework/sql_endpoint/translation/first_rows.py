@@ -1,0 +1,57 @@
+"""Finds out how many groups of a cube a statement with `LIMIT` needs.
+
+Without it, the ten best of a million customers would need all of them.
+"""
+
+from __future__ import annotations
+
+from app_framework.sql_endpoint.syntax.syntax_tree import Node, nodes
+from app_framework.sql_endpoint.translation.cube_reads import CubeRead, FirstRows
+
+
+def first_rows(select: Node, read: CubeRead) -> FirstRows | None:
+    """Return the rows of a result that are enough for a `SELECT` over it, None if all are needed."""
+    kinds = [each["type"] for each in select["modifiers"]]
+    if kinds not in (["LIMIT_MODIFIER"], ["ORDER_MODIFIER", "LIMIT_MODIFIER"]):
+        return None
+    if select["where_clause"] or select["qualify"] or _has_window(select):
+        return None
+    count = _count(select["modifiers"][-1])
+    orders = select["modifiers"][0]["orders"] if len(kinds) > 1 else []
+    order = [_order(each, select["select_list"], read) for each in orders]
+    if count is None or None in order:
+        return None
+    return FirstRows(count, tuple(each for each in order if each is not None))
+
+
+def _has_window(select: Node) -> bool:
+    return any(each.get("class") == "WINDOW" for each in nodes([select["select_list"], select["modifiers"]]))
+
+
+def _count(limit: Node) -> int | None:
+    """Return the number of rows up to the end of a `LIMIT`, if it is written as numbers."""
+    literals = [each.get("literal") or {} for each in (limit["limit"], limit["offset"]) if each]
+    if not limit["limit"] or any(literal.get("kind") != "INTEGER" for literal in literals):
+        return None
+    return sum(int(literal["text"]) for literal in literals)
+
+
+def _order(order: Node, items: list[Node], read: CubeRead) -> tuple[str, bool, bool] | None:
+    """Return an entry of `ORDER BY` as a column of the result, None if it is something else.
+
+    PostgreSQL puts null first in a descending order.
+    """
+    expression, descends = order["expression"], order["type"] == "DESCENDING"
+    literal, names = expression.get("literal") or {}, expression.get("column_names", ())
+    if literal.get("kind") == "INTEGER" and 1 <= int(literal["text"]) <= len(items):
+        expression = items[int(literal["text"]) - 1]
+    elif len(names) == 1:
+        expression = next((item for item in items if item["alias"].casefold() == names[0].casefold()), expression)
+    column = expression.get("column_names", [""])[-1]
+    is_null_first = order["null_order"] in ("NULLS FIRST", "ORDER_DEFAULT" if descends else "")
+    if column in {each.column for each in read.measures}:
+        return column, descends, is_null_first
+    is_plain = column in read.groups and read.groups[column]["class"] == "COLUMN_REF"
+    if not is_plain or is_null_first or read.groups[column]["column_names"][-1] in read.cube.ordered:
+        return None
+    return column, descends, False
