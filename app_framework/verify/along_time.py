@@ -83,6 +83,8 @@ def cumulative(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell
     else:
         rows = near({each: LevelMember(each.column, is_value=False) for each in path})
         value = statement.value(of, around.fixed_by(NaiveCondition(rows, frozenset(path))))
+    if last and statement.measures[of].kind not in COUNTS:  # a formula over a count of no rows would be 0
+        mine = " AND ".join(filter(None, [last, mine]))
     sql = f"SELECT CASE WHEN {mine} THEN {value} END" if mine else f"SELECT {value}"
     return statement.only_where_shown(of, shown, sql)
 

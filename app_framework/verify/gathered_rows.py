@@ -44,15 +44,12 @@ def gather(
         where: the filters that the rows have to pass, as in a query.
         coordinates: the member that the rows have of some levels.
     """
-    version = None if isinstance(cube, Cube) and cube.outside is not None else versions  # engines keep no versions
     slices: list[dict[str, object]] = [{}]
     for first in model.slicing:
         level = first.full_name
         if not {level, first.name} & {*where, *coordinates}:
-            measures, define = query.measures[:1], query.define
-            every = CubeQuery(measures, [level], define=define, branch=query.branch, version=version)
-            members = cube.query_sync(every).rows
-            slices = [{**each, level: member[0]} for each in slices for member in members]
+            members = list_members(cube, level, versions, query)
+            slices = [{**each, level: member} for each in slices for member in members]
     with ExitStack() as opened:
         for each in slices:
             drillthrough = Drillthrough(
@@ -60,8 +57,19 @@ def gather(
                 columns=[column.drilled for column in columns] or [*model.levels][:1],
                 where=where,
                 branch=query.branch,
-                version=version,
+                version=_readable(cube, versions),
                 timeout=TIMEOUT_S,
                 time_zone=query.time_zone,
             )
             yield from opened.enter_context(cube.drillthrough_sync(drillthrough)).record_batches()
+
+
+def list_members(cube: Queryable, level: str, versions: Mapping[str, int], query: CubeQuery) -> list[object]:
+    """Return the members of a level that have rows, in their order. `query` gives the branch and a measure."""
+    version = _readable(cube, versions)
+    every = CubeQuery(query.measures[:1], [level], define=query.define, branch=query.branch, version=version)
+    return [row[0] for row in cube.query_sync(every).rows]
+
+
+def _readable(cube: Queryable, versions: Mapping[str, int]) -> Mapping[str, int] | None:
+    return None if isinstance(cube, Cube) and cube.outside is not None else versions  # engines keep no versions

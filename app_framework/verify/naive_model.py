@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 
 from app_framework.database.errors import ExpressionError
 from app_framework.database.expressions.parser import ExpressionParser, Name
-from app_framework.database.model.quoting import quote
-from app_framework.olap.model.definition import CubeDefinition, LevelDefinition, MeasureDefinition
+from app_framework.database.model.quoting import literal, quote
+from app_framework.olap.model.definition import CubeDefinition, LevelDefinition, MeasureDefinition, OrderDefinition
 from app_framework.verify.aggregations import AGGREGATIONS, NotVerifiedError
 from app_framework.verify.columns import Columns, NaiveColumn, local
 from app_framework.verify.names import named, plainly, without_brackets
@@ -50,7 +50,8 @@ class NaiveModel:
     Attributes:
         levels: the levels by full name.
         hierarchies: the levels of each hierarchy by its full name, from coarse to fine.
-        slicing: the first level of each slicing hierarchy, with its default member; None for the first in order.
+        slicing: the first level of each slicing hierarchy, with its default member.
+        undecided: the slicing levels whose default is their first member, with the SQL that sorts groups of rows.
         measures: the measures by name.
         columns: the columns of `rows` that levels and measures read, by their SQL.
         computed: the columns with members that are computed from other columns, each with its SQL.
@@ -70,6 +71,7 @@ class NaiveModel:
         self.levels: dict[str, NaiveLevel] = {}
         self.hierarchies: dict[str, tuple[NaiveLevel, ...]] = {}
         self.slicing: dict[NaiveLevel, object] = {}
+        self.undecided: dict[NaiveLevel, str] = {}
         self.measures: dict[str, MeasureDefinition] = {measure.name: measure for measure in definition.measures}
         self._known = columns
         self._parser = parser
@@ -83,6 +85,8 @@ class NaiveModel:
                 self.levels |= {level.full_name: level for level in found}
                 if hierarchy.slicing:
                     self.slicing[found[0]] = hierarchy.default
+                    if hierarchy.default is None:
+                        self.undecided[found[0]] = self._order(found[0], hierarchy.levels[0].order)
         for measure in definition.measures:
             if measure.kind in AGGREGATIONS and measure.argument != "*":  # `rows` has its columns from the beginning
                 with suppress(NotVerifiedError):
@@ -173,6 +177,18 @@ class NaiveModel:
             column = named(f"level {full}")
         self.computed[column] = sql
         return NaiveLevel(name, full, hierarchy, column, date, part, unordered=unordered)
+
+    def _order(self, level: NaiveLevel, order: OrderDefinition | None) -> str:
+        """Return the SQL that sorts the members of a level, over rows that are grouped by it."""
+        keys = [level.column]
+        if order is not None and order.by is not None:
+            with suppress(NotVerifiedError):  # the column is hidden
+                keys.insert(0, f"min({self.expression(order.by)})")
+        if order is not None and order.members:
+            places = (f"WHEN {literal(str(member))} THEN {place}" for place, member in enumerate(order.members))
+            keys.insert(0, f"CASE {level.column} {' '.join(places)} ELSE {len(order.members)} END")
+        direction = " DESC" if order is not None and order.descending else ""
+        return ", ".join([f"{level.column} IS NULL", *(f"{key}{direction} NULLS LAST" for key in keys)])
 
     def _read_level(self, text: str) -> tuple[str, str, str]:
         """Return the SQL of the expression of a level, with its date and the part of it. See `_date`."""

@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from io import BytesIO
+from pathlib import Path
 from typing import TYPE_CHECKING
 from zipfile import ZipFile
 
@@ -23,7 +24,7 @@ from app_framework.olap.query import CubeQuery
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.comparison import same, without_zone
 from app_framework.verify.conditions import in_json
-from app_framework.verify.gathered_rows import gather
+from app_framework.verify.gathered_rows import gather, list_members
 from app_framework.verify.raw_rows import RawRows
 from app_framework.verify.statement import NaiveStatement
 
@@ -117,6 +118,8 @@ def _proved(
     versions: Mapping[str, int],
 ) -> Proof:
     model, measure, question = raw.model, query.measures[0], query.to_dict()
+    for level in model.undecided:  # the rows of the proof may not have the first member
+        model.slicing[level] = next(iter(list_members(cube, level.full_name, versions, query)), None)
     statement = NaiveStatement(model, question)
     text = statement.number(measure, cell)
     computed = {name: sql for name, sql in model.computed.items() if _mentions(text, name)}
@@ -128,8 +131,9 @@ def _proved(
     raw.fill(batches, columns, computed, query.time_zone or "UTC")
     file = raw.folder / ROWS_FILE
     rows = raw.write(file, statement.read, columns)
-    sql = text.replace("WITH\n", f"WITH\n{_source(computed)},\n", 1)
-    again = next(iter(raw.run(sql.replace(f"'{ROWS_FILE}'", literal(str(file))))), (None,))[0]
+    sql = text.replace("WITH\n", f"WITH\n{_source(computed, Path())},\n", 1)
+    here = text.replace("WITH\n", f"WITH\n{_source(computed, raw.folder)},\n", 1)
+    again = next(iter(raw.run(here)), (None,))[0]
     if not same(without_zone(value), again):
         raise DifferentNumberError(value, again)
     members = ", ".join(f"{level.name} {'N/A' if member is None else member}" for level, member in cell.items())
@@ -146,11 +150,11 @@ def _proved(
     return Proof(value, rows, file.read_bytes(), f"{comments}{DIVISION}\n{sql};\n")
 
 
-def _source(computed: Mapping[str, str]) -> str:
+def _source(computed: Mapping[str, str], folder: Path) -> str:
     """Return the step that reads the file."""
     levels = "".join(f",\n    {sql} AS {name}" for name, sql in computed.items())
     comment = "-- The rows, with the levels that the model computes." if computed else "-- The rows."
-    return f"{comment}\nrows AS (\n  SELECT *{levels}\n  FROM '{ROWS_FILE}'\n)"
+    return f"{comment}\nrows AS (\n  SELECT *{levels}\n  FROM {literal(str(folder / ROWS_FILE))}\n)"
 
 
 def _cell_of(

@@ -89,6 +89,7 @@ class GatheredCube:
         query = CubeQuery(measures=[*raw.model.measures][:1])
         rows = gather(self.cube, raw.model, columns, self.versions, query, where={}, coordinates={})
         raw.fill(rows, columns, raw.model.computed)
+        raw.choose_defaults()
 
     def prepare(self, levels: Sequence[str]) -> None:
         """Do nothing: the nodes choose their aggregates."""

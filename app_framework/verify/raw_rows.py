@@ -80,6 +80,13 @@ class RawRows:
                 self._cursor.execute(f"CREATE OR REPLACE TEMP TABLE {quote(name)} AS FROM arrived")
         self._rows_sql = self.model.rows_sql()
         self.show()
+        self.choose_defaults()
+
+    def choose_defaults(self) -> None:
+        """Give each slicing hierarchy without a default its first member. `rows` must have all rows of the cube."""
+        for level, order in self.model.undecided.items():
+            first = self.run(f"SELECT {level.column} FROM {ROWS} GROUP BY 1 ORDER BY {order} LIMIT 1")
+            self.model.slicing[level] = first[0][0] if first else None
 
     def show(self, time_zone: str = "UTC") -> None:
         """Make `rows` again, with the local times of a time zone."""

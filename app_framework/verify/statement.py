@@ -20,13 +20,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import chain, count
 from typing import Any, cast
 
 from app_framework.olap.model.definition import CubeDefinition, MeasureDefinition
 from app_framework.verify.aggregations import AGGREGATIONS, NotVerifiedError
 from app_framework.verify.calendar import NaivePeriod, start_of
 from app_framework.verify.cell import Cell, LevelMember
-from app_framework.verify.conditions import NaiveCondition, alternatives_of, conditions_of, written
+from app_framework.verify.conditions import NaiveCondition, alternatives_of, conditions_of, same, written
 from app_framework.verify.naive_model import NaiveLevel, NaiveModel
 from app_framework.verify.names import ROWS, named
 from app_framework.verify.words import REFUSED, WORDS
@@ -224,8 +225,10 @@ class NaiveStatement:
 
     def _named_step(self, name: str, sql: str, comment: str) -> str:
         if sql not in self._steps:
-            used = sum(known.partition(" #")[0] == name for known, _ in self._steps.values())
-            self._steps[sql] = (f"{name} #{used + 1}" if used else name, comment)
+            # DuckDB ignores the case of names, and a step hides a table with the same name.
+            taken = {known.casefold() for known in (ROWS, *(step for step, _ in self._steps.values()))}
+            names = chain([name], (f"{name} #{number}" for number in count(2)))
+            self._steps[sql] = (next(each for each in names if each.casefold() not in taken), comment)
         return self._steps[sql][0]
 
     # -- helpers -------------------------------------------------------------------------------------------------------
@@ -245,9 +248,8 @@ class NaiveStatement:
         named_levels = {self.model.level(name) for name in names_in(question, "levels")}
         for first, default in self.model.slicing.items():
             if first not in named_levels and not any(first in each.levels for each in found):
-                column = first.column
-                member = f"(SELECT min({column}) FROM rows)" if default is None else written(default)
-                found.append(NaiveCondition(f"{column} = {member}", frozenset([first]), default_of=first.hierarchy))
+                sql = same(first.column, written(default))
+                found.append(NaiveCondition(sql, frozenset([first]), default_of=first.hierarchy))
         return tuple(found)
 
     def _elsewhere(self, measures: Iterable[str]) -> set[str]:
@@ -288,4 +290,5 @@ def _comment(measure: MeasureDefinition, cell: Cell) -> str:
 
 
 def _indented(sql: str) -> str:
-    return "\n".join(f"  {line}" for line in sql.split("\n"))
+    """Indent the lines of a step. A line break inside a value or a name is part of it, and stays as it is."""
+    return "  " + re.sub(r"""('[^']*'|"[^"]*")|\n""", lambda found: found[1] or "\n  ", sql)

@@ -100,3 +100,22 @@ def test_names_of_a_query_stay_names_in_the_statement(
     name = "p\nSELECT 1; --"
     proof = prove(shop, CubeQuery(measures=[name], define={name: {"formula": "units + 1"}}), {})
     assert run(proof, tmp_path, monkeypatch) == proof.value
+
+
+@pytest.mark.parametrize(
+    ("measure", "shop", "value"),
+    [("v", "b", None), ("v", "c\nd", 4), ("v", "rows.parquet", 8), ("rows", "a", 1), ("ROWS #2", "a", 2)],
+)
+def test_unusual_names_and_members_are_proved(
+    measure: str, shop: str, value: int | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Shop b has no rows of the first version, which is the default."""
+    facts = [("actual", "a", 1), ("plan", "b", 2), ("actual", "c\nd", 4), ("actual", "rows.parquet", 8)]
+    with CubeTester.of(
+        {"facts": [dict(zip(("version", "shop", "v"), row, strict=True)) for row in facts]},
+        derive=False,
+        dimensions={"Version": {"levels": ["version"], "slicing": True}, "Shop": ["shop"]},
+        measures={"v": {"sum": "v"}, "rows": {"count": "*"}, "ROWS #2": {"formula": '"rows" + v'}},
+    ) as tester:
+        proof = prove(tester.cube, CubeQuery(measures=[measure], where={"shop": shop}), {})
+    assert run(proof, tmp_path, monkeypatch) == proof.value == value

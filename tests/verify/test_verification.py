@@ -72,6 +72,14 @@ def test_each_aggregation_is_verified_over_all_that_counts_as_numbers(kind: str)
     assert (report.answers > 0, report.not_checked) == (True, {})
 
 
+@pytest.mark.parametrize("order", [["plan", "actual"], {"descending": True}, {"by": "-rank"}], ids=str)
+def test_the_default_of_a_slicing_hierarchy_is_its_first_member_in_order(order: object) -> None:
+    rows = [{"version": "actual", "rank": 1, "v": 1}, {"version": "plan", "rank": 2, "v": 2}]
+    dimensions = {"Version": {"levels": {"version": {"column": "version", "order": order}}, "slicing": True}}
+    with CubeTester.of({"facts": rows}, derive=False, dimensions=dimensions, measures={"v": {"sum": "v"}}) as tester:
+        assert verify(tester, questions_max=3).answers == 3
+
+
 def test_a_verification_that_compares_nothing_warns() -> None:
     rows = [{"shop": "a", "gains": [1.0, 2.0]}]
     measures = {"gains": {"sum": "gains"}}
