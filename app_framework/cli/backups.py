@@ -28,7 +28,7 @@ class InterruptedTransferError(ServiceUnavailableError):
     """Raised when a node ends in the middle of a backup."""
 
     def __str__(self) -> str:
-        return "the node stopped in the middle of the backup. Nothing of it remains; try again"
+        return "the node stopped in the middle of the backup. No partial backup was kept; try again"
 
 
 class InterruptedRestoreError(InterruptedTransferError):
@@ -36,8 +36,8 @@ class InterruptedRestoreError(InterruptedTransferError):
 
     def __str__(self) -> str:
         return (
-            "the node stopped in the middle of the restore. Run the command again; it leaves out what was restored "
-            "completely"
+            "the node stopped in the middle of the restore. Run the command again; it skips what has already "
+            "been restored"
         )
 
 

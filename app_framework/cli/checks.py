@@ -134,7 +134,7 @@ def framework_finding(own: Iterable[Distribution]) -> Finding:
         return fail(
             FRAMEWORK,
             f"the code says {__version__}, but version {installed} is installed",
-            f"Install it again: {install_command(FRAMEWORK, '--force-reinstall', '--no-deps')}",
+            f"Reinstall it: {install_command(FRAMEWORK, '--force-reinstall', '--no-deps')}",
         )
     return ok(FRAMEWORK, installed)
 
@@ -148,7 +148,7 @@ def stale_findings(own: Iterable[Distribution]) -> Iterator[Finding]:
             yield fail(
                 each.metadata["Name"],
                 f"its pyproject.toml was changed after it was installed: {', '.join(changed)}",
-                f"Install it again: pip install --no-deps -e {folder}",
+                f"Reinstall it: pip install --no-deps -e {folder}",
             )
 
 
@@ -177,7 +177,7 @@ def starter_findings(found: Iterable[Distribution]) -> Iterator[Finding]:
     for starter in installed.starters:
         yield ok("starter", f"{starter.distribution} {starter.version} configures {', '.join(starter.ids)}")
     if not installed.starters:
-        text = "none is installed, so this installation can query nodes and not run one"
+        text = "none installed, so this installation can query nodes but not run one"
         yield warn("starter", text, f"To run nodes: {install_command('app-framework-starter-server')}")
 
 
@@ -308,7 +308,9 @@ def port_findings(context: ApplicationContext) -> Iterator[Finding]:
             bind(address, port, section).close()
             yield ok(f"{section}.port", f"{port} is free")
         except (AddressUnavailableError, PortInUseError) as error:
-            yield fail(f"{section}.port", str(error), f"Stop what uses it, or take any free one: --{section}.port=0")
+            yield fail(
+                f"{section}.port", str(error), f"Stop the process that uses it, or pick a free port: --{section}.port=0"
+            )
 
 
 def data_folder(context: ApplicationContext) -> Path:
@@ -325,7 +327,7 @@ def writable_finding(folder: Path) -> Finding:
         return fail("app.data-dir", f"{existing} is a file, not a folder", "Choose a folder: --app.data-dir=…")
     if not os.access(existing, os.W_OK | os.X_OK):
         return fail("app.data-dir", f"{existing} is not writable", "Choose another: --app.data-dir=…")
-    return ok("app.data-dir", str(folder) if existing == folder else f"{folder} can be made")
+    return ok("app.data-dir", str(folder) if existing == folder else f"{folder} can be created")
 
 
 def disk_finding(folder: Path, free_bytes: int) -> Finding:
@@ -342,7 +344,7 @@ def network_disk_findings(places: Mapping[str, Path | None], root: Path = Path("
     for name, path in places.items():
         kind = file_system(path, root) if path is not None else ""
         if kind.removeprefix("fuse.") in NETWORK_DISKS:
-            remedy = "Choose a disk of this machine, or one that only this machine mounts, such as a block volume."
+            remedy = "Choose a local disk, or one that only this machine mounts, such as a block volume."
             yield warn(name, f"{path} is on a network disk ({kind}), where databases can be damaged", remedy)
 
 
@@ -384,5 +386,5 @@ def time_zone_finding(zone: str | None = None) -> Finding:
             zoneinfo.ZoneInfo(name)
         except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):  # the name of a folder is an OSError
             text = f"TZ={zone} is not in the time zone database"
-            return warn("time zone", text, "Name one such as TZ=Europe/Paris, or unset TZ.")
+            return warn("time zone", text, "Use a name such as TZ=Europe/Paris, or unset TZ.")
     return ok("time zone", name or time.tzname[0])

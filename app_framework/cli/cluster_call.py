@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from app_framework.client import ProblemError
 
 REFUSED = 1
-_CORRECT = "Correct it and try again."
-_START = "Start the node, or name one that runs: --url URL"
+_CORRECT = "Fix the problem and try again."
+_START = "Start the node, or specify a running one: --url URL"
 _NODE_FILES = (".app/*/cluster/node.json", "*/cluster/node.json")
 """The files in which nodes that were started in this folder remember the other nodes of their cluster."""
 _NODES_ASKED = 10
@@ -29,16 +29,17 @@ _CONNECT_S = 0.5
 _ACTIONS = {
     "UNAUTHENTICATED": "Log in with: af login URL, with --user NAME and AF_PASSWORD, or with AF_TOKEN.",
     "FORBIDDEN": "Log in as a user who has this role.",
-    "INTERNAL": "Search for the request id in the log of the node. It names the reason.",
-    "NO_QUORUM": "See what to start or to reconnect: af cluster status. If that is gone for good: af cluster recover",
-    "NOT_LEADER": "Try again in some seconds: a leader is being found.",
-    "UNSTABLE": "Try again in some seconds.",
-    "NOT_FOUND": "See the members: af cluster status",
-    "UNKNOWN_CUBE": "See which cubes there are: af cubes",
-    "UNKNOWN_LEVEL": "See what a cube has: af cubes CUBE",
-    "UNKNOWN_MEASURE": "See what a cube has: af cubes CUBE",
-    "OVERLOADED": "Try again in some seconds.",
-    "SERVICE_UNAVAILABLE": "Try again in some seconds.",
+    "INTERNAL": "Search the node's log for the request id to find the cause.",
+    "NO_QUORUM": "Run af cluster status to see which nodes are down. If they are lost for good, run: af "
+    "cluster recover",
+    "NOT_LEADER": "Try again in a few seconds: a leader is being elected.",
+    "UNSTABLE": "Try again in a few seconds.",
+    "NOT_FOUND": "List the members: af cluster status",
+    "UNKNOWN_CUBE": "List the cubes: af cubes",
+    "UNKNOWN_LEVEL": "Describe a cube: af cubes CUBE",
+    "UNKNOWN_MEASURE": "Describe a cube: af cubes CUBE",
+    "OVERLOADED": "Try again in a few seconds.",
+    "SERVICE_UNAVAILABLE": "Try again in a few seconds.",
     "TIMEOUT": "Request less, or allow more time.",
     "TOO_LARGE": "Request less.",
 }
@@ -59,7 +60,9 @@ class CommandRefusedError(click.ClickException):
         if problem.code == "NOT_FOUND" and "node" not in problem.facts:
             self.action = _CORRECT  # no member is missing, but a document or an entry
         if "members" in problem.facts:
-            self.action = "Start the node, or repair the network to it; --partial leaves out what it has."
+            self.action = (
+                "Start the node or restore its network connection, or use --partial to query without its data."
+            )
 
 
 class WithoutQuorumError(CommandRefusedError):
@@ -76,9 +79,9 @@ class UnansweredCommandError(click.ClickException):
     def __init__(self, message: str) -> None:
         super().__init__(message)
         others = " or ".join(f"--url {url} (node {name})" for name, url in _answering_nodes())
-        self.action = f"Add {others} to ask a node that runs." if others else _START
+        self.action = f"Add {others} to use a running node." if others else _START
         if "certificate is not trusted" in message:
-            self.action = "Name the file with the certificate of its authority: --ca FILE (AF_CA)"
+            self.action = "Specify the CA certificate: --ca FILE (AF_CA)"
 
 
 @contextlib.contextmanager

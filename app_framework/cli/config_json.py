@@ -70,9 +70,11 @@ def _parsed(path: Path) -> Mapping[str, Any]:
         text = path.read_text(encoding="utf-8")
         document = json.loads(text)
     except json.JSONDecodeError as error:
-        raise CommandError(f"{path}:{error.lineno}:{error.colno}: {error.msg}.", "Correct the JSON there.") from error
+        raise CommandError(
+            f"{path}:{error.lineno}:{error.colno}: {error.msg}.", "Fix the JSON in that file."
+        ) from error
     except UnicodeDecodeError as error:
-        raise CommandError(f"{path} is not text in UTF-8.", "Save it as UTF-8.") from error
+        raise CommandError(f"{path} is not UTF-8 text.", "Save it as UTF-8.") from error
     if not isinstance(document, dict):
         raise CommandError(f"{path} is not a JSON object.", 'Write {"NodeID": "node1", "Port": 8080, …}.')
     return document

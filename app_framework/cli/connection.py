@@ -59,7 +59,7 @@ class Connection:
         try:
             from app_framework.client import connect
         except ModuleNotFoundError as error:
-            text = f"Talking to a node needs '{error.name}', which is not installed."
+            text = f"Connecting to a node requires '{error.name}', which is not installed."
             raise CommandError(text, install_command("app-framework-starter-cluster")) from error
         auth = (self.user, self.password or "") if self.user is not None else None
         return connect(
@@ -99,13 +99,13 @@ def connecting(function: Callable[..., None]) -> Callable[..., None]:
 
 
 _OPTIONS = (
-    click.option("--url", metavar="URL", envvar="AF_URL", help=f"URL of the node; {DEFAULT_URL} unless set (AF_URL)."),
+    click.option("--url", metavar="URL", envvar="AF_URL", help=f"URL of the node (AF_URL). Default: {DEFAULT_URL}."),
     click.option("--daemon", metavar="HOST:PORT", hidden=True),
     click.option(
         "--user",
         metavar="NAME",
         envvar="AF_USER",
-        help="Name of the user. The password is AF_PASSWORD, or is read from the terminal.",
+        help="User name. The password is read from AF_PASSWORD, or prompted for.",
     ),
     click.option("--password", envvar="AF_PASSWORD", hidden=True),
     click.option("--token", envvar="AF_TOKEN", hidden=True),
@@ -114,14 +114,14 @@ _OPTIONS = (
         metavar="FILE",
         type=click.Path(path_type=Path),
         envvar="AF_CA",
-        help="Certificate of the authority that signed the node's, for https (AF_CA).",
+        help="CA certificate to verify the node with, for HTTPS (AF_CA).",
     ),
     click.option(
         "--cert",
         metavar="FILE",
         type=click.Path(path_type=Path),
         envvar="AF_CERT",
-        help="Own certificate with its key, if the node demands one (AF_CERT).",
+        help="Client certificate and key, if the node requires one (AF_CERT).",
     ),
 )
 _NAMES = ("url", "daemon", "user", "password", "token", "ca", "cert")
@@ -143,7 +143,7 @@ def use_configured_node(connection: Connection, given: Mapping[str, Any]) -> Con
     if not f"{port}".isdecimal() or not 0 < int(f"{port}") < 1 << 16:
         raise CommandError(
             f"server.port is {port} ({environment.origin('server.port')}), so the port of the node is unknown.",
-            "Add --url with the URL that the node printed at its start, or set AF_URL.",
+            "Add --url with the URL that the node printed at startup, or set AF_URL.",
         )
     host = f"{environment.get('server.address', '127.0.0.1')}".strip("[]")
     host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)  # noqa: S104 - nothing listens here

@@ -81,14 +81,14 @@ def _words(error: Exception) -> tuple[str, str]:
         action = getattr(error, "action", None)
         return error.format_message(), action or f"See {context.command_path if context else 'af'} --help."
     if isinstance(error, UserError):
-        return str(error), "Correct it and try again."
+        return str(error), "Fix the problem and try again."
     if isinstance(error, OSError) and is_full(error):
         place = f" for {error.filename}" if error.filename else ""
         action = "Free space on the disks of this folder and of app.data-dir."
         return f"A disk is full: there is no space{place}.", action
     if isinstance(error, OSError) and error.filename:
         return f"{error.filename}: {error.strerror}.", "Choose another place, or change its permissions."
-    return f"{type(error).__name__}: {error}", "Run it again with --debug to see where it was raised."
+    return f"{type(error).__name__}: {error}", "Run again with --debug to see the traceback."
 
 
 def _heading(title: str) -> str:

@@ -117,7 +117,7 @@ def _is_address(text: str) -> bool:
 
 def _agree(flag: str, value: str, other_flag: str, other: str | None) -> None:
     if other is not None and other != value:
-        raise CommandError(f"{flag} says {value}, {other_flag} says {other}.", "Give one of them.")
+        raise CommandError(f"{flag} says {value}, {other_flag} says {other}.", "Use only one of them.")
 
 
 def _made_up_name(flags: NodeFlags) -> str:

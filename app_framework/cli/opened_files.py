@@ -31,7 +31,7 @@ class OpenedFiles:
             for reason in reasons
             for found in _SETTING.finditer(reason)
         ]
-        action = f"Say how to read them: {' or '.join(dict.fromkeys(options))}" if options else "Correct the files."
+        action = f"Specify how to read them: {' or '.join(dict.fromkeys(options))}" if options else "Fix the files."
         return FailureAnalysis("\n".join(reasons), action)
 
 

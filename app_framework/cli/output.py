@@ -17,8 +17,8 @@ LINE_CHARS_MAX = 200
 
 Tone = Literal["green", "yellow", "red"]
 
-OUTPUT = click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", help="How to write it.")
-DEBUG = click.option("--debug", is_flag=True, expose_value=False, help="Show the traceback of what fails.")
+OUTPUT = click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", help="Output format.")
+DEBUG = click.option("--debug", is_flag=True, expose_value=False, help="Show tracebacks on errors.")
 """Options of many commands. `program.py` reads `--debug` when a command has failed."""
 
 

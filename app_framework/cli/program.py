@@ -21,36 +21,32 @@ if TYPE_CHECKING:
 COMMANDS = {
     "open": LazyCommand(".commands.open", "Open data files as a pivot table in the browser."),
     "run": LazyCommand(".commands.run", "Run one node in the foreground."),
-    "node": LazyCommand(".commands.node", "Run the nodes of a cluster."),
-    "witness": LazyCommand(".commands.witness", "Run a witness, which votes in a cluster and has no data."),
-    "cluster": LazyCommand(".commands.cluster", "Show and change a running cluster."),
-    "files": LazyCommand(".commands.files", "Show how a file is read before it is loaded."),
-    "cubes": LazyCommand(".commands.cubes", "List the cubes of a running node, or what one has."),
+    "node": LazyCommand(".commands.node", "Run cluster nodes."),
+    "witness": LazyCommand(".commands.witness", "Run a witness, a node that votes but stores no data."),
+    "cluster": LazyCommand(".commands.cluster", "Inspect and manage a running cluster."),
+    "files": LazyCommand(".commands.files", "Preview how a file will be read, without loading it."),
+    "cubes": LazyCommand(".commands.cubes", "List the cubes of a running node, or describe one."),
     "query": LazyCommand(".commands.query", "Query a cube of a running node."),
     "verify": LazyCommand(".commands.verify", "Compare the answers of cubes with their rows."),
     "mcp": LazyCommand(".commands.mcp", "Let an assistant on this machine read the cubes of a node."),
-    "shell": LazyCommand(".commands.shell", "Talk to a node, and to the cluster behind it."),
-    "backup": LazyCommand(
-        ".commands.backup", "Back up everything that a running node or cluster has, or show what was backed up."
-    ),
+    "shell": LazyCommand(".commands.shell", "Open an interactive shell on a node and its cluster."),
+    "backup": LazyCommand(".commands.backup", "Back up a running node or cluster, or list its backups."),
     "restore": LazyCommand(".commands.restore", "Restore backups at ADDRESS into a running node or cluster."),
-    "tasks": LazyCommand(
-        ".commands.tasks", "Show and change the tasks that send documents to other systems and tables."
-    ),
-    "migrate": LazyCommand(".commands.migrate", "Run, write and compare the migrations of a relational database."),
-    "engines": LazyCommand(".commands.engines", "Check the engines that have the rows of cubes, such as ClickHouse."),
-    "login": LazyCommand(".commands.login", "Log in at NODE with the browser."),
-    "logout": LazyCommand(".commands.logout", "End the login of `af login` at NODE."),
-    "security": LazyCommand(".commands.security", "Make password hashes, tokens and secrets, and explain cube rules."),
-    "new": LazyCommand(".commands.new", "Make a project that runs and passes its own tests."),
+    "tasks": LazyCommand(".commands.tasks", "Manage tasks that send documents to other systems and tables."),
+    "migrate": LazyCommand(".commands.migrate", "Apply, create and check relational database migrations."),
+    "engines": LazyCommand(".commands.engines", "Check external query engines, such as ClickHouse."),
+    "login": LazyCommand(".commands.login", "Log in to NODE with your browser."),
+    "logout": LazyCommand(".commands.logout", "Log out of NODE."),
+    "security": LazyCommand(".commands.security", "Generate password hashes and secrets, and explain access rules."),
+    "new": LazyCommand(".commands.new", "Create a project."),
     "config": LazyCommand(".commands.config", "Check, show and explain the configuration."),
-    "conditions": LazyCommand(".commands.conditions", "Show what would be wired, and why, without starting."),
-    "starters": LazyCommand(".commands.starters", "List the installed starters: which are on, and why."),
-    "doctor": LazyCommand(".commands.doctor", "Check this installation and this machine."),
+    "conditions": LazyCommand(".commands.conditions", "Show the auto-configuration report without starting."),
+    "starters": LazyCommand(".commands.starters", "List the installed starters and why each is on or off."),
+    "doctor": LazyCommand(".commands.doctor", "Check this installation and machine for problems."),
 }
 
 EPILOG = """\
-Every setting is an option too: af run --server.port=0. Completion in the shell: eval "$(_AF_COMPLETE=bash_source af)",
+Any setting can be passed as an option: af run --server.port=0. Shell completion: eval "$(_AF_COMPLETE=bash_source af)",
 zsh and fish likewise.\
 """
 
@@ -148,7 +144,7 @@ def _show_version(context: click.Context, _: click.Parameter, wanted: bool) -> N
 program = Program(
     "af",
     table=COMMANDS,
-    help="Run and examine applications made of an application.yml, installed starters and your own components.",
+    help="Run and inspect applications built from an application.yml, installed starters and your own components.",
     epilog=EPILOG,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110},
     params=[

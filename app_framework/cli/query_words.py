@@ -129,7 +129,7 @@ def combined(filters: str, before: Any, sign: str, members: Sequence[Any]) -> An
         return {"not": [*(before["not"] if before else []), *members]}
     if sign in _BOUNDS and (before is None or (isinstance(before, dict) and "not" not in before)):
         return {**(before or {}), _BOUNDS[sign]: members[-1]}
-    raise CommandError(f"{filters} do not go together.", "Use =, or !=, or a lower with an upper bound.")
+    raise CommandError(f"{filters} cannot be combined.", "Use =, or !=, or a lower with an upper bound.")
 
 
 def _type(level: str, types: Mapping[str, str], unknown: str) -> str:

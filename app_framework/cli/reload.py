@@ -80,7 +80,7 @@ class ReloadedProcess:
         while select.select([self], [], [], max(0, until_s - time.monotonic()))[0]:
             if {} in self.messages():
                 return
-        say(f"The application has not stopped within {STOP_MAX_S:g} s. It is ended now.")
+        say(f"The application did not stop within {STOP_MAX_S:g} s and is being killed.")
         self.process.kill()
 
     def end(self) -> int:
@@ -173,13 +173,13 @@ class Reloader:
                 self._application = None
                 if process.end() == 0:
                     return 0
-                say("The application has ended. It starts again after the next change.")
+                say("The application has exited. It will restart after the next change.")
                 self._show_failure()
             case _ if process is self._successor:
                 was_reading, self._successor, self._is_reading = self._is_reading, None, False
                 process.end()
                 if was_reading:
-                    state = "The previous state keeps running" if self._application else "Nothing runs"
+                    state = "The previous version keeps running" if self._application else "Nothing runs"
                     say(f"{state} until the next change.")
         return None
 

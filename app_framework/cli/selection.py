@@ -182,18 +182,19 @@ _OPTIONS = (
         "--config",
         metavar="FILE-or-DIR",
         type=click.Path(path_type=Path),
-        help="Configuration in the place of ./application.yml and ./config/.",
+        help="Configuration to use instead of ./application.yml and ./config/.",
     ),
     click.option(
         "--env-file",
         metavar="FILE",
         multiple=True,
-        help="File with environment variables, such as .env; may repeat. Variables of the process take precedence.",
+        help="File with environment variables, such as .env. Can be repeated. The process environment "
+        "takes precedence.",
     ),
     click.option(
-        "--profile", metavar="P", multiple=True, help="Profile to activate; may repeat and hold several with commas."
+        "--profile", metavar="P", multiple=True, help="Profiles to activate, separated by commas. Can be repeated."
     ),
-    click.option("--debug", is_flag=True, help="Show the traceback of what fails."),
+    click.option("--debug", is_flag=True, help="Show tracebacks on errors."),
 )
 
 

@@ -285,15 +285,15 @@ def _on_both(
 
 
 COMMANDS = (
-    ShellCommand("connect URL", "talk to this node, and to the cluster behind it", Shell.connect),
+    ShellCommand("connect URL", "connect to this node and its cluster", Shell.connect),
     ShellCommand("federated nodes", "the members of the cluster", Shell.federated_nodes),
-    ShellCommand("cluster status", "who leads, and how the cluster is", Shell.cluster_status),
+    ShellCommand("cluster status", "the leader and the health of the cluster", Shell.cluster_status),
     ShellCommand("cluster decisions", "what the leaders decided, and why", Shell.cluster_decisions),
-    ShellCommand("cluster register URL", "make a running node a member", Shell.register),
+    ShellCommand("cluster register URL", "add a running node to the cluster", Shell.register),
     ShellCommand("cluster deregister NODE", "remove a member, by URL or id", Shell.deregister),
     ShellCommand("cluster stop NODE", "stop a member's process, by URL or id", Shell.stop),
     ShellCommand("databases", "the document databases, and where they are", Shell.databases),
-    ShellCommand("create database NAME COPIES", "create one on so many nodes, and use it", Shell.create_database),
+    ShellCommand("create database NAME COPIES", "create one on COPIES nodes and use it", Shell.create_database),
     ShellCommand("use NAME", f"the table or database of the next commands; {DEFAULT_TABLE} at first", Shell.use),
     ShellCommand("put KEY VALUE", "write an entry or document that must not exist", _on_both("put")),
     ShellCommand("get KEY", "read an entry or document", _on_both("get")),
@@ -301,7 +301,7 @@ COMMANDS = (
     ShellCommand("cas KEY EXPECTED VALUE", "write it if it has this value or change vector", _on_both("replace")),
     ShellCommand("remove KEY", "remove an entry or document", _on_both("remove")),
     ShellCommand("add KEY NUMBER", "add to an entry, and print the sum", _on_entries(Entries.add)),
-    ShellCommand("expire KEY SECONDS", "let an entry expire", _on_entries(Entries.expire)),
+    ShellCommand("expire KEY SECONDS", "set an entry's expiry time", _on_entries(Entries.expire)),
     ShellCommand("prefix TEXT", "the keys of entries that begin with a text", _on_entries(Entries.prefix)),
     ShellCommand("tag KEY …", "replace the tags of an entry", _on_entries(Entries.tag)),
     ShellCommand("tagged TAG", "the keys of entries with a tag", _on_entries(Entries.tagged)),
@@ -312,13 +312,13 @@ COMMANDS = (
     ShellCommand("delete database NAME", "delete a database with all its documents", Shell.delete_database),
     ShellCommand("delete table NAME", "delete a table with all its entries, on every node", Shell.delete_table),
     ShellCommand("help", "this list", Shell.help),
-    ShellCommand("exit", "end the shell", Shell.leave),
+    ShellCommand("exit", "exit the shell", Shell.leave),
 )
 """The commands in the order of `help`."""
 
 VALUES = """
-A VALUE that is JSON is stored as JSON: 5, 1.10, true, null, {"price": 1.10}. Everything else is text, and so is
-what stands in double quotes: "5". `get` prints texts without quotes. Documents are JSON objects.
+A VALUE that is JSON is stored as JSON: 5, 1.10, true, null, {"price": 1.10}. Everything else is text, as is
+anything in double quotes: "5". `get` prints texts without quotes. Documents are JSON objects.
 """
 """The rule for values, which `help` shows after the commands."""
 
@@ -326,7 +326,7 @@ _ALIASES = {"quit": "exit", "?": "help"}
 
 
 def _say_moved(silent: str, now: str) -> None:
-    say(f"{silent} does not answer; talking to {now}")
+    say(f"{silent} is not responding; switching to {now}")
 
 
 def _found(words: Sequence[str]) -> tuple[ShellCommand, Sequence[str]]:
@@ -347,7 +347,7 @@ def _check(command: ShellCommand, given: Sequence[str]) -> None:
     if command.takes[-1:] != ("…",) and len(given) != len(command.takes):
         raise CommandError(
             f"'{' '.join(command.words)}' takes {_count(len(command.takes))}, not {len(given)}.",
-            f"Write: {command.usage}. Write quotes around a text with spaces.",
+            f"Write: {command.usage}. Quote text that contains spaces.",
         )
 
 

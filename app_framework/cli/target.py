@@ -70,8 +70,8 @@ def _import(name: str, attribute: str, folder: Path) -> ModuleType:
         raise _syntax_error(error, folder) from error
     except SystemExit as error:
         raise CommandError(
-            f"Module '{name}' ends the process while it is imported ({_raised_at(error, folder)}).",
-            'Put what runs the application below: if __name__ == "__main__":',
+            f"Module '{name}' exits the process on import ({_raised_at(error, folder)}).",
+            'Put the code that runs the application under: if __name__ == "__main__":',
         ) from error
     except Exception as error:  # a module may fail in any way while it is imported
         raise CommandError(
@@ -104,7 +104,7 @@ def _missing_library(name: str, error: ModuleNotFoundError, folder: Path) -> Com
 def _syntax_error(error: SyntaxError, folder: Path) -> CommandError:
     place = f"{_shown(error.filename or '', folder)}:{error.lineno}:{error.offset}"
     line = f"\n  {error.text.strip()}" if error.text else ""
-    return CommandError(f"{place}: {error.msg}.{line}", "Correct the Python code there.")
+    return CommandError(f"{place}: {error.msg}.{line}", "Fix the Python code there.")
 
 
 def _application(module: ModuleType, attribute: str) -> Application:

@@ -301,7 +301,7 @@ class Answer(Rows):
         return [ROLLED_UP if bits >> i & 1 else text for i, text in enumerate(super()._texts(index))]
 
     def __repr__(self) -> str:
-        notes = [self.note, "No row fulfils the filters." if self.columns and not self.rows else ""]
+        notes = [self.note, "No rows match the filters." if self.columns and not self.rows else ""]
         return "\n".join([super().__repr__(), *filter(None, notes)])
 
     def _repr_html_(self) -> str:

@@ -59,7 +59,7 @@ def test_three_nodes_of_the_sample_answer_as_one_and_say_what_is_missing(tmp_pat
         asked = ("query", "nyc", "--measure", "flights", "--url", others[0].url)
         refused, part = af(tmp_path, *asked), af(tmp_path, *asked, "--partial")
         assert (refused.code, part.code) == (1, 0)
-        assert "--partial leaves out what it has" in refused.err
+        assert "--partial to query without its data" in refused.err
         assert f"This is a part: node {victim.name} does not answer for origin {victim.name.upper()}" in part.err
         victim.start().ready()
         for node in nodes.alive:

@@ -91,8 +91,8 @@ def test_when_the_default_node_is_dead_the_running_ones_are_named(
         (folder / "node.json").write_text(json.dumps({"peers": [{"id": "b", "url": url}, {"id": "c", "url": dead}]}))
         done = af("cluster", "status")
         assert done.exit_code == 3
-        assert f"Add --url {url} (node b) to ask a node that runs." in done.stderr
-        assert "Start the node, or name one that runs" in af("cluster", "status", "--url", dead).stderr
+        assert f"Add --url {url} (node b) to use a running node." in done.stderr
+        assert "Start the node, or specify a running one" in af("cluster", "status", "--url", dead).stderr
 
 
 def test_the_node_to_ask_may_come_from_the_environment(af: Af, url: str) -> None:
@@ -120,7 +120,7 @@ def test_a_refusal_is_told_with_what_to_do(af: Af, url: str, cluster: FakeCluste
     done = af("cluster", "stop", "node9", "--url", url)
     assert (done.exit_code, done.stdout) == (1, "")
     assert "the cluster has no node 'node9'" in done.stderr
-    assert "See the members: af cluster status" in done.stderr
+    assert "List the members: af cluster status" in done.stderr
     grow(cluster)
     cluster.kill("node2")
     refused = af("cluster", "deregister", "node2", "--url", url)
@@ -152,8 +152,8 @@ def test_recovery_asks_for_the_clusters_id(af: Af, folder: Path, recovered: Reco
     (folder / "d").mkdir()
     done = af("cluster", "recover", "--data-dir", "d", input="Sales\n")
     assert (done.exit_code, recovered) == (0, [(Path("d"), "Sales")])
-    assert "n1 is cluster 'Sales' now: 3 entries, up to revision 7\nno members any more: n2, n3\n" in done.stdout
-    assert "What the lost nodes had decided later is gone" in done.stderr
+    assert "n1 is cluster 'Sales' now: 3 entries, up to revision 7\nno longer members: n2, n3\n" in done.stdout
+    assert "Later changes made by the lost nodes" in done.stderr
     assert af("cluster", "recover", "--data-dir", "d", "--yes-the-cluster-is=Sales").exit_code == 0
     assert len(recovered) == 2
 
@@ -195,7 +195,7 @@ def test_the_shell_goes_on_with_another_node_and_says_so(af: Af, url: str, tmp_p
     TopologyCache.of_user().remember(NodeTopology("Cluster", 1, (NOBODY, url)))
     done = af("shell", "--url", NOBODY, "-c", "federated nodes")
     assert done.exit_code == 0
-    assert done.stderr == f"{NOBODY} does not answer; talking to {url}\n"
+    assert done.stderr == f"{NOBODY} is not responding; switching to {url}\n"
 
 
 @pytest.mark.parametrize(

@@ -112,7 +112,7 @@ def test_entry_points_that_changed_after_an_editable_install_are_found(tmp_path:
     (tmp_path / "site" / "acme_starter-1.0.dist-info" / "direct_url.json").write_text(json.dumps(facts))
     found = only(stale_findings([starter]))
     assert found.message.endswith("after it was installed: version 1.0 is now 1.1, auto-configuration acme")
-    assert found.fix == f"Install it again: pip install --no-deps -e {source}"
+    assert found.fix == f"Reinstall it: pip install --no-deps -e {source}"
 
 
 def test_a_distribution_that_is_installed_twice_is_told(tmp_path: Path) -> None:

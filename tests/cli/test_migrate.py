@@ -41,11 +41,11 @@ def tables(folder: Path) -> set[str]:
 
 
 def test_a_migration_is_written_run_and_undone(project: Af, folder: Path) -> None:
-    assert project("migrate").output == "The database has all migrations.\n"
+    assert project("migrate").output == "No migrations to apply.\n"
     assert project("migrate", "status").output == "There are no migrations.\n"
     written = project("migrate", "new", "the orders")
     assert written.output.startswith("migrations/")
-    assert "_the_orders.py\nRead it before you run it." in written.output
+    assert "_the_orders.py\nReview it before you apply it." in written.output
     assert "missing: " in project("migrate", "status", "main:app").output
     assert "CREATE TABLE orders" in project("migrate", "sql").output
     assert project("migrate", "main:app").output.endswith("(the orders)\n")
@@ -67,7 +67,7 @@ def test_a_database_with_tables_is_taken_over(project: Af, folder: Path) -> None
     with sqlite3.connect(folder / "shop.db") as connection:
         connection.execute("CREATE TABLE orders (id INTEGER NOT NULL PRIMARY KEY)")
     connection.close()
-    assert project("migrate", "adopt").output.endswith("All migrations count as done.\n")
+    assert project("migrate", "adopt").output.endswith("All migrations are marked as applied.\n")
     assert project("migrate", "check").exit_code == 0
 
 
@@ -76,7 +76,7 @@ def test_another_database_is_named(project: Af) -> None:
     assert done.exit_code == 1
     assert "There is no database 'crm' in sql.databases." in done.output
     setting = "--sql.databases.crm.url=sqlite:///crm.db"
-    assert project("migrate", "--database", "crm", setting).output == "The database has all migrations.\n"
+    assert project("migrate", "--database", "crm", setting).output == "No migrations to apply.\n"
 
 
 def test_without_an_address_the_setting_is_named(project: Af, folder: Path) -> None:

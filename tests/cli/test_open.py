@@ -60,7 +60,7 @@ def test_a_file_opens_with_a_first_view(
         "levels    Day (year, quarter, month, day), City",
         "measures  Sales, Amount",
         "",
-        "Saved as my shop/application.yml. It starts with: cd 'my shop' && af run",
+        "Saved as my shop/application.yml. Start it with: cd 'my shop' && af run",
         "",
         f"  {facts['http']}/studio/cubes/sales",
         "",

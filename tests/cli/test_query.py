@@ -94,7 +94,7 @@ def test_bytes_are_not_poured_on_a_terminal(af: Af, url: str, monkeypatch: pytes
     assert len(af(*question).stdout_bytes) > 100
     monkeypatch.setattr("app_framework.cli.commands.query._at_terminal", lambda: True)
     done = af(*question)
-    assert (done.exit_code, "not for a terminal" in done.stderr) == (1, True)
+    assert (done.exit_code, "cannot be written to a terminal" in done.stderr) == (1, True)
 
 
 @pytest.mark.parametrize(
@@ -113,10 +113,10 @@ def test_bytes_are_not_poured_on_a_terminal(af: Af, url: str, monkeypatch: pytes
         (["sales", "--measure", "lines", "--where", "day=x"], "'x' is not a member of a level of type date."),
         (
             ["sales", "--measure", "lines", "--where", "day=2013-01-01", "--where", "day>=2013-01-01"],
-            "do not go together",
+            "cannot be combined",
         ),
         (["sales", "--measure", "lines", "--order", "lines:down"], "'down' is not a direction."),
-        (["sales", "--measure", "lines", "--by", "city", "--top", "1"], "--top and --per belong together."),
+        (["sales", "--measure", "lines", "--by", "city", "--top", "1"], "--top and --per must be used together."),
         (["sales", "--measure", "lines", "--top", "1", "--per", "city"], "is not among the `levels` of the query"),
     ],
 )

@@ -119,7 +119,7 @@ def test_a_change_of_code_replaces_the_application(folder: Path, reloading: Call
     url = run.answers("/version", "2")
 
     run.edit("main.py", "return 2", "return (")  # this cannot be read, so the application keeps running
-    run.says("The previous state keeps running until the next change.")
+    run.says("The previous version keeps running until the next change.")
     assert "main.py:9:12: '(' was never closed" in run.log.read_text()
     run.answers("/version", "2", url)
 

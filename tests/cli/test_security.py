@@ -98,4 +98,4 @@ def test_a_token_can_be_configured_as_its_hash(af: Af) -> None:
         asyncio.run(known.authenticate(f"Bearer {hashed}".encode()))
     known.close()
     short = af("security", "hash", "--token", input="twenty-characters-xx\n")
-    assert "A token of 20 characters could be found from its hash." in short.stderr
+    assert "A token of 20 characters could be guessed from its hash." in short.stderr

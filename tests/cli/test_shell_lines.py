@@ -25,7 +25,7 @@ def test_an_upper_and_a_lower_bound_go_together() -> None:
 @pytest.mark.parametrize("conditions", [["Age>=18", "Age=20"], ["Age=20", "Age!=18"], ["Age>=18", "Age!=20"]])
 def test_conditions_that_cannot_be_combined_are_refused(conditions: list[str]) -> None:
     """They would have become another query."""
-    with pytest.raises(CommandError, match="The conditions of 'Age' do not go together"):
+    with pytest.raises(CommandError, match="The conditions of 'Age' cannot be combined"):
         query_of(["Users", *conditions])
 
 

@@ -61,10 +61,10 @@ def test_a_module_without_an_application_is_told_how_to_make_one(folder: Path) -
     ("code", "description", "action"),
     [
         ("x = 1\n1 / 0\n", "ZeroDivisionError: division by zero\nIt was raised at broken.py:2.", "Correct the cause"),
-        ("def f(:\n", "broken.py:1:7: invalid syntax", "Correct the Python code"),
+        ("def f(:\n", "broken.py:1:7: invalid syntax", "Fix the Python code"),
         ("import yamll\n", "it needs 'yamll', which is not installed.\nIt is imported at broken.py:1.", "Install"),
         ("import shp\n", "it needs 'shp'", "Install the package that has this module"),
-        ("raise SystemExit(3)\n", "ends the process while it is imported (broken.py:1)", "Put what runs"),
+        ("raise SystemExit(3)\n", "exits the process on import (broken.py:1)", "Put the code that runs"),
     ],
 )  # fmt: skip
 def test_a_module_that_cannot_be_imported_says_where(folder: Path, code: str, description: str, action: str) -> None:

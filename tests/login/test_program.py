@@ -54,7 +54,7 @@ def test_a_login_with_the_browser_is_used_until_the_logout(
     url = node.addresses["http"]
     monkeypatch.setattr("webbrowser.open", lambda page: threading.Thread(target=allow, args=(page,)).start())
     done = CliRunner().invoke(program, ["login", url])
-    assert f"You are logged in at {url} as ana." in done.output
+    assert f"Logged in to {url} as ana." in done.output
     file = home / "app-framework" / "logins.json"
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     with connect(url) as client:
@@ -62,7 +62,7 @@ def test_a_login_with_the_browser_is_used_until_the_logout(
         token = (client.authorization or "").removeprefix("Bearer ")
     with connect(url, token=lambda: token) as client:
         assert client.get_json("/cubes/till")["name"] == "till"
-    assert "You are logged out" in CliRunner().invoke(program, ["logout", url]).output
+    assert "Logged out of" in CliRunner().invoke(program, ["logout", url]).output
     for given in (None, token):
         with pytest.raises(ProblemError, match="no credentials"):
             connect(url, token=given)
@@ -71,7 +71,7 @@ def test_a_login_with_the_browser_is_used_until_the_logout(
 def test_the_code_can_be_copied_from_a_browser_on_another_machine(node: ApplicationContext) -> None:
     """As over SSH. Another code is refused, whatever its letters are."""
     url, wrong = node.addresses["http"], "wrong, or older than a minute"
-    for form, outcome in (("{}", "You are logged in"), ("{}x", wrong), ("é{}", wrong), ("漢字 😀 é", wrong)):
+    for form, outcome in (("{}", "Logged in to"), ("{}x", wrong), ("é{}", wrong), ("漢字 😀 é", wrong)):
         codes: list[str] = []
 
         def typed(_: str, form: str = form, codes: list[str] = codes, **__: object) -> str:

@@ -137,10 +137,10 @@ def test_af_logs_in_below_the_prefix(url: str, tmp_path: Path, monkeypatch: pyte
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     monkeypatch.setattr("app_framework.cli.commands.login.WAIT_S", 30)
     monkeypatch.setattr("webbrowser.open", lambda page: threading.Thread(target=allow, args=(page,)).start())
-    assert f"You are logged in at {url} as ana." in CliRunner().invoke(program, ["login", f"{url}/"]).output
+    assert f"Logged in to {url} as ana." in CliRunner().invoke(program, ["login", f"{url}/"]).output
     with connect(f"{url}/") as client:
         assert client.get_json("/cubes/sales")["name"] == "sales"
-    assert "You are logged out" in CliRunner().invoke(program, ["logout", f"{url}/"]).output
+    assert "Logged out of" in CliRunner().invoke(program, ["logout", f"{url}/"]).output
 
 
 @pytest.mark.acceptance

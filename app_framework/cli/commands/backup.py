@@ -20,17 +20,17 @@ from app_framework.errors import ServiceUnavailableError, did_you_mean, near_mat
 if TYPE_CHECKING:
     from app_framework.backup import Backup, BackupRepository
 
-HELP = """Back up everything that a running node or cluster has, or show what was backed up.
+HELP = """Back up a running node or cluster, or list its backups.
 
-ADDRESS is a folder of this machine, or s3://BUCKET/PREFIX. Without it, it is backup.to of the application.yml in this
-folder. A backup that was interrupted leaves nothing that could be taken for one.
+ADDRESS is a local folder or s3://BUCKET/PREFIX. It defaults to backup.to in the application.yml of the current
+folder. An interrupted backup is never mistaken for a complete one.
 """
 
 
 @click.command("backup")
 @connecting
 @click.option("--to", "address", metavar="ADDRESS", help="Where the backups are stored.")
-@click.option("--incremental", is_flag=True, help="Write only what has changed since the last backup there.")
+@click.option("--incremental", is_flag=True, help="Back up only what has changed since the last backup.")
 @click.option("--database", "names", metavar="NAME", multiple=True, help="Only this document database or keyed table.")
 @OUTPUT
 @DEBUG
@@ -51,7 +51,9 @@ def _create(
             wanted += (found := of_name(contents, name))
             if not found:
                 hint = did_you_mean(near_matches(name, [each for _, each in contents]))
-                raise CommandError(f"There is no database or table {name!r}.", hint or "Leave out --database for all.")
+                raise CommandError(
+                    f"There is no database or table {name!r}.", hint or "Omit --database to back up everything."
+                )
         for kind, name in wanted:
             try:
                 with progress(f"Backing up {kind}/{name}"):
@@ -70,7 +72,7 @@ def _create(
         click.echo(table(HEADS, map(row, done)))
     if failed:
         raise CommandError(
-            "Not everything was backed up:\n" + "\n".join(failed), "Solve that, and run the command again."
+            "Not everything was backed up:\n" + "\n".join(failed), "Fix the problem and run the command again."
         )
 
 
@@ -87,11 +89,11 @@ command.params, command.callback = _create.params, _run
 @command.command("list")
 @click.argument("address", metavar="[ADDRESS]", required=False)
 @connecting
-@click.option("--all", "everything", is_flag=True, help="Show every backup, and not only the newest one of each thing.")
+@click.option("--all", "everything", is_flag=True, help="Show all backups, not just the latest of each item.")
 @OUTPUT
 @DEBUG
 def list_backups(connection: Connection, address: str | None, everything: bool, output: str) -> None:
-    """Show the backups at ADDRESS. A restore can go back to the time of each.
+    """List the backups at ADDRESS. Each one is a restore point.
 
     Without ADDRESS, and without backup.to in this folder, the node at --url names the address of its backups.
     """
@@ -116,9 +118,9 @@ def list_backups(connection: Connection, address: str | None, everything: bool, 
 @click.option("--at", metavar="TIME", help="Check what a restore to this time would use.")
 @DEBUG
 def check_backups(connection: Connection, address: str | None, at: str | None) -> None:
-    """Restore the newest backups at ADDRESS on this machine, and compare everything. Exit code 1 if one fails.
+    """Test the latest backups at ADDRESS by restoring them locally. Exit code 1 if one fails.
 
-    Everything happens in a temporary folder. For a missing ADDRESS, see `af backup list --help`.
+    The restore goes to a temporary folder. For the default ADDRESS, see `af backup list --help`.
     """
     from app_framework.backup.errors import DamagedBackupError
     from app_framework.cli.backups import check, things_of
@@ -138,7 +140,7 @@ def check_backups(connection: Connection, address: str | None, at: str | None) -
         else:
             click.echo(f"{kind}/{name}: {backup.id} can be restored, {summary(backup)}")
     if not names:
-        raise CommandError(f"There is no backup at {repository.storage.address}.", "See whether the address is right.")
+        raise CommandError(f"There is no backup at {repository.storage.address}.", "Check the address.")
     if failed:
         raise click.exceptions.Exit(1)
 
@@ -191,9 +193,7 @@ def open_repository(address: str | None, option: str, connection: Connection | N
         with suppress(ServiceUnavailableError), connection.client() as client:
             address = client.get_json("/backups?consistency=stale").get("to")
     if not address:
-        raise CommandError(
-            "There is no address for the backups.", f"Name a folder or a bucket: {option}. Or set backup.to"
-        )
+        raise CommandError("No backup location is set.", f"Specify a folder or a bucket: {option}. Or set backup.to")
     return BackupRepository(open_storage(address if "://" in address else str(Path(address).absolute())))
 
 

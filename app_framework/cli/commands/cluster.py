@@ -19,7 +19,7 @@ from app_framework.cli.selection import TAKES_SETTINGS, Selection, selecting
 if TYPE_CHECKING:
     from app_framework.client import Client
 
-HELP = """Show and change a running cluster.
+HELP = """Inspect and manage a running cluster.
 
 Exit codes: 0 healthy, 1 degraded or refused, 2 no quorum, 3 unreachable.
 """
@@ -42,9 +42,7 @@ def status(connection: Connection, output: str) -> None:
     raise click.exceptions.Exit(health_code(view))
 
 
-_OUTPUT = click.option(
-    "-o", "--output", type=click.Choice(["table", "json"]), default="table", help="How to write the node's document."
-)
+_OUTPUT = click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", help="Output format.")
 
 
 @command.command("register")
@@ -53,9 +51,9 @@ _OUTPUT = click.option(
 @_OUTPUT
 @DEBUG
 def register(connection: Connection, node: str, output: str) -> None:
-    """Make the running node at NODE_URL a member.
+    """Add the running node at NODE_URL to the cluster.
 
-    Any member accepts the command (--url), and the leader decides. A node that is a member already remains one.
+    Any member accepts the command (--url), and the leader decides. Registering an existing member has no effect.
     """
     _change(connection, lambda client: client.cluster.register(node), "registered", output)
 
@@ -66,7 +64,7 @@ def register(connection: Connection, node: str, output: str) -> None:
 @_OUTPUT
 @DEBUG
 def deregister(connection: Connection, node: str, output: str) -> None:
-    """Remove a member, named by its URL or id. Its process continues without the cluster."""
+    """Remove a member by URL or id. Its process keeps running outside the cluster."""
     _change(connection, lambda client: client.cluster.deregister(node), "deregistered", output)
 
 
@@ -76,7 +74,7 @@ def deregister(connection: Connection, node: str, output: str) -> None:
 @_OUTPUT
 @DEBUG
 def stop(connection: Connection, node: str, output: str) -> None:
-    """Stop the process of a member, named by its URL or id.
+    """Stop a member's process by URL or id.
 
     It remains a member, and is INACTIVE until it is started again.
     """
@@ -90,8 +88,8 @@ def _change(connection: Connection, change: Callable[[Client], dict[str, Any]], 
 
 
 _WARNING = """\
-The cluster is founded again from what this node remembers of it. What the lost nodes had decided later is gone, and
-none of them may be started again with its old folder. The node of this folder must not run now.
+The cluster will be rebuilt from this node's copy of the cluster state. Later changes made by the lost nodes are
+discarded, and none of them may be started again with its old folder. The node that owns this folder must be stopped.
 """
 
 
@@ -102,28 +100,30 @@ none of them may be started again with its old folder. The node of this folder m
     "--yes-the-cluster-is",
     "cluster_id",
     metavar="ID",
-    help="The cluster's id, for scripts; without it, the command reads it from the terminal.",
+    help="Cluster id, to skip the confirmation prompt.",
 )
 def recover_cluster(selection: Selection, data_dir: Path | None, cluster_id: str | None) -> None:
-    """Create the cluster again when the majority of its voting nodes is lost for good.
+    """Rebuild the cluster after permanently losing most of its voting nodes.
 
-    It works on the folder of one node, which must not run: its own, or that of --data-dir.
+    It works on the data folder of a stopped node: the configured one, or --data-dir.
     """
     from app_framework.cluster.membership.recovery import recover
 
     folder = data_dir or _configured(selection)
     if not folder.is_dir():
-        raise CommandError(f"{folder} is not a folder, so there is nothing to recover from.", "Name it: --data-dir D")
+        raise CommandError(
+            f"{folder} is not a folder, so there is nothing to recover from.", "Specify it with --data-dir D"
+        )
     if cluster_id is None:
         say(_WARNING)
-        cluster_id = str(click.prompt(f"To go on with {folder}, type the id of its cluster", err=True))
+        cluster_id = str(click.prompt(f"To continue with {folder}, type its cluster id", err=True))
     done = recover(folder, cluster_id.strip())
     click.echo(
         f"{done.node} is cluster {done.cluster_id!r} now: {done.entries} entries, up to revision {done.revision}"
     )
     if done.struck:
-        click.echo(f"no members any more: {', '.join(done.struck)}")
-    say("Start the node. The others join it with emptied folders: af node start --peer URL")
+        click.echo(f"no longer members: {', '.join(done.struck)}")
+    say("Start the node. The others can join it with empty data folders: af node start --peer URL")
 
 
 def _configured(selection: Selection) -> Path:

@@ -10,11 +10,11 @@ from app_framework.cli.selection import TAKES_SETTINGS, Selection, selecting
 
 @click.command("conditions", **TAKES_SETTINGS)
 @selecting()
-@click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", help="How to write the report.")
+@click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", help="Output format.")
 def command(selection: Selection, output: str) -> None:
-    """Show what would be wired, and why, without starting.
+    """Show the auto-configuration report without starting.
 
-    Everything is decided as `af run` would decide it, and nothing is created.
+    Conditions are evaluated as in `af run`, but no components are created.
     """
     context = selection.prepared()
     conditions, redactor = context.conditions, context.redactor()

@@ -25,10 +25,10 @@ command = CommandGroup("config", help="Check, show and explain the configuration
 @command.command("check", **TAKES_SETTINGS)
 @selecting()
 def check(selection: Selection) -> None:
-    """Check the configuration and the graph of components.
+    """Validate the configuration and the component graph.
 
-    Exit code 0 when the application would get as far as creating its components, 1 with everything that is wrong.
-    Data files must exist, but are not opened, so a missing column is reported only at the start.
+    Exit code 0 when the application would get as far as creating its components, otherwise 1, with a list of all
+    problems. Data files must exist, but are not opened, so a missing column is only reported at startup.
     """
     context = selection.checked()
     for line in _summary(context):
@@ -43,7 +43,7 @@ def check(selection: Selection) -> None:
 def _summary(context: ApplicationContext) -> Iterator[str]:
     environment = context.environment
     yield f"profiles: {', '.join(environment.active_profiles) or f'none, so {_default(environment)}'}"
-    yield "sources, the strongest first:"
+    yield "sources, highest precedence first:"
     yield from (f"  {name}" for name in context.source_names() or ["defaults only"])
 
 
@@ -53,10 +53,10 @@ def _default(environment: Environment) -> str:
 
 @command.command("show", **TAKES_SETTINGS)
 @selecting("[PREFIX]")
-@click.option("--only-set", is_flag=True, help="Leave out defaults.")
-@click.option("-o", "--output", type=click.Choice(["yaml", "json"]), default="yaml", help="How to write the values.")
+@click.option("--only-set", is_flag=True, help="Hide default values.")
+@click.option("-o", "--output", type=click.Choice(["yaml", "json"]), default="yaml", help="Output format.")
 def show(selection: Selection, word: str | None, only_set: bool, output: str) -> None:
-    """Show the effective values, each with the place that sets it.
+    """Show the effective values and where each one is set.
 
     PREFIX is a section or a key, such as server or server.port. Secrets are masked.
     """
@@ -79,16 +79,16 @@ def _plain(settings: dict[str, Setting]) -> dict[str, object]:
 
 @command.command("explain", **TAKES_SETTINGS)
 @selecting("KEY")
-@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", help="How to write the sources.")
+@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", help="Output format.")
 def explain(selection: Selection, word: str | None, output: str) -> None:
-    """Show every source that sets a key, the winner first.
+    """Show every source that sets a key, highest precedence first.
 
     KEY is written with dots, such as server.port. The last line is the default; secrets are masked.
     """
     from app_framework.boot.config.environment import UnknownPropertyError
 
     if word is None:
-        raise click.UsageError("Which key? Name one, such as server.port.", click.get_current_context())
+        raise click.UsageError("Specify a key, such as server.port.", click.get_current_context())
     environment = selection.environment()
     try:
         settings = without_secrets(environment, environment.explain(word))
@@ -118,7 +118,10 @@ line is:
 @command.command("schema", help=_SCHEMA_HELP, **TAKES_SETTINGS)
 @selecting()
 @click.option(
-    "--output", metavar="FILE", type=click.Path(path_type=Path, dir_okay=False), help="Where to write it; else shown."
+    "--output",
+    metavar="FILE",
+    type=click.Path(path_type=Path, dir_okay=False),
+    help="Output file. Default: standard output.",
 )
 def schema(selection: Selection, output: Path | None) -> None:
     """Write the schema to standard output or to a file."""

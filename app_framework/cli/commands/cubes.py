@@ -16,9 +16,9 @@ from app_framework.cli.output import DEBUG, OUTPUT, as_json, say
 @OUTPUT
 @DEBUG
 def command(connection: Connection, cube: str | None, output: str) -> None:
-    """List the cubes of a running node, or what one has.
+    """List the cubes of a running node, or describe one.
 
-    JSON is what the node answers to `GET /cubes` and `GET /cubes/CUBE`.
+    The JSON output is the node's response to `GET /cubes` and `GET /cubes/CUBE`.
     """
     from app_framework.client.description import cube_text, cubes_in, cubes_text
     from app_framework.client.text import terminal_width
@@ -32,6 +32,6 @@ def command(connection: Connection, cube: str | None, output: str) -> None:
         say(f"\nQuery it: af query {cube} --measure {found['measures'][0]['name']}" if found["measures"] else "")
     elif cubes := cubes_in(found):
         click.echo(cubes_text(cubes, terminal_width()))
-        say(f"\nSee what one has: af cubes {cubes[0]['name']}")
+        say(f"\nDescribe one: af cubes {cubes[0]['name']}")
     else:
-        say("The node has no cubes. They come from the section `schemas` of its application.yml.")
+        say("The node has no cubes. Define them under `schemas` in its application.yml.")

@@ -23,10 +23,10 @@ _TONES: dict[Severity, Tone] = {Severity.OK: "green", Severity.WARN: "yellow", S
 @click.command("doctor", **TAKES_SETTINGS)
 @selecting()
 def command(selection: Selection) -> None:
-    """Check this installation and this machine.
+    """Check this installation and machine for problems.
 
-    Each line is one check: ok, warn or fail. The remedy is below each warning and failure. Exit code 1 if a check
-    fails, because a node would not run then.
+    Each line is one check: ok, warn or fail. Each warning and failure comes with a suggested fix. Exit code 1 if a
+    check fails, which means that a node cannot run.
     """
     failed = 0
     for finding in _findings(selection):

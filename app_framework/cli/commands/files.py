@@ -22,10 +22,10 @@ EXAMPLE = "Example: af files sales.csv --set decimal=, --set date-format=%d.%m.%
 @click.command("files", epilog=EXAMPLE)
 @click.argument("files", metavar="FILE…", nargs=-1, required=True, type=click.Path(exists=True, dir_okay=False))
 @SET
-@click.option("--rows", type=click.IntRange(0, 1_000), default=5, show_default=True, help="How many rows to show.")
+@click.option("--rows", type=click.IntRange(0, 1_000), default=5, show_default=True, help="Number of rows to show.")
 @DEBUG
 def command(files: tuple[str, ...], settings: tuple[str, ...], rows: int) -> None:
-    """Show how a file is read before it is loaded."""
+    """Preview how a file will be read, without loading it."""
     said = read_settings(settings)
     for number, file in enumerate(files):
         if number:
@@ -41,7 +41,9 @@ def _show(path: Path, settings: FileSettings, rows: int) -> None:
     written = format_of(path.name) or "csv"
     traits = FORMATS[written]
     if not traits.source:
-        raise CommandError(f"{path} is {traits.title}, which no source reads.", "Send it to a table, or use a feed.")
+        raise CommandError(
+            f"{path} is {traits.title}, which cannot be used as a table source.", "Send it to a table, or use a feed."
+        )
     try:
         with progress(f"Reading {path}, {path.stat().st_size / 1e6:,.0f} MB"):
             found = describe_file(path, written, settings, first=rows)
@@ -54,7 +56,7 @@ def _show(path: Path, settings: FileSettings, rows: int) -> None:
         click.echo()
         click.echo(table([column.name for column in found.columns], [[*map(_cell, row)] for row in found.first]))
     click.echo()
-    say("Read this file, and later ones, in this way:")
+    say("To read this file and later ones the same way, use:")
     click.echo(found.yaml(path.name.partition(".")[0], traits.source, str(path)), nl=False)
 
 

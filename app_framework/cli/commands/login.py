@@ -21,10 +21,10 @@ WAIT_S = 300
 @click.command("login")
 @click.argument("node", required=False)
 @connecting
-@click.option("--no-browser", is_flag=True, help="Print the address, and read the code that the page shows.")
+@click.option("--no-browser", is_flag=True, help="Print the login URL and prompt for the code shown there.")
 @click.option("--print-token", is_flag=True, help="Print the token of the saved login, as a password for SQL tools.")
 def command(connection: Connection, node: str | None, no_browser: bool, print_token: bool) -> None:
-    """Log in at NODE with the browser.
+    """Log in to NODE with your browser.
 
     Commands and the Python client on this machine then act as you, until the session ends.
     """
@@ -36,23 +36,23 @@ def command(connection: Connection, node: str | None, no_browser: bool, print_to
     if print_token:
         token = saved_token(url)
         if token is None:
-            raise CommandError(f"You are not logged in at {url}.", f"Log in first: af login {address}")
+            raise CommandError(f"You are not logged in to {url}.", f"Log in first: af login {address}")
         click.echo(token)
         return
     with cluster_call():
         if no_browser:
             begun = ProgramLogin(url)
             begun.check(tls=connection.tls())
-            say(f"Open this address, and allow the login:\n  {begun.url}")
+            say(f"Open this URL and approve the login:\n  {begun.url}")
             found = begun.finish(click.prompt("Code", hide_input=True), tls=connection.tls())
         else:
             with _CodeServer(("127.0.0.1", 0), _CodeHandler) as server:
                 begun = ProgramLogin(url, server.server_port)
                 begun.check(tls=connection.tls())
-                say(f"Allow the login in your browser. If it does not open:\n  {begun.url}")
+                say(f"Approve the login in your browser. If it does not open:\n  {begun.url}")
                 webbrowser.open(begun.url)
                 found = begun.finish(server.wait(), tls=connection.tls())
-    say(f"You are logged in at {url} as {found['name']}.")
+    say(f"Logged in to {url} as {found['name']}.")
 
 
 class _CodeServer(HTTPServer):
@@ -74,7 +74,7 @@ class _CodeServer(HTTPServer):
 
     def handle_timeout(self) -> None:
         """End the command."""
-        raise CommandError("Nobody has allowed the login within five minutes.", "Try again: af login")
+        raise CommandError("The login was not approved within five minutes.", "Try again: af login")
 
 
 class _CodeHandler(BaseHTTPRequestHandler):

@@ -13,11 +13,11 @@ from app_framework.cli.output import say
 @click.argument("node", required=False)
 @connecting
 def command(connection: Connection, node: str | None) -> None:
-    """End the login of `af login` at NODE."""
+    """Log out of NODE."""
     from app_framework.client.address import Address
     from app_framework.client.saved_login import end_login
 
     url = Address.of(node or connection.url).url
     with cluster_call():
         had_one = end_login(url, tls=connection.tls())
-    say(f"You are logged out at {url}." if had_one else f"There is no login at {url}.")
+    say(f"Logged out of {url}." if had_one else f"Not logged in to {url}.")

@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-HELP = """Run, write and compare the migrations of a relational database.
+HELP = """Apply, create and check relational database migrations.
 
-Without a command, `af migrate` runs the missing ones. The application is main:app of the current folder, unless you
-name another one: af migrate shop.main:app
+Without a command, `af migrate` applies pending migrations. The application is main:app of the current folder, unless
+you name another one: af migrate shop.main:app
 """
 
 
@@ -38,16 +38,16 @@ class _Commands(CommandGroup):
 
 
 command = _Commands("migrate", help=HELP)
-_DATABASE = click.option("--database", metavar="NAME", help="One of sql.databases, instead of that of sql.url.")
+_DATABASE = click.option("--database", metavar="NAME", help="Use this entry of sql.databases instead of sql.url.")
 
 
 @command.command("run", **TAKES_SETTINGS)
 @selecting(suggests_main=False)
 @_DATABASE
 def run(selection: Selection, database: str | None) -> None:
-    """Run the missing migrations."""
+    """Apply pending migrations."""
     done = _with_migrations(selection, database, lambda migrations: migrations.upgrade())
-    click.echo("\n".join(f"done: {each}" for each in done) or "The database has all migrations.")
+    click.echo("\n".join(f"done: {each}" for each in done) or "No migrations to apply.")
 
 
 @command.command("new", **TAKES_SETTINGS)
@@ -55,12 +55,12 @@ def run(selection: Selection, database: str | None) -> None:
 @selecting(suggests_main=False)
 @_DATABASE
 def new(selection: Selection, text: str, database: str | None) -> None:
-    """Write a migration from the difference between models and tables. TEXT says what it does.
+    """Generate a migration from changes to the models. TEXT describes the change.
 
     A warning names each table and column that the migration drops.
     """
     path, warnings = _with_migrations(selection, database, lambda migrations: migrations._draft(text))
-    click.echo(f"{_shown(path)}\nRead it before you run it.")
+    click.echo(f"{_shown(path)}\nReview it before you apply it.")
     _warn(warnings)
 
 
@@ -68,7 +68,7 @@ def new(selection: Selection, text: str, database: str | None) -> None:
 @selecting("[TEXT]", suggests_main=False)
 @_DATABASE
 def merge(selection: Selection, word: str | None, database: str | None) -> None:
-    """Write a migration that joins several heads, such as those of two branches."""
+    """Create a migration that merges several heads, such as those of two branches."""
     click.echo(_shown(_with_migrations(selection, database, lambda migrations: migrations.merge(word or "merge"))))
 
 
@@ -78,7 +78,7 @@ def merge(selection: Selection, word: str | None, database: str | None) -> None:
 def check(selection: Selection, database: str | None) -> None:
     """Compare the models with the tables. The exit code is 1 if they differ."""
     notes = _with_migrations(selection, database, lambda migrations: migrations._check())
-    click.echo("The tables are those of the models.")
+    click.echo("The tables match the models.")
     _warn(notes)
 
 
@@ -86,7 +86,7 @@ def check(selection: Selection, database: str | None) -> None:
 @selecting(suggests_main=False)
 @_DATABASE
 def status(selection: Selection, database: str | None) -> None:
-    """List the migrations: which are done, and which are missing."""
+    """List applied and pending migrations."""
 
     async def read(migrations: Migrations) -> list[str]:
         missing = await migrations.missing()
@@ -109,7 +109,7 @@ def down(selection: Selection, revision: str, database: str | None) -> None:
 @selecting(suggests_main=False)
 @_DATABASE
 def sql(selection: Selection, database: str | None) -> None:
-    """Print the SQL of the missing migrations, and run nothing."""
+    """Print the SQL of pending migrations without running it."""
     click.echo(_with_migrations(selection, database, lambda migrations: migrations.statements()), nl=False)
 
 
@@ -117,13 +117,13 @@ def sql(selection: Selection, database: str | None) -> None:
 @selecting(suggests_main=False)
 @_DATABASE
 def adopt(selection: Selection, database: str | None) -> None:
-    """Take over a database that has the tables of the models already.
+    """Adopt an existing database whose tables already match the models.
 
-    All migrations count as done. If there is none, the first one is written, for databases that are still empty.
+    All migrations are marked as applied. If there are none, an initial one is created for empty databases.
     """
     written = _with_migrations(selection, database, lambda migrations: migrations.adopt())
     click.echo(f"{_shown(written)}\n" if written else "", nl=False)
-    click.echo("All migrations count as done.")
+    click.echo("All migrations are marked as applied.")
 
 
 def _with_migrations(selection: Selection, name: str | None, work: Callable[[Migrations], Awaitable[T]]) -> T:

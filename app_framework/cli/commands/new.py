@@ -22,11 +22,11 @@ _WORDS_OF_YAML = ("false", "null", "true")
 
 @click.command("new")
 @click.argument("name")
-@click.option("--starter", is_flag=True, help="Make a starter, which adds a component to applications.")
-@click.option("--sql", is_flag=True, help="Make an application with a relational database.")
+@click.option("--starter", is_flag=True, help="Create a starter instead of an application.")
+@click.option("--sql", is_flag=True, help="Create an application with a relational database.")
 @DEBUG
 def command(name: str, starter: bool, sql: bool) -> None:
-    """Make a project that runs and passes its own tests.
+    """Create a project.
 
     The folder NAME gets an application.yml with a cube over a small CSV file, a component and a route in main.py,
     tests, and a Dockerfile. Without the starter for cubes, it gets no cube. With --sql, the rows of the cube are in
@@ -35,7 +35,7 @@ def command(name: str, starter: bool, sql: bool) -> None:
     from app_framework.cli.project import write_project
 
     if starter and sql:
-        raise click.UsageError("A starter has no database of its own: leave out --sql.")
+        raise click.UsageError("A starter has no database of its own: omit --sql.")
     _check_name(name)
     folder = Path(name)
     _check_empty(folder)
@@ -63,8 +63,8 @@ def _check_name(name: str) -> None:
         return
     suggestion = _slug(name)
     raise CommandError(
-        f"'{name}' is not a name for a project: it may hold lower-case letters, digits and single hyphens, "
-        f"begins with a letter, and has at most {_NAME_LENGTH_MAX} characters.",
+        f"'{name}' is not a valid project name: use lowercase letters, digits and single hyphens, start with a "
+        f"letter, and use at most {_NAME_LENGTH_MAX} characters.",
         f"Did you mean: {suggestion}" if suggestion else "Choose a name such as sales or flight-ops.",
     )
 
@@ -74,7 +74,7 @@ def _check_section(name: str) -> None:
     from app_framework.boot.config.shape import KNOWN_STARTERS
 
     if name in {"engines", "web", *KNOWN_STARTERS, *_SECTIONS_OF_EVERY_NODE, *_WORDS_OF_YAML}:
-        text = f"'{name}' has a meaning in application.yml already, so it cannot be the section of a starter."
+        text = f"'{name}' is already a section of application.yml, so a starter cannot use it."
         raise CommandError(text, f"Choose another name, such as my-{name}.")
 
 

@@ -16,7 +16,7 @@ from app_framework.cli.node_settings import NodeFlags, Settings, as_arguments, p
 from app_framework.cli.output import say
 from app_framework.cli.selection import TAKES_SETTINGS, Selection, selecting
 
-command = CommandGroup("node", help="Run the nodes of a cluster.")
+command = CommandGroup("node", help="Run cluster nodes.")
 
 
 _FILE = click.Path(path_type=Path, dir_okay=False)
@@ -25,10 +25,10 @@ _FOLDER = click.Path(path_type=Path, file_okay=False)
 
 @command.command("start", **TAKES_SETTINGS)
 @selecting()
-@click.option("--name", metavar="N", help="Name of the node, which it keeps for life.")
-@click.option("--port", metavar="P", type=click.IntRange(0, 65535), help="Port of its HTTP server; 0 takes a free one.")
-@click.option("--data-dir", metavar="D", type=_FOLDER, help="Folder of everything it keeps; .app/<name> unless set.")
-@click.option("--peer", metavar="URL-or-HOST:PORT", multiple=True, help="A running node to join through; may repeat.")
+@click.option("--name", metavar="N", help="Node name. It cannot be changed later.")
+@click.option("--port", metavar="P", type=click.IntRange(0, 65535), help="HTTP port; 0 picks a free one.")
+@click.option("--data-dir", metavar="D", type=_FOLDER, help="Data folder. Default: .app/<name>.")
+@click.option("--peer", metavar="URL-or-HOST:PORT", multiple=True, help="A running node to join. Can be repeated.")
 @READY_FILE
 @click.option("-a", "--address", "listen", metavar="HOST:PORT", hidden=True)
 @click.option("--ServerUrl", "server_url", metavar="URL", hidden=True)
@@ -54,7 +54,7 @@ def start(
 ) -> None:
     """Run one node of a cluster in the foreground.
 
-    Without a peer and with an empty data folder it founds a cluster; with one it joins through any running node. It
+    With no peer and an empty data folder, it creates a cluster. With a peer, it joins that node's cluster. It
     reads the application.yml of the current folder as `af run` does; every setting is an option.
     """
     if license_file is not None:

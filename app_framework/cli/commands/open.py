@@ -29,12 +29,17 @@ EXAMPLE = "Examples: af open sales.csv    af open data/    af open orders.parque
 @click.command("open", epilog=EXAMPLE, **TAKES_SETTINGS)
 @click.argument("words", nargs=-1, required=True, type=click.UNPROCESSED, metavar="FILE… [--KEY=VALUE]...")
 @SET
-@click.option("--save", metavar="DIR", type=_FOLDER, help="Save it as an application, which `af run` starts in DIR.")
+@click.option("--save", metavar="DIR", type=_FOLDER, help="Save an application in DIR, to start with `af run`.")
 @click.option("--overwrite", is_flag=True, help="Replace the application in DIR.")
 @click.option("--no-browser", is_flag=True, help="Do not open the browser.")
-@click.option("--port", metavar="P", type=click.IntRange(0, 65535), help=f"Port; {PORT} or a free one unless set.")
+@click.option(
+    "--port",
+    metavar="P",
+    type=click.IntRange(0, 65535),
+    help=f"HTTP port. Default: {PORT}, or a free one if that is taken.",
+)
 @READY_FILE
-@click.option("--debug", is_flag=True, help="Show the traceback of what fails.")
+@click.option("--debug", is_flag=True, help="Show tracebacks on errors.")
 def command(
     words: tuple[str, ...],
     settings: tuple[str, ...],
@@ -47,8 +52,8 @@ def command(
 ) -> None:
     """Open data files as a pivot table in the browser.
 
-    FILE is a file such as CSV, JSON, Parquet or Excel, a folder, a pattern or an address. The cube is found in the
-    data: its levels, hierarchies and measures. Nothing is written beside the files unless you save it.
+    FILE is a file such as CSV, JSON, Parquet or Excel, a folder, a pattern or an address. Levels, hierarchies and
+    measures are inferred from the data. Nothing is written next to the files unless you use --save.
     """
     from app_framework.database.files.errors import FileRefusedError
     from app_framework.inference.data_files import tables_of_files
@@ -59,7 +64,7 @@ def command(
     try:
         tables = tables_of_files(files, read_settings(settings))
     except FileRefusedError as refused:
-        raise CommandError(str(refused), "Name an existing file, a folder or a pattern.") from None
+        raise CommandError(str(refused), "Specify an existing file, folder or pattern.") from None
     if save is not None and (save / "application.yml").exists() and not overwrite:
         raise CommandError(f"{save} already has an application.", "Choose another folder, or add --overwrite.")
     sizes = _sizes(tables)
@@ -131,7 +136,7 @@ def _announce_when_ready(
         lines = [summary(application)]
         if save is not None:
             file = save_application(application, save, overwrite=overwrite)
-            lines += ["", f"Saved as {file}. It starts with: cd {shlex.quote(str(save))} && af run"]
+            lines += ["", f"Saved as {file}. Start it with: cd {shlex.quote(str(save))} && af run"]
         if changed := [file for file, size in _sizes(application.tables).items() if size != sizes.get(file)]:
             lines += ["", f"{', '.join(changed)} changed while it was read. Open it again to see all of it."]
         url = context.addresses.get("management", context.addresses["http"]) + cube_url(application.cube.name)

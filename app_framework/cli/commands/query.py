@@ -59,7 +59,7 @@ EXAMPLE = "Example: af query flights --by carrier --measure flights,delay --wher
     "measures",
     metavar="M,…",
     multiple=True,
-    help="What to calculate. Without it, the command lists the measures.",
+    help="The measures to calculate. If omitted, they are listed.",
     shell_complete=completes("measures"),
 )
 @click.option(
@@ -83,14 +83,14 @@ EXAMPLE = "Example: af query flights --by carrier --measure flights,delay --wher
     "others",
     metavar="LEVEL=MEMBER,…",
     multiple=True,
-    help="Further filters; a row must fulfil those of at least one --any.",
+    help="Further filters; a row must match at least one --any.",
     shell_complete=completes("levels", end="="),
 )
 @click.option(
     "--having",
     metavar="MEASURE>VALUE",
     multiple=True,
-    help="Rows to keep by their measures; totals do not change.",
+    help="Filter rows by measure values; totals do not change.",
     shell_complete=completes("measures", end=">"),
 )
 @click.option(
@@ -106,10 +106,8 @@ EXAMPLE = "Example: af query flights --by carrier --measure flights,delay --wher
     help="Levels that also show members without rows.",
     shell_complete=completes("levels"),
 )
-@click.option("--time-zone", metavar="ZONE", help="Of moments, such as Europe/Vienna; UTC unless set.")
-@click.option(
-    "--totals", type=click.Choice(["none", "grand", "all"]), default="none", help="Which totals are shown below."
-)
+@click.option("--time-zone", metavar="ZONE", help="Time zone for timestamps, such as Europe/Vienna. Default: UTC.")
+@click.option("--totals", type=click.Choice(["none", "grand", "all"]), default="none", help="Which totals to show.")
 @click.option(
     "--order",
     metavar="NAME,…",
@@ -117,19 +115,17 @@ EXAMPLE = "Example: af query flights --by carrier --measure flights,delay --wher
     help="What to sort by; -NAME or NAME:desc for descending.",
     shell_complete=completes("measures", "levels"),
 )
-@click.option("--limit", type=click.IntRange(min=0), help="The most rows; totals are kept.")
-@click.option("--top", type=click.IntRange(min=0), help="The most rows of each member of the levels of --per.")
+@click.option("--limit", type=click.IntRange(min=0), help="Maximum number of rows, not counting totals.")
+@click.option("--top", type=click.IntRange(min=0), help="Maximum number of rows per --per group.")
 @click.option(
     "--per",
     metavar="L,…",
     multiple=True,
-    help="The levels of --top, among those of --by.",
+    help="The --by levels that --top groups by.",
     shell_complete=completes("levels"),
 )
 @click.option("--timeout", type=click.FloatRange(min=0, min_open=True), default=TIMEOUT_S, help="In seconds.")
-@click.option(
-    "-o", "--output", type=click.Choice(["table", *MEDIA_TYPES]), default="table", help="How to write the answer."
-)
+@click.option("-o", "--output", type=click.Choice(["table", *MEDIA_TYPES]), default="table", help="Output format.")
 @click.option(
     "--partial", is_flag=True, help="Accept a partial answer if a node does not respond; the missing part is named."
 )
@@ -139,7 +135,7 @@ EXAMPLE = "Example: af query flights --by carrier --measure flights,delay --wher
     help="Write the rows that the number counts, and SQL that computes it, to the folder proof.",
 )
 @click.option("--at", "cell", metavar="LEVEL=MEMBER", multiple=True, help="The cell of --prove, if there are several.")
-@click.option("--follow", is_flag=True, help="Go on, and write the table again whenever it has changed.")
+@click.option("--follow", is_flag=True, help="Keep running and print the table whenever it changes.")
 @DEBUG
 def command(
     connection: Connection,
@@ -171,22 +167,25 @@ def command(
     """
     if output in FILES and _at_terminal():
         raise CommandError(
-            f"{FILES[output]} is not for a terminal.", f"Write it to a file: af query … -o {output} > answer.{output}"
+            f"{FILES[output]} cannot be written to a terminal.",
+            f"Write it to a file: af query … -o {output} > answer.{output}",
         )
     connection = use_configured_node(connection, click.get_current_context().params)
     if sql is not None:
         _answer_sql(connection, sql, time_zone, timeout, output)
         return
     if cube is None:
-        raise click.UsageError("Name a cube. `af cubes` lists them.", click.get_current_context())
+        raise click.UsageError("Specify a cube. `af cubes` lists them.", click.get_current_context())
     if follow and output != "table":
-        raise CommandError("With --follow, the answer is always a table.", "Leave -o out, or --follow.")
+        raise CommandError("With --follow, the output is always a table.", "Omit either -o or --follow.")
     if cell and not prove:
         raise CommandError("--at names the cell of a proof.", "Add --prove, or filter with --where.")
     if prove and (follow or output != "table"):
-        raise CommandError("--prove writes two files.", "Leave --follow and --output out.")
+        raise CommandError("--prove writes two files.", "Omit --follow and --output.")
     if (top is None) != (not per):
-        raise CommandError("--top and --per belong together.", "For example: --by region,item --top 3 --per region")
+        raise CommandError(
+            "--top and --per must be used together.", "For example: --by region,item --top 3 --per region"
+        )
     query: dict[str, Any] = {"measures": names(measures), "levels": names(levels), "totals": totals}
     query |= {"order": orders(order), "timeout": timeout} | ({} if limit is None else {"limit": limit})
     query |= {} if top is None else {"top": {"count": top, "per": names(per)}}
@@ -242,7 +241,7 @@ def _without_measures(cube: Cube) -> CommandError:
         return CommandError(f"Cube {cube.name!r} has no measures.", "Add them to its model.")
     shown = ", ".join(measures[:MEASURES_SHOWN]) + (", …" if len(measures) > MEASURES_SHOWN else "")
     return CommandError(
-        f"--measure says what to calculate. Cube {cube.name!r} has {shown}.",
+        f"Choose what to calculate with --measure. Cube {cube.name!r} has {shown}.",
         f"For example: af query {cube.name} --measure {measures[0]}\nSee its levels, too: af cubes {cube.name}",
     )
 
@@ -302,4 +301,4 @@ def _write(cube: Cube, query: dict[str, Any], output: str) -> None:
     if answer.note:
         say(answer.note)
     if not answer.rows:
-        say("No row fulfils the filters.")
+        say("No rows match the filters.")

@@ -20,7 +20,7 @@ from app_framework.errors import ServiceUnavailableError, UserError, did_you_mea
 if TYPE_CHECKING:
     from app_framework.backup import BackupRepository
 
-EXAMPLE = "Example: af restore /backups/shop --database Spade --as Spade-yesterday --at 2026-12-24T18:00"
+EXAMPLE = "Example: af restore /backups/shop --database Shop --as Shop-yesterday --at 2026-12-24T18:00"
 
 
 @click.command("restore", epilog=EXAMPLE)
@@ -28,7 +28,7 @@ EXAMPLE = "Example: af restore /backups/shop --database Spade --as Spade-yesterd
 @connecting
 @click.option("--database", "wanted", metavar="NAME", help="Restore only this document database or keyed table.")
 @click.option("--as", "new_name", metavar="NAME", help="The name of the restored database.")
-@click.option("--at", metavar="TIME", help="Restore the state of this time, by default the newest one.")
+@click.option("--at", metavar="TIME", help="Point in time to restore. Default: the latest backup.")
 @click.option("--node", metavar="NAME", help="Write the DuckDB file of this node, without calling any node.")
 @click.option("--into", metavar="FILE", type=click.Path(path_type=Path), help="The new DuckDB file, for --node.")
 @DEBUG
@@ -43,7 +43,7 @@ def command(
 ) -> None:
     """Restore backups at ADDRESS into a running node or cluster.
 
-    What has content there is never overwritten. A restored database is a new one: other nodes copy it, and no replica
+    Existing data is never overwritten. A restored database is a new one: other nodes copy it, and no replica
     of the former one takes part in it.
     """
     repository, until = open_repository(address, "ADDRESS", connection), time_of(at)
@@ -53,9 +53,9 @@ def command(
         _write_file(repository, node, into, until)
         return
     if new_name is not None and wanted is None:
-        raise CommandError("--as needs to know which database gets the new name.", "Add --database NAME.")
+        raise CommandError("--as requires --database.", "Add --database NAME.")
     if new_name is not None and not re.fullmatch("[A-Za-z0-9_-]+", new_name):
-        raise CommandError(f"{new_name!r} is not a name for a database.", "It has letters, digits, '-' and '_'.")
+        raise CommandError(f"{new_name!r} is not a valid database name.", "Use letters, digits, '-' and '_'.")
     _restore(connection, repository, wanted, new_name, until)
 
 
@@ -71,14 +71,14 @@ def _restore(
 
     names = things_of(repository, until)
     if not names:
-        raise CommandError(f"There is no backup at {repository.storage.address}.", "See whether the address is right.")
+        raise CommandError(f"There is no backup at {repository.storage.address}.", "Check the address.")
     restorable = [each for each in names if each[0] != "nodes"]
     chosen = restorable if wanted is None else of_name(restorable, wanted)
     if wanted is not None and not chosen:
         hint = did_you_mean(near_matches(wanted, [name for _, name in restorable]))
         raise CommandError(
             f"There is no backup of a database or table {wanted!r}.",
-            hint or f"See what there is: af backup list {repository.storage.address}",
+            hint or f"List the backups: af backup list {repository.storage.address}",
         )
     existing, failed = [], []
     with cluster_call(), connection.client() as client:
@@ -109,10 +109,10 @@ def _restore(
     if existing:
         name = existing[0].partition("/")[2]
         descriptions.append(f"Not restored, because they exist and have content: {', '.join(existing)}.")
-        actions.append(f"Restore one beside it: --database {name} --as {name}-restored. Or delete it first.")
+        actions.append(f"Restore under another name: --database {name} --as {name}-restored. Or delete it first.")
     if failed:
         descriptions.append("\n".join(["Not restored, because of errors:", *failed]))
-        actions.append("Solve that, and run the command again. It restores only what is missing.")
+        actions.append("Fix the problem and run the command again. It restores only what is missing.")
     if descriptions:
         raise CommandError("\n".join(descriptions), "\n".join(actions))
 
@@ -122,7 +122,7 @@ def _write_file(repository: BackupRepository, node: str, into: Path, until: date
     from app_framework.cli.backups import write_file
 
     if into.exists():
-        raise CommandError(f"{into} exists, and is not overwritten.", "Name a new file.")
+        raise CommandError(f"{into} exists, and is not overwritten.", "Specify a new file.")
     backup = repository.find("nodes", node, until=until)
     with progress(f"Writing {into}"):
         write_file(repository, backup, into)

@@ -15,13 +15,13 @@ from app_framework.cli.selection import TAKES_SETTINGS, Selection, selecting
 @click.command("run", **TAKES_SETTINGS)
 @selecting()
 @READY_FILE
-@click.option("--reload", is_flag=True, help="Restart after a change of Python, YAML or .env files.")
+@click.option("--reload", is_flag=True, help="Restart when Python, YAML or .env files change.")
 @click.option("--reload-socket", type=int, hidden=True)
 def command(selection: Selection, ready_file: Path | None, reload: bool, reload_socket: int | None) -> None:
     """Run one node in the foreground.
 
-    MODULE:app names an Application, looked up in the current folder first. Without it the application is what
-    application.yml and the installed starters make of it. Every setting is an option: --server.port=0.
+    MODULE:app names an Application, looked up in the current folder first. If omitted, the application is built
+    from application.yml and the installed starters. Every setting is an option: --server.port=0.
     """
     if selection.overlooks_main and reload_socket is None:
         say(selection.suggest_main())

@@ -20,13 +20,13 @@ SECRET_BYTES = 32
 TOKEN_CHARS_MIN = 32
 """The shortest token that a fast hash protects."""
 
-command = CommandGroup("security", help="Make password hashes, tokens and secrets, and explain cube rules.")
+command = CommandGroup("security", help="Generate password hashes and secrets, and explain access rules.")
 
 
 @command.command("hash")
-@click.option("--token", "is_token", is_flag=True, help="Read a token, print what goes into security.tokens.")
+@click.option("--token", "is_token", is_flag=True, help="Hash a token for security.tokens.")
 def hash_password(is_token: bool) -> None:
-    """Read a password, print what goes into security.users.
+    """Hash a password for security.users.
 
     At a terminal it is entered twice and not shown. Otherwise it is the first line of standard input.
     """
@@ -36,15 +36,15 @@ def hash_password(is_token: bool) -> None:
     if is_token:
         token = _read_password().strip()
         if len(token) < TOKEN_CHARS_MIN:
-            problem = f"A token of {len(token)} characters could be found from its hash."
-            raise CommandError(problem, "Make one with: af security secret")
+            problem = f"A token of {len(token)} characters could be guessed from its hash."
+            raise CommandError(problem, "Generate one with: af security secret")
         click.echo(hash_token(token))
         return
 
     try:
         click.echo(str(PasswordHash.of(_read_password())))
     except InvalidPasswordError as error:
-        raise CommandError(f"{str(error).capitalize()}.", "Give another one.") from None
+        raise CommandError(f"{str(error).capitalize()}.", "Enter a different one.") from None
 
 
 @command.command("secret")
@@ -66,7 +66,7 @@ def new_secret() -> None:
 @connecting
 @OUTPUT
 def explain(connection: Connection, cube: str, groups: str, attributes: tuple[str, ...], output: str) -> None:
-    """Show what a user of some groups sees of CUBE, and why."""
+    """Show what a user in the given groups can see of CUBE, and why."""
     names = [name.strip() for name in groups.split(",") if name.strip()]
     query = urlencode([*(("groups", name) for name in names), *(("attributes", each) for each in attributes)])
     with cluster_call(), connection.client() as client:

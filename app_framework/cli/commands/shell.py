@@ -21,14 +21,16 @@ FAILED = 1
 
 @click.command("shell")
 @connecting
-@click.option("-c", "--command", "commands", metavar="COMMAND", multiple=True, help="Run it and exit; may repeat.")
-@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", help="How to write answers.")
-@click.option("--debug", is_flag=True, help="Show the traceback of what fails.")
+@click.option(
+    "-c", "--command", "commands", metavar="COMMAND", multiple=True, help="Run this command and exit. Can be repeated."
+)
+@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", help="Output format.")
+@click.option("--debug", is_flag=True, help="Show tracebacks on errors.")
 def command(connection: Connection, commands: tuple[str, ...], output: str, debug: bool) -> None:
-    """Talk to a node, and to the cluster behind it.
+    """Open an interactive shell on a node and its cluster.
 
-    Without -c it reads lines from standard input; `help` lists what they may be. Exit code 0, and 1 when a line of -c
-    or of standard input failed; what follows it is not run then.
+    Without -c it reads lines from standard input; `help` lists the commands. If a command from -c or standard input
+    fails, the rest are skipped and the exit code is 1.
     """
     shell = Shell(connection, json=output == "json")
     try:
@@ -57,10 +59,10 @@ def _run_all(shell: Shell, lines: Iterable[str], *, debug: bool) -> int:
 
 
 def _run_interactively(shell: Shell, *, debug: bool) -> int:
-    """Run commands from a terminal until the user leaves. Errors are printed and do not end the shell."""
+    """Run commands from a terminal until the user leaves. Errors are printed and do not exit the shell."""
     signal.signal(signal.SIGINT, signal.default_int_handler)  # Ctrl+C cancels the command, not the shell
     read = _reader(shell)
-    say("`help` lists the commands, `exit` or Ctrl-D ends.")
+    say("Type `help` for help, `exit` or Ctrl+D to quit.")
     while True:
         try:
             _run(shell, read())

@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 
 @click.command("starters", **TAKES_SETTINGS)
 @selecting()
-@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", help="How to write the list.")
+@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", help="Output format.")
 def command(selection: Selection, output: str) -> None:
-    """List the installed starters: which are on, and why.
+    """List the installed starters and why each is on or off.
 
     If the application would not start, the reason follows the list.
     """
@@ -31,7 +31,7 @@ def command(selection: Selection, output: str) -> None:
     elif found:
         click.echo(table(_HEADS, [_row(each) for each in found]))
     if not found and failure is None:
-        say(f"No starter is installed. For a whole server: {install_command('app-framework-starter-server')}")
+        say(f"No starter is installed. For a complete server: {install_command('app-framework-starter-server')}")
     if failure is not None:
         raise failure
 

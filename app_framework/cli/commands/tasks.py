@@ -15,7 +15,7 @@ from app_framework.cli.failures import CommandError
 from app_framework.cli.lazy import CommandGroup
 from app_framework.cli.output import DEBUG, OUTPUT, as_json, say, table
 
-HELP = """Show and change the tasks that send documents to other systems and tables.
+HELP = """Manage tasks that send documents to other systems and tables.
 
 Exit codes: 0 done, 1 refused, 2 no quorum, 3 unreachable.
 """
@@ -35,7 +35,7 @@ _NAME = click.argument("name")
 @OUTPUT
 @DEBUG
 def list_tasks(connection: Connection, database: str, output: str) -> None:
-    """Show the tasks of DATABASE: the node that does each, how many documents wait, and why it waits.
+    """List the tasks of DATABASE with their node, backlog and status.
 
     Subscriptions and scheduled backups are tasks, too.
     """
@@ -55,7 +55,7 @@ def list_tasks(connection: Connection, database: str, output: str) -> None:
 @connecting
 @DEBUG
 def show(connection: Connection, database: str, name: str) -> None:
-    """Show the definition and the state of the task NAME as JSON, with `***` in the place of secrets."""
+    """Show the definition and the state of the task NAME as JSON, with `***` in place of secrets."""
     with _calling(), connection.client() as client:
         tasks = client.tasks[database]
         found = tasks.get(name)
@@ -74,7 +74,7 @@ def show(connection: Connection, database: str, name: str) -> None:
 @click.option("--to-database", metavar="NAME", help="The database there, for --replicate. By default DATABASE.")
 @click.option("--webhook", metavar="URL", help="An address that gets the documents.")
 @click.option("--table", "table_name", metavar="NAME", help="A table of the application that gets the collection.")
-@click.option("--node", metavar="NAME", help="The only node that may do the task.")
+@click.option("--node", metavar="NAME", help="The only node that may run the task.")
 @DEBUG
 def create(
     connection: Connection,
@@ -88,13 +88,13 @@ def create(
     table_name: str | None,
     node: str | None,
 ) -> None:
-    """Create the task NAME, or change it.
+    """Create or update the task NAME.
 
     Its definition is in FILE, as JSON, or in the options. FILE can also have conditions, and credentials for the
     destination. `-` reads it from standard input.
     """
     if to_database and not replicate:
-        raise CommandError("--to-database belongs to --replicate.", "Add --replicate URL.")
+        raise CommandError("--to-database requires --replicate.", "Add --replicate URL.")
     given = {
         "collection": collection,
         "replicate": {"to": list(replicate), "database": to_database or database} if replicate else None,
@@ -118,9 +118,9 @@ def create(
 @click.option("--any", "is_any", is_flag=True, help="Let the cluster choose the node again.")
 @DEBUG
 def pin(connection: Connection, database: str, name: str, node: str | None, is_any: bool) -> None:
-    """Let only NODE do the task NAME. While that node is away, the task waits."""
+    """Pin the task NAME to NODE. While that node is down, the task waits."""
     if is_any == (node is not None):
-        raise CommandError("Either one node does the task, or any.", "Name one NODE, or write --any.")
+        raise CommandError("A task runs either on one given node or on any node.", "Specify either NODE or --any.")
     with _calling(), connection.client() as client:
         tasks = client.tasks[database]
         definition = {key: value for key, value in tasks.get(name).items() if key not in (*ANSWERED, "node")}
@@ -149,7 +149,7 @@ def _calling() -> Iterator[None]:
     except CommandRefusedError as error:
         problem = problem_of(error.__cause__) if error.__cause__ is not None else None
         if problem is not None and problem.code == "NOT_FOUND":
-            error.action = "See the tasks of a database: af tasks list DATABASE"
+            error.action = "List the tasks of a database: af tasks list DATABASE"
         raise
 
 

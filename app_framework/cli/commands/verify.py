@@ -41,8 +41,8 @@ def _seconds(context: click.Context, option: click.Parameter, text: str) -> floa
     "--for", "seconds", metavar="TIME", default="60s", callback=_seconds, help="The time for each cube; 60s unless set."
 )
 @click.option("--seed", type=click.IntRange(min=0), default=1, help="Decides the questions; 1 unless set.")
-@click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", help="How to write the report.")
-@click.option("--debug", is_flag=True, expose_value=False, help="Show the traceback of what fails.")
+@click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", help="Output format.")
+@click.option("--debug", is_flag=True, expose_value=False, help="Show tracebacks on errors.")
 def command(connection: Connection, cube: str | None, seconds: float, seed: int, output: str) -> None:
     """Compare the answers of cubes with their rows.
 

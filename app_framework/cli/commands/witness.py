@@ -23,14 +23,10 @@ NOT_FOR_A_WITNESS = ("database", "olap")
 
 @click.command("witness", **TAKES_SETTINGS)
 @selecting()
-@click.option("--peer", metavar="URL-or-HOST:PORT", multiple=True, help="A running node to join through; may repeat.")
-@click.option("--name", metavar="N", help="Name of the witness; `witness` unless set.")
-@click.option(
-    "--port", metavar="P", type=click.IntRange(0, 65535), help="Port of its HTTP server; any free one unless set."
-)
-@click.option(
-    "--data-dir", metavar="D", type=click.Path(path_type=Path, file_okay=False), help="Folder of what it keeps."
-)
+@click.option("--peer", metavar="URL-or-HOST:PORT", multiple=True, help="A running node to join. Can be repeated.")
+@click.option("--name", metavar="N", help="Name of the witness. Default: `witness`.")
+@click.option("--port", metavar="P", type=click.IntRange(0, 65535), help="HTTP port. Default: any free port.")
+@click.option("--data-dir", metavar="D", type=click.Path(path_type=Path, file_okay=False), help="Data folder.")
 @READY_FILE
 def command(
     selection: Selection,
@@ -40,18 +36,16 @@ def command(
     data_dir: Path | None,
     ready_file: Path | None,
 ) -> None:
-    """Run a witness, which votes in a cluster and has no data.
+    """Run a witness, a node that votes but stores no data.
 
-    With a witness, two nodes survive the death of either. It runs in the foreground, and does not read the
+    With a witness, a two-node cluster tolerates one node failure. It runs in the foreground, and does not read the
     application.yml of the current folder: settings such as the cluster's secret come from --config, the environment
     (APP_CLUSTER_SECRET) or the command line.
     """
     if selection.target is not None:
-        raise CommandError(
-            f"A witness runs no application, so '{selection.target}' has no place here.", "Leave it out."
-        )
+        raise CommandError(f"A witness runs no application, so '{selection.target}' is not allowed here.", "Remove it.")
     if not peer and not _names_peers(selection):
-        say("without --peer it goes back to the cluster that its folder remembers, or waits to be registered")
+        say("without --peer it rejoins its previous cluster, or waits to be registered")
     own = name or DEFAULT_NAME
     settings = {
         "app.name": own,
