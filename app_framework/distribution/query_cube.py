@@ -41,6 +41,7 @@ from app_framework.distribution.subjects import SubjectNames
 from app_framework.distribution.view import View, missing_of, missing_record, why_undiscovered
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.errors import UNKNOWN_VERSION, QueryError, QueryProblem
+from app_framework.olap.long_queries import is_long, run_aside
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.partial.cell_merger import CellMerger
 from app_framework.olap.partial.plan_splitter import Split, resolve_defaults, split
@@ -345,8 +346,9 @@ class QueryCube:
             self._versions_cache, self._versions_cached_for = {}, cached_for
         if query not in self._versions_cache:
             found = self._versions_of(view, query)
-            if view.topology.gate.data_overlap:
-                return found  # the next query may use another replica
+            # The next query may use another replica, and long ones would fill the memory.
+            if view.topology.gate.data_overlap or is_long(query):
+                return found
             self._versions_cache[query] = found
         return self._versions_cache[query]
 
@@ -461,7 +463,9 @@ class QueryCube:
         """
 
         async def gathered(view: View, deadline_s: float) -> RowSet:
-            cell = self._planner.plan_cell(view, drillthrough)
+            cell = await run_aside(
+                lambda: self._planner.plan_cell(view, drillthrough), if_long=is_long(drillthrough.query)
+            )
             plan = await self._planner.with_defaults(view, cell, drillthrough.query, deadline_s)
             return await self._rows.gather(view, plan, drillthrough, self.name, deadline_s)
 
@@ -512,7 +516,8 @@ class QueryCube:
         started = time.perf_counter()
 
         async def answered(view: View, deadline_s: float) -> tuple[CellSet, Split, GatheredAnswer, View]:
-            split_plan, gathered = await self._gathered(view, self._planner.plan(view, query), query, deadline_s)
+            plan = await run_aside(lambda: self._planner.plan(view, query), if_long=is_long(query))
+            split_plan, gathered = await self._gathered(view, plan, query, deadline_s)
             merger = self._merger(view)
             left = replace(query, timeout=left_s(deadline_s, query.timeout_s))
             merge = merger.cells_arrow if arrow else merger.cells

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from app_framework._internal.features import ClusterFeatures, former_meanings
+from app_framework._internal.recent import RecentValues
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.contribution import path_levels
 from app_framework.distribution.data_cube_client import DataCubeFailedError
@@ -23,6 +24,7 @@ from app_framework.olap.errors import (
     QueryError,
     QueryProblem,
 )
+from app_framework.olap.long_queries import is_long
 from app_framework.olap.partial.paths import Paths, WrongPathsError, members_of
 from app_framework.olap.partial.plan_splitter import resolve_defaults
 from app_framework.olap.partial.query import PartialCuboid, PartialQuery
@@ -33,6 +35,9 @@ if TYPE_CHECKING:
     from app_framework.distribution.data_cube_registry import DataCubeRegistry
     from app_framework.olap.execution.drillthrough import Drillthrough
     from app_framework.olap.query import CubeQuery
+
+LONG_PLANS_MAX = 4
+"""The number of plans of long queries that are kept, because a query needs its plan several times."""
 
 
 class QueryPlanner:
@@ -47,6 +52,7 @@ class QueryPlanner:
         self._registry = registry
         self._features = features
         self.members = MemberFinder(registry)
+        self._long: RecentValues[object, tuple[View, CubeQuery, QueryPlan]] = RecentValues(LONG_PLANS_MAX)
 
     def plan(self, view: View, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> QueryPlan:
         """Return the plan of a query.
@@ -55,6 +61,12 @@ class QueryPlanner:
             QueryError: the query has mistakes, or `known` lists some.
             DataNodeUnavailableError: a data cube without a known contribution may have an unknown name.
         """
+        if known or not is_long(query):
+            return self._plan(view, query, known)
+        key = id(view), id(query), former_meanings(self._features)  # the entry keeps both objects alive
+        return (self._long.get(key) or self._long.keep(key, (view, query, self._plan(view, query, ()))))[2]
+
+    def _plan(self, view: View, query: CubeQuery, known: Sequence[QueryProblem]) -> QueryPlan:
         model, mistakes = view.federated.defined.model_for(query)
         try:
             problems = (*known, *mistakes, *self._state_problems(view, query))

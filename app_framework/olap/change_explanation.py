@@ -10,10 +10,12 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from decimal import localcontext
+from functools import partial
 from typing import Any
 
 from app_framework.olap.cellset import CellSet
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.long_queries import is_long, run_aside
 from app_framework.olap.manager import Manager
 from app_framework.olap.model.aggregation import ADDITIVE
 from app_framework.olap.query import DEFINED_MAX
@@ -60,7 +62,8 @@ async def explain_change(manager: Manager, cube: str, question: ChangeQuestion) 
     for where in (question.before, question.after):
         filters = {**question.where, **where}
         query = {"measures": [question.measure], "levels": [*question.levels], "where": filters}
-        if problems := manager.cube(cube).check(manager.read(cube, query)):
+        read = manager.read(cube, query)
+        if problems := await run_aside(partial(manager.cube(cube).check, read), if_long=is_long(read)):
             raise QueryError.of(problems)
     measure = next(each for each in described["measures"] if each["name"] == question.measure)
     if not measure["type"].startswith(NUMERIC) or measure["type"].endswith("[]"):

@@ -26,6 +26,7 @@ from app_framework.olap.errors import (
     QueryError,
     QueryProblem,
 )
+from app_framework.olap.long_queries import is_long, run_aside
 
 if TYPE_CHECKING:
     from app_framework.database import CommitListener, Database, RowStream
@@ -258,7 +259,7 @@ class Cube:
                 busy.
         """
         started = time.perf_counter()
-        plan = self.plan(query)
+        plan = await self._plan_aside(query)
         return self._with_left_out(await self._submitted(plan, query, started).wait())
 
     def query_sync(self, query: CubeQuery) -> CellSet:
@@ -272,7 +273,7 @@ class Cube:
         from app_framework.olap.execution.arrow import ArrowCellSet
 
         started = time.perf_counter()
-        plan = self.plan(query)
+        plan = await self._plan_aside(query)
 
         def answer(cursor: Cursor) -> CellSet:
             reading = self._read(cursor, plan, query, cursor.arrow, bounded=True)
@@ -293,7 +294,7 @@ class Cube:
         from app_framework.olap.execution.drillthrough import delivered
 
         started = time.perf_counter()
-        plan = self.plan(query)
+        plan = await self._plan_aside(query)
         if plan.has_functions:
             from app_framework.olap.execution.arrow import cell_stream
 
@@ -330,7 +331,7 @@ class Cube:
     async def explain(self, query: CubeQuery) -> dict[str, object]:
         """Run a query and return how it was answered."""
         started = time.perf_counter()
-        plan = self.plan(query)
+        plan = await self._plan_aside(query)
         reading = await self.database.submit_job(
             lambda cursor: self._read(cursor, plan, query, cursor.rows), query.timeout_s
         ).wait()
@@ -390,11 +391,12 @@ class Cube:
         """
         from app_framework.olap.execution.drillthrough import delivered
 
-        return await delivered(self._opened(drillthrough))
+        plan = await run_aside(partial(self._row_plan, drillthrough), if_long=is_long(drillthrough.query))
+        return await delivered(self._opened(plan, drillthrough))
 
     def drillthrough_sync(self, drillthrough: Drillthrough) -> RowSet:
         """Return the rows of a cell and block this thread until then. See `drillthrough`."""
-        return self._opened(drillthrough).result()
+        return self._opened(self._row_plan(drillthrough), drillthrough).result()
 
     def check_drillthrough(
         self, drillthrough: Drillthrough, known: Sequence[QueryProblem] = ()
@@ -436,7 +438,7 @@ class Cube:
         """
         from app_framework.olap.planner.statement import may_be_untouched, write_touched
 
-        plan = self.plan(query)
+        plan = await self._plan_aside(query)
         # The changed rows are compared in UTC.
         if self.outside is not None or query.branch != MASTER or plan.time_zone or not may_be_untouched(plan, changed):
             return None
@@ -470,6 +472,10 @@ class Cube:
         problems = (*known, *mistakes, *self._state_problems(query))
         return plan_query(model, query, problems, former_meanings(self._cluster))
 
+    async def _plan_aside(self, query: CubeQuery) -> QueryPlan:
+        """Return the plan of a query without blocking the event loop."""
+        return await run_aside(partial(self.plan, query), if_long=is_long(query))
+
     def readable(self, part: ReadablePart) -> Cube:
         """Return the cube that answers as if only a part of its rows and names existed.
 
@@ -499,10 +505,10 @@ class Cube:
             cells.left_out = {name: sum(lacking[name].values()) for name in sorted(tables & lacking.keys())}
         return cells
 
-    def _opened(self, drillthrough: Drillthrough) -> PendingResult[RowSet]:
+    def _opened(self, plan: RowPlan, drillthrough: Drillthrough) -> PendingResult[RowSet]:
         from app_framework.olap.execution.drillthrough import open_rows
 
-        plan, outside = self._row_plan(drillthrough), self.outside
+        outside = self.outside
 
         def opened(stream: RowStream, view: DataView) -> RowSet:
             if outside is None:

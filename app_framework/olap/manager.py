@@ -19,6 +19,7 @@ from app_framework._internal.recent import RecentValues
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import UserError, near_matches
 from app_framework.olap.errors import QueryError, QueryProblem, TooLargeError, TooManyQuestionsError, UnknownCubeError
+from app_framework.olap.long_queries import is_long
 
 if TYPE_CHECKING:
     from app_framework.database.commits.commit_listener import CommitListener
@@ -193,23 +194,13 @@ class Manager:
             UnknownCubeError: there is no such cube.
             QueryError: the document has mistakes, including names that the cube does not know.
         """
-        from app_framework.olap.builder.query_measures import is_long
         from app_framework.olap.query import read_query
 
         queried = self.cube(cube)
         query, problems = read_query(document)
         if problems:
-            raise QueryError.of(problems if is_long(query.define) else queried.check(query, problems))
+            raise QueryError.of(problems if is_long(query) else queried.check(query, problems))
         return query
-
-    async def _prepared(self, cube: str, query: CubeQuery) -> Queryable:
-        """Return a cube that can plan a query without blocking the event loop."""
-        found = self.cube(cube)
-        if query.define:
-            from app_framework.olap.builder.query_measures import read_ahead
-
-            await read_ahead(query.define, lambda: found.check(query))
-        return found
 
     def read_drillthrough(self, cube: str, document: object) -> Drillthrough:
         """Return the drillthrough in a decoded JSON document. See `read`."""
@@ -230,7 +221,7 @@ class Manager:
             TooLargeError, QueryTimeoutError, OverloadedError: the answer is too large, takes too long, or the node is
                 busy.
         """
-        return await (await self._prepared(cube, query)).query(query)
+        return await self.cube(cube).query(query)
 
     async def query_all(self, questions: Sequence[Question]) -> list[CellSet | Exception]:
         """Answer several queries concurrently. Each has an answer or an error of its own.
@@ -251,15 +242,15 @@ class Manager:
 
     async def query_arrow(self, cube: str, query: CubeQuery) -> CellSet:
         """Answer a query with rows fetched as Arrow. See `query`."""
-        return await (await self._prepared(cube, query)).query_arrow(query)
+        return await self.cube(cube).query_arrow(query)
 
     async def query_stream(self, cube: str, query: CubeQuery) -> CellStream:
         """Answer a query in batches of Arrow while its rows are read. The caller closes the stream. See `query`."""
-        return await (await self._prepared(cube, query)).query_stream(query)
+        return await self.cube(cube).query_stream(query)
 
     async def explain(self, cube: str, query: CubeQuery) -> dict[str, object]:
         """Return how a query is answered: plan, SQL, nodes, milliseconds."""
-        return await (await self._prepared(cube, query)).explain(query)
+        return await self.cube(cube).explain(query)
 
     async def drillthrough(self, cube: str, drillthrough: Drillthrough) -> RowSet:
         """Return exactly the rows that a cell counts. The caller closes them.

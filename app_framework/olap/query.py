@@ -38,6 +38,8 @@ DEFINED_MAX = 50
 DEFINED_CHARS_MAX = 50_000
 """The largest number of measures in `define`, and the largest size of them together."""
 NAME_CHARS_MAX = 1_000
+FILTER_VALUES_MAX = 100_000
+"""The largest number of members and bounds in all filters of a query together."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,6 +148,11 @@ class CubeQuery:
     def measure_filters(self) -> Mapping[str, Filter]:
         """The filters in `having`, as values."""
         return cast("Mapping[str, Filter]", self.having)
+
+    @property
+    def _filter_values(self) -> int:
+        """The number of members in all filters together."""
+        return sum(_count_values(each) for filters in (self.where, self.having, *self.any) for each in filters.values())
 
     @property
     def definitions(self) -> Mapping[str, Mapping[str, object]]:
@@ -298,6 +305,7 @@ class _QueryReader:
 
     def __init__(self, problems: list[QueryProblem]) -> None:
         self._problems = problems
+        self._values_left = FILTER_VALUES_MAX
 
     def names(self, field_: str, value: object, most: int) -> tuple[str, ...]:
         if not isinstance(value, Sequence) or isinstance(value, str):
@@ -371,7 +379,7 @@ class _QueryReader:
         if not self._is_few(field_, value):
             return filters
         for name, body in value.items():
-            if not self._is_short(field_, str(name)):
+            if not self._is_short(field_, str(name)) or not self._has_room(field_, body):
                 continue
             try:
                 filters[str(name)] = read_filter(body)
@@ -472,6 +480,16 @@ class _QueryReader:
             text = f"`{field_}` is more than nothing and at most {TIMEOUT_MAX_S / 3600:g}h."
             self._problems.append(QueryProblem(INVALID_QUERY, field_, text))
         return seconds
+
+    def _has_room(self, field_: str, filter_: object) -> bool:
+        """Count the values of a filter before it is read, and refuse the first one that exceeds the limit."""
+        if self._values_left < 0:
+            return False
+        self._values_left -= _count_values(filter_)
+        if self._values_left < 0:
+            text = f"all filters of a query together list at most {FILTER_VALUES_MAX:,} members; filter by ranges."
+            self._problems.append(QueryProblem(INVALID_QUERY, field_, text))
+        return self._values_left >= 0
 
     def _is_few(self, field_: str, entries: Sized) -> bool:
         if len(entries) > ENTRIES_MAX:
@@ -787,6 +805,21 @@ def read_filter(value: object) -> Filter:
     if isinstance(value, Mapping):
         return _read_mapping(value)
     return In(_members(value, ""))
+
+
+def _count_values(filter_: object) -> int:
+    """Return the number of members in a filter or its JSON. A list that `read_filter` refuses counts as one."""
+    if isinstance(filter_, In | NotIn):
+        return len(filter_.members)
+    if isinstance(filter_, AtPath):
+        return sum(map(len, filter_.paths))
+    if isinstance(filter_, Mapping):
+        paths = filter_.get("path")
+        if isinstance(paths, list | tuple) and len(paths) <= MEMBERS_MAX:
+            return sum(len(path) if isinstance(path, list | tuple) else 1 for path in paths)
+        filter_ = filter_.get("not")
+    is_list = isinstance(filter_, list | tuple | set | frozenset)
+    return count if is_list and (count := len(cast("Sized", filter_))) <= MEMBERS_MAX else 1
 
 
 def _read_mapping(value: Mapping[object, object]) -> Filter:

@@ -18,6 +18,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.recent import RecentValues
+from app_framework.olap.long_queries import is_long
 
 if TYPE_CHECKING:
     from starlette.responses import Response
@@ -176,11 +177,12 @@ class ParsedQuery:
         media_type: the media type of the answer.
     """
 
-    __slots__ = ("_fields", "_seen", "_tag", "cube", "media_type", "query")
+    __slots__ = ("_fields", "_seen", "_tag", "cube", "is_long", "media_type", "query")
 
     def __init__(self, cube: Queryable, query: CubeQuery, media_type: str) -> None:
         self.cube = cube
         self.query = query
+        self.is_long = is_long(query)
         self.media_type = media_type
         self._fields = {key: value for key, value in query.to_dict().items() if key not in ("timeout", "version")}
         self._seen: tuple[str, Mapping[str, int]] | None = None

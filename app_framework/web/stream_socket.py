@@ -12,6 +12,7 @@ import logging
 from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from weakref import WeakKeyDictionary
 
 from starlette.websockets import WebSocket, WebSocketDisconnect
@@ -19,6 +20,7 @@ from starlette.websockets import WebSocket, WebSocketDisconnect
 from app_framework.errors import FrameworkError, UserError, near_matches
 from app_framework.olap import CubeQuery, Manager, QueryError
 from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage, Follow
+from app_framework.olap.long_queries import LONG_BYTES, is_long, run_aside
 from app_framework.security.audit import AuditedRead
 from app_framework.web.access import access_of
 from app_framework.web.autowired import REQUEST_CONTEXT
@@ -124,40 +126,40 @@ class StreamSocket:
                 return
             text = received.get("text")
             await self._outbox.slots.acquire()
-            reply = self._answer(text if text is not None else received.get("bytes") or b"")
+            reply = await self._answer(text if text is not None else received.get("bytes") or b"")
             if reply is None:
                 self._outbox.slots.release()
             else:
                 self._outbox.queue.put_nowait(_Reply(reply))
 
-    def _answer(self, data: str | bytes) -> str | None:
+    async def _answer(self, data: str | bytes) -> str | None:
         """Execute a message and return the reply, which may be an error."""
         try:
             body = data.encode() if isinstance(data, str) else data
             if len(body) > self.settings.message_bytes_max:
                 raise BodyTooLargeError(self.settings.message_bytes_max, "server.streams.max-message-size")
-            message = read_message(body.decode())
+            message = await run_aside(lambda: read_message(body.decode()), if_long=len(body) > LONG_BYTES)
         except UnicodeDecodeError:
             return problem(MessageError("a message is JSON, which is UTF-8", "", None), None)
         except UserError as error:
             return problem(error, getattr(error, "id", None))
         try:
-            return self._execute(message)
+            return await self._execute(message)
         except (UserError, FrameworkError) as error:
             return problem(error, message.id)
         except Exception as error:
             _logger.exception("a message about cube %r could not be answered", self.cube)
             return problem(error, message.id)
 
-    def _execute(self, message: ClientMessage) -> str | None:
+    async def _execute(self, message: ClientMessage) -> str | None:
         if message.type == "register":
-            self._register(message)
+            await self._register(message)
             return None
         registration = self._registrations.get(message.id)
         if registration is None:
             raise StreamIdError("NOT_FOUND", message.id, near_matches(message.id, self._registrations))
         if message.type == "update":
-            self._follow(registration, self._read_query(message.query))
+            self._follow(registration, await self._read_query(message.query))
             return None
         if message.type == "stop":
             self._end(registration)
@@ -165,20 +167,21 @@ class StreamSocket:
             return state("stopped", message.id, registration.revision)
         return self._pause(registration) if message.type == "pause" else self._resume(registration)
 
-    def _register(self, message: ClientMessage) -> None:
+    async def _register(self, message: ClientMessage) -> None:
         if message.id in self._registrations:
             raise StreamIdError("ALREADY_EXISTS", message.id)
         most = self.settings.queries_max
         if len(self._registrations) >= most:
             raise TooManyFollowedError("queries on this connection", most, "server.streams.max-queries")
         registration = _Registration(message.id, revision=-1)
-        self._follow(registration, self._read_query(message.query))
+        self._follow(registration, await self._read_query(message.query))
         self._registrations[message.id] = registration
 
-    def _read_query(self, document: object) -> CubeQuery:
+    async def _read_query(self, document: object) -> CubeQuery:
         query = self.manager.read(self.cube, document)
         access_of(self.websocket).check_branch(query.branch)
-        if problems := self.queries.check(self.cube, query, manager=self.manager):
+        check = partial(self.queries.check, self.cube, query, manager=self.manager)
+        if problems := await run_aside(check, if_long=is_long(query)):
             raise QueryError.of(problems)
         return query
 
@@ -190,7 +193,7 @@ class StreamSocket:
             # The first message may come before `follow` returns, when the registration has the old revision.
             asyncio.get_running_loop().call_soon(self._queue_message, registration, revision, message)
 
-        follow = self.queries.follow(self.cube, query, receive, self.manager)
+        follow = self.queries._follow_checked(self.cube, query, receive, self.manager)
         self._end(registration)
         registration.revision, registration.follow, registration.held = revision, follow, None
         registration.read = access_of(self.websocket).check_query(self.cube, query)

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
-from collections.abc import Callable, Collection, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field, replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
 from app_framework.database.errors import ModelProblem
-from app_framework.errors import ServiceUnavailableError, UserError, near_matches
+from app_framework.errors import near_matches
 from app_framework.olap.builder.computed_levels import EXPRESSION, LevelComputer, with_computed
 from app_framework.olap.builder.cube_builder import ModelBuilder
 from app_framework.olap.errors import INVALID_QUERY, UNKNOWN_LEVEL, UNKNOWN_MEASURE, QueryProblem
+from app_framework.olap.long_queries import has_long_definitions
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.language import LOOKUP, PYTHON
@@ -30,10 +28,6 @@ if TYPE_CHECKING:
 
 MODELS_MAX = 100
 """The number of models that are kept, each with the measures of other queries."""
-
-LONG_CHARS = 2_000
-"""The length from which definitions take too long to be read on the event loop."""
-_THREAD = ThreadPoolExecutor(1, thread_name_prefix="long-definitions")
 
 ONLY_IN_MODELS = {PYTHON: "runs Python code", LOOKUP: "reads a table beside the cube"}
 """The kinds of measures that a query cannot define, with the reason."""
@@ -83,7 +77,7 @@ class DefinedMeasures:
         model, problems = self._extended(query.definitions, filtered, zone)
         if problems:
             refused = self.model, tuple(_query_problem(problem, self.model.unavailable) for problem in problems)
-            return self._models.keep(key, refused) if is_long(query.define) else refused
+            return self._models.keep(key, refused) if has_long_definitions(query.define) else refused
         return self._models.keep(key, (model, ()))
 
     def _extended(
@@ -152,18 +146,6 @@ class DefinedMeasures:
             return None
         text = f"`{measure.kind}` {ONLY_IN_MODELS[measure.kind]}; only the model of the cube can have such a measure."
         return ModelProblem(measure.path, "NOT_IN_QUERIES", text)
-
-
-def is_long(define: Mapping[str, object]) -> bool:
-    """Return whether the definitions of a query take long to read."""
-    return len(repr(define)) > LONG_CHARS
-
-
-async def read_ahead(define: Mapping[str, object], plan: Callable[[], object]) -> None:
-    """Plan a query with long definitions in a thread, so that the event loop finds their model in the cache."""
-    if is_long(define):
-        with suppress(UserError, ServiceUnavailableError):  # the caller gets it again when it plans
-            await asyncio.get_running_loop().run_in_executor(_THREAD, plan)
 
 
 def _query_problem(problem: ModelProblem, unavailable: Mapping[str, str]) -> QueryProblem:

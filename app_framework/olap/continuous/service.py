@@ -45,6 +45,7 @@ from app_framework.olap.continuous.state import (
     step,
 )
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.long_queries import is_long, run_aside
 from app_framework.olap.manager import Manager
 from app_framework.olap.modeler import ModelChange
 from app_framework.olap.query import CubeQuery
@@ -226,6 +227,10 @@ class ContinuousQueries:
         manager = manager or self._manager
         if problems := self.check(cube, query, manager=manager):
             raise QueryError.of(problems)
+        return self._follow_checked(cube, query, inbox, manager)
+
+    def _follow_checked(self, cube: str, query: CubeQuery, inbox: Inbox, manager: Manager) -> Follow:
+        """Follow a query in which `check` has found no mistakes."""
         followed = self._followed_query(cube, query, manager)
         follow = Follow(lambda event: self._happened(followed, event), next(self._names))
         followed.inboxes[follow.name] = inbox
@@ -355,7 +360,8 @@ class ContinuousQueries:
         cells = await cube.query(bounded)
         if len(cells) > most:
             raise FollowedTooLargeError(most)
-        tables, version = cube.tables(query), max(cells.versions.values(), default=0)
+        tables = await run_aside(lambda: cube.tables(query), if_long=is_long(query))
+        version = max(cells.versions.values(), default=0)
         if followed.watch.answer is not None:
             latest = cells
             cells = await asyncio.to_thread(settled, followed.watch.answer, latest)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from functools import partial
-from typing import Annotated, Any
+from typing import Annotated, Any, TypeVar
 from urllib.parse import quote
 
 from fastapi import APIRouter, Path, Query
@@ -22,6 +22,7 @@ from app_framework.olap import CellSet, CellStream, CubeQuery, Manager, QueryErr
 from app_framework.olap.change_explanation import ChangeQuestion, explain_change
 from app_framework.olap.errors import INVALID_REQUEST, QueryProblem, TooManyQuestionsError
 from app_framework.olap.execution import arrow
+from app_framework.olap.long_queries import LONG_BYTES, read_ahead, run_aside
 from app_framework.security import Principal, Role
 from app_framework.security.audit import AuditedRead
 from app_framework.web import query_address
@@ -56,6 +57,8 @@ from app_framework.web.streams import CubeStreams
 from app_framework.web.workbook import XLSX, workbook_of, workbook_of_rows
 
 _logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 JSON_TEXTS = "application/json; numbers=text"
 """The media type of JSON in which numbers are texts if a browser would round them."""
@@ -155,7 +158,8 @@ async def query_cubes(request: Request, manager: Autowired[Manager]) -> Response
     """Run several queries at once, to one or more cubes. A failed query has a problem in the place of its answer."""
     # The answer is always JSON, whatever the client accepts.
     as_texts = any("numbers=text" in accept.lower() for accept in values_of(request, b"accept"))
-    answering = answer_batch(manager, read_json(await request.body()), access_of(request), as_texts=as_texts)
+    document = await read_document(request, lambda document: document)
+    answering = answer_batch(manager, document, access_of(request), as_texts=as_texts)
     return await while_connected(request, answering)
 
 
@@ -259,7 +263,7 @@ async def drill_through(cube: CubeName, request: Request, manager: Autowired[Man
     """
     media_type = negotiate(", ".join(request.headers.getlist("accept")), FORMS)
     manager.cube(cube)
-    drillthrough = manager.read_drillthrough(cube, read_json(await request.body()))
+    drillthrough = await read_document(request, partial(manager.read_drillthrough, cube))
     read = access_of(request).check_drillthrough(cube, drillthrough)
     rows = await while_connected(request, manager.drillthrough(cube, drillthrough))
     read.note(rows.count if drillthrough.limit is None else min(rows.count, drillthrough.limit))
@@ -270,8 +274,7 @@ async def _answer_query(cube: str, request: Request, manager: Manager, cache: An
     parsed = await _parse_cached(cube, request, manager, cache.queries)
     target, query = parsed.cube, parsed.query
     read = access_of(request).check_query(cube, query)
-    if query.define:
-        await manager._prepared(cube, query)
+    await read_ahead(lambda: target.check(query), if_long=parsed.is_long)
     try:
         tag = parsed.tag()
     except ServiceUnavailableError:
@@ -279,8 +282,8 @@ async def _answer_query(cube: str, request: Request, manager: Manager, cache: An
             raise
         return await _answer_partially(parsed, request, read)
     # A query for a removed version is refused, even if its answer is still in the cache.
-    answer = cache.peek(tag) if query.version is None or not target.check(query) else None
-    if client_has(request, tag) and (answer is not None or not target.check(query)):
+    answer = cache.peek(tag) if query.version is None or await _is_valid(parsed) else None
+    if client_has(request, tag) and (answer is not None or await _is_valid(parsed)):
         read.note(0)
         return not_modified(tag)
     if answer is None and parsed.media_type == ARROW:
@@ -290,6 +293,16 @@ async def _answer_query(cube: str, request: Request, manager: Manager, cache: An
         answer = await cache.get(_shared_key(tag, query), compute, partial(while_client_stays, request))
     read.note(answer.rows)
     return _response_of(answer)
+
+
+async def _is_valid(parsed: ParsedQuery) -> bool:
+    return not await run_aside(lambda: parsed.cube.check(parsed.query), if_long=parsed.is_long)
+
+
+async def read_document(request: Request, read: Callable[[Any], T]) -> T:
+    """Return the result of `read` for the JSON body of a request. A long body is read outside the event loop."""
+    body = await request.body()
+    return await run_aside(lambda: read(read_json(body)), if_long=len(body) > LONG_BYTES)
 
 
 async def _answer_partially(parsed: ParsedQuery, request: Request, read: AuditedRead) -> Response:
@@ -313,8 +326,12 @@ async def _parse_cached(cube: str, request: Request, manager: Manager, cache: Qu
     source = b"?" + request.url.query.encode() if is_address else await request.body()
     parsed = cache.get(target, media_type, source)
     if parsed is None:
-        document = _read_address(cube, request, manager) if is_address else read_json(await request.body())
-        parsed = ParsedQuery(target, manager.read(cube, document), media_type)
+
+        def parse() -> ParsedQuery:
+            document = _read_address(cube, request, manager) if is_address else read_json(source)
+            return ParsedQuery(target, manager.read(cube, document), media_type)
+
+        parsed = await run_aside(parse, if_long=len(source) > LONG_BYTES)
         cache.keep(source, parsed)
     return parsed
 
@@ -353,7 +370,7 @@ async def _answer_as_arrow(parsed: ParsedQuery, request: Request, cache: AnswerC
 async def _read_query(cube: str, request: Request, manager: Manager) -> CubeQuery:
     """Return the parsed query. An unknown cube is reported before mistakes in the body."""
     manager.cube(cube)
-    query = manager.read(cube, read_json(await request.body()))
+    query = await read_document(request, partial(manager.read, cube))
     access_of(request).check_query(cube, query).note(0)  # an explanation has no rows
     return query
 

@@ -22,11 +22,11 @@ from app_framework.verify import prove, verify
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.disconnect import while_connected
-from app_framework.web.encoding import dumps, read_json
+from app_framework.web.encoding import dumps
 from app_framework.web.errors import InvalidBodyError
 from app_framework.web.openapi import BINARY, JSON, about, answers
 from app_framework.web.request_body import JsonBody, RequestBody, Seconds
-from app_framework.web.routes.cubes import QUERY_CODES
+from app_framework.web.routes.cubes import QUERY_CODES, read_document
 
 SECONDS_MAX = 3_600.0
 ZIP = "application/zip"
@@ -101,7 +101,7 @@ async def prove_number(cube: CubeName, request: Request, manager: Autowired[Mana
     The answer is a zip file with `rows.parquet` and `number.sql`, which DuckDB runs. The number is the first measure of
     the query in the cell at `coordinates`. The rules for drillthroughs apply.
     """
-    target, document = manager.cube(cube), read_json(await request.body())
+    target, document = manager.cube(cube), await read_document(request, lambda document: document)
     coordinates: object = {}
     if isinstance(document, dict):
         coordinates = document.pop(COORDINATES, coordinates)
