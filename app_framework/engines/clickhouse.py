@@ -28,6 +28,8 @@ from app_framework.engines.translation import (
     as_it_is,
     call,
     common_rules,
+    discrete_quantile,
+    filtered,
     has_type,
     named,
 )
@@ -77,6 +79,14 @@ def _quantile(node: exp.Expr) -> exp.Expr:
     return exp.ParameterizedAgg(this="quantileExactInclusiveOrNull", expressions=[fraction], params=[node.this])
 
 
+def _nth_value(value: exp.Expr, fraction: str) -> exp.Expr:
+    """Return a discrete quantile. The functions of ClickHouse round the position in other ways."""
+    count = call("count", value.copy())
+    position = call("toInt64", call("ceil", call("multiply", call("toDecimal128", fraction, 17), count.copy())))
+    values = call("arraySort", call("groupArray", value.copy()))
+    return call("if", call("equals", count, 0), exp.null(), call("arrayElement", values, call("greatest", position, 1)))
+
+
 def _spread(name: str) -> Any:
     return lambda node: _finite(call(name, node.this))
 
@@ -88,6 +98,8 @@ def _finite(value: exp.Expr) -> exp.Expr:
 
 def _filtered(node: exp.Filter) -> exp.Expr:
     """Move a condition on rows into `_finite`, to the aggregation."""
+    if (own := filtered(node)) is not node:
+        return own
     if isinstance(node.this, exp.Anonymous) and node.this.name == "if":
         return _finite(exp.Filter(this=node.this.expressions[1], expression=node.expression))
     return node
@@ -263,6 +275,7 @@ RULES: Mapping[type[exp.Expr], Any] = {
     exp.ApproxDistinct: named("uniqCombined64"),
     exp.Median: _quantile,
     exp.PercentileCont: _quantile,
+    exp.PercentileDisc: discrete_quantile(_nth_value),
     exp.StddevSamp: _spread("stddevSampStable"),
     exp.Stddev: _spread("stddevSampStable"),
     exp.Variance: _spread("varSampStable"),

@@ -59,6 +59,7 @@ AGGREGATES = (
         "var_samp(CAST(k AS DOUBLE))",
         "stddev_samp(CAST(k AS DOUBLE)) FILTER (WHERE k = 3)",
     ),
+    *("quantile_disc(m, 0.5)", "quantile_disc(s, 0)", "quantile_disc(d, 1)", "quantile_disc(f, 0.9) FILTER (WHERE b)"),
     *("sum(k) FILTER (WHERE k > 100)", "count(*) FILTER (WHERE k > 100)", "avg(f) FILTER (WHERE b)"),
 )
 

@@ -23,6 +23,8 @@ from app_framework.engines.translation import (
     as_it_is,
     call,
     common_rules,
+    discrete_quantile,
+    filtered,
     has_type,
     named,
 )
@@ -48,7 +50,7 @@ PARTS = {
 }  # fmt: skip
 PERIODS = {unit: ["date_trunc", unit] for unit in ("YEAR", "QUARTER", "MONTH", "WEEK", "DAY", "HOUR", "MINUTE")}
 ALIKE = (
-    exp.Min, exp.Max, exp.Count, exp.Filter, exp.Abs, exp.Sum, exp.StddevSamp, exp.StddevPop, exp.Variance,
+    exp.Min, exp.Max, exp.Count, exp.Abs, exp.Sum, exp.StddevSamp, exp.StddevPop, exp.Variance,
     exp.VariancePop, exp.Median, exp.DateFromParts,
 )  # fmt: skip
 
@@ -95,6 +97,13 @@ def _end(name: str) -> Any:
     return rule
 
 
+def _nth_value(value: exp.Expr, fraction: str) -> exp.Expr:
+    """Return a discrete quantile. Spark's own function takes only numbers, and returns a double."""
+    position = call("ceil", exp.Mul(this=exp.Literal.number(fraction), expression=call("count", value.copy())))
+    values = call("array_sort", call("collect_list", value.copy()))
+    return call("try_element_at", values, exp.cast(call("greatest", position, 1), "INT"))
+
+
 def _grouping(node: exp.Grouping) -> exp.Expr:
     """Return the bits of several columns. Spark has a function for one."""
     found: exp.Expr = exp.convert(0)
@@ -116,6 +125,8 @@ RULES: Mapping[type[exp.Expr], Any] = {
     **dict.fromkeys((exp.Add, exp.Sub, exp.Mul), _calculated),
     exp.Stddev: named("stddev_samp"),
     exp.PercentileCont: lambda node: call("percentile", node.this, node.expression),
+    exp.PercentileDisc: discrete_quantile(_nth_value),
+    exp.Filter: filtered,
     exp.Avg: lambda node: exp.Avg(this=exp.cast(node.this, "DOUBLE")),
     exp.ArgMin: named("min_by"),
     exp.ArgMax: named("max_by"),

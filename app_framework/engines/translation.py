@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, cast
 
 import sqlglot
 from sqlglot import exp
@@ -152,6 +152,29 @@ def common_rules(
         exp.AnyValue: lambda node: any_value(node.this),
         exp.IgnoreNulls: lambda node: node.this,
     }
+
+
+def discrete_quantile(pick: Callable[[exp.Expr, str], exp.Expr]) -> Rule:
+    """Return the rule for `quantile_disc`. `pick` gets the value and the fraction, and returns several aggregations."""
+
+    def rule(node: exp.Expr) -> exp.Expr:
+        if not isinstance(node.expression, exp.Literal):
+            raise UntranslatableError("quantile_disc")
+        value, fraction = node.this, node.expression.name
+        picked = pick(value, fraction)
+        picked.meta[_WITH_CONDITION] = lambda condition: pick(exp.case().when(condition, value), fraction)
+        return picked
+
+    return rule
+
+
+def filtered(node: exp.Expr) -> exp.Expr:
+    """Return an aggregation with its FILTER. If it has become several aggregations, each gets the condition."""
+    with_condition = node.this.meta.get(_WITH_CONDITION)
+    return node if with_condition is None else cast("exp.Expr", with_condition(node.expression.this))
+
+
+_WITH_CONDITION = "with_condition"
 
 
 def call(name: str, *arguments: object) -> exp.Expr:

@@ -19,6 +19,7 @@ AGGREGATIONS: Mapping[str, str] = {
     "approx_count_distinct": "approx_count_distinct({0})",
     "median": "median({0})",
     "quantile": "quantile_cont({0}, {1})",
+    "quantile_disc": "list_sort(list({0}), 'ASC', 'NULLS LAST')[greatest(1, ceil({1} * count({0})))::BIGINT]",
     "variance": "var_samp({0})",
     "stddev": "stddev_samp({0})",
     "product": "product({0})",

@@ -28,8 +28,10 @@ from app_framework.olap.partial import (
 )
 from app_framework.olap.planner.plan import plan_query
 from tests.examples import examples
-from tests.olap import test_calculations_oracle as calculations, test_cube_oracle as plain, test_own_aggregations as own
+from tests.olap import test_cube_oracle as plain
+from tests.olap.model import test_own_aggregations as own
 from tests.olap.partial.test_split_equals_whole import QUESTIONS, splits
+from tests.olap.planner import test_calculations_oracle as calculations
 
 
 class Distributed:

@@ -47,7 +47,7 @@ COLUMNS = {
     'it\'s "q"': ("Int64", "i % 2"),
 }
 NUMBERS = ("id", "price", "wide", "ratio", "select", 'it\'s "q"')
-OF_ALL_TYPES = ("count", "count_distinct", "min", "max", "single_value", "first", "last")
+OF_ALL_TYPES = ("count", "count_distinct", "min", "max", "single_value", "first", "last", "quantile_disc")
 REFUSED = ("product",)
 """The only aggregations that ClickHouse may refuse."""
 MEMBERS = 20
@@ -200,7 +200,7 @@ def test_a_query_ends_with_its_time(file: Path) -> None:
 def test_aggregations_over_all_types_are_equal(
     duckdb: ApplicationContext, clickhouse: ApplicationContext, kind: str
 ) -> None:
-    options = {"quantile": {"q": 0.3}, "first": {"by": "id"}, "last": {"by": '"at"'}}.get(kind, {})
+    options = {"first": {"by": "id"}, "last": {"by": '"at"'}}.get(kind, {"q": 0.3} if "quantile" in kind else {})
     columns = COLUMNS.keys() - {"large"} if kind in OF_ALL_TYPES else {*NUMBERS}
     columns |= {"Is Open"} if kind in ("sum", "avg", "median") else set()
     factors = {name: [quoted(name), "id"] if kind == "sum_product" else quoted(name) for name in sorted(columns)}

@@ -63,7 +63,7 @@ def test_a_total_has_the_value_of_the_last_day_in_time(above: str, word: str, co
 @pytest.mark.parametrize("kind", AGGREGATIONS)
 def test_each_aggregation_is_verified_over_all_that_counts_as_numbers(kind: str) -> None:
     rows = [{"shop": "ab"[i % 2], "late": i % 3 == 0, "units": i} for i in range(9)]
-    options = {"quantile": {"q": 0.5}, "first": {"by": "units"}, "last": {"by": "units"}}.get(kind, {})
+    options = {**dict.fromkeys(OF_CUBES[kind].fractions, 0.5), **dict.fromkeys(OF_CUBES[kind].columns, "units")}
     factors, power = OF_CUBES[kind].factors, OF_CUBES[kind].power  # booleans cannot be multiplied
     arguments = [["units"] * factors] if factors > 1 else ["units"] if power > 1 else ["units", "late", "units > 3"]
     measures = {f"m{number}": {kind: argument, **options} for number, argument in enumerate(arguments)}

@@ -14,6 +14,7 @@ state. Aggregates store states, and the nodes of a distributed cube send them to
 | first, last                       | value, by                 | the extreme   | the value           |
 | count_distinct                    | all distinct values       | their union   | their number        |
 | median, quantile                  | all values                | combine_aggr  | finalize            |
+| quantile_disc                     | all values                | one list      | the value           |
 | approx_count_distinct             | HyperLogLog state         | combine_aggr  | finalize            |
 | sum, avg of arrays                | arrays of sums and counts | by element    | the array           |
 
@@ -25,6 +26,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from decimal import Decimal
 from types import MappingProxyType
 from typing import Literal
 
@@ -471,6 +473,28 @@ def _distinct_state(arguments: Sequence[Argument], _: Sequence[float]) -> Partia
     return PartialState((part,), COUNTED_VALUES, stored=False)
 
 
+def _discrete_quantile(arguments: Sequence[Argument], fractions: Sequence[float]) -> str:
+    return f"quantile_disc({_comparable(arguments[0])}, {exact_fraction(fractions[0])})"
+
+
+def _discrete_quantile_state(arguments: Sequence[Argument], fractions: Sequence[float]) -> PartialState:
+    term, kind = _comparable(arguments[0]), arguments[0].type
+    values = f"list({term}) FILTER (WHERE {term} IS NOT NULL)"
+    part = StatePart("all", values, MERGED_VALUES, f"{sent_type(kind)}[]", received(kind, "{0}", "[]"))
+    return PartialState(
+        (part,), f"list_aggregate({{0}}, 'quantile_disc', {exact_fraction(fractions[0])})", stored=False
+    )
+
+
+def exact_fraction(fraction: float) -> str:
+    """Return a number from 0 to 1 as a decimal literal. As doubles, 7 % of 100 values would be more than 7.
+
+    >>> exact_fraction(0.07), exact_fraction(1e-05), exact_fraction(1)
+    ('0.07', '0.00001', '1')
+    """
+    return f"{round(Decimal(repr(fraction)), 17).normalize():f}"
+
+
 def _engine_state(
     name: str, render: Callable[[Sequence[Argument], Sequence[float]], str], kind: str, imported: str
 ) -> State:
@@ -554,6 +578,10 @@ QUANTILE = Aggregation(
         "to_aggregate_state({0}, 'quantile_cont', ['DOUBLE', 'DOUBLE'], [NULL, FRACTION])",
     ),
 )  # fmt: skip
+QUANTILE_DISC = Aggregation(
+    "quantile_disc", "detail-shipping", (), "values with an order", _ordered, _discrete_quantile,
+    fractions=("q",), state=_discrete_quantile_state,
+)  # fmt: skip
 VARIANCE = Aggregation(
     "variance", "mergeable", ("count", "mean", "m2"), "numbers", _double, _over_number("var_samp(CAST({0} AS DOUBLE))"),
     state=_variance_state("finalize({0})"),
@@ -593,8 +621,8 @@ AS_IT_IS = Aggregation("as_it_is", "detail-shipping", (), "anything", _same, _ca
 
 AGGREGATIONS = Aggregations(
     (
-        SUM, COUNT, AVG, MIN, MAX, COUNT_DISTINCT, APPROX_COUNT_DISTINCT, MEDIAN, QUANTILE, VARIANCE, STDDEV, PRODUCT,
-        SUM_PRODUCT, SQUARE_SUM, LONG, SHORT, SINGLE_VALUE, FIRST, LAST,
+        SUM, COUNT, AVG, MIN, MAX, COUNT_DISTINCT, APPROX_COUNT_DISTINCT, MEDIAN, QUANTILE, QUANTILE_DISC, VARIANCE,
+        STDDEV, PRODUCT, SUM_PRODUCT, SQUARE_SUM, LONG, SHORT, SINGLE_VALUE, FIRST, LAST,
     )
 )  # fmt: skip
 

@@ -19,11 +19,9 @@ from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.olap.model.definition import AggregatesDefinition
 from app_framework.testing.virtual_time import until
 from tests.examples import examples
-from tests.olap import (
-    test_calculations_oracle as calculated,
-    test_cube_oracle as plain,
-    test_level_order as level_order,
-)
+from tests.olap import test_cube_oracle as plain
+from tests.olap.model import test_level_order as level_order
+from tests.olap.planner import test_calculations_oracle as calculated
 from tests.olap.test_cube_oracle import CITIES, FACTS, LEVELS, REGIONS, SHOPS, database, same
 
 MONTHS = [("Mar", 3, 1, 5), ("Jan", 1, 1, 3), (None, 9, None, 1), ("Dec", 12, 4, 2), ("Apr", 4, 2, 4), ("Jan", 1, 1, 7)]

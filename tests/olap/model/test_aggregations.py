@@ -169,3 +169,14 @@ def _is_stored(known: Aggregation, kind: str) -> bool:
     arguments = [Argument("x", DataType.parse(kind))] * (1 + len(known.columns))
     state = known.state(arguments, [0.5] * len(known.fractions)) if known.state else None
     return state is not None and state.stored
+
+
+def test_a_discrete_quantile_is_the_first_value_that_reaches_the_fraction(tmp_path: Path) -> None:
+    """The position is exact: as doubles, 7 % of 100 values are more than 7."""
+    rows = "".join(f"{2**62 + number},w{number:03}\n" for number in range(100, 0, -1)) + ",\n"
+    fractions = {0: 1, 1e-05: 1, 0.07: 7, 0.071: 8, 1 / 3: 34, 0.5: 50, 0.55: 55, 1: 100}
+    columns = {"x": "bigint", "word": "text"}
+    for column, value in (("x", lambda place: 2**62 + place), ("word", "w{:03}".format)):
+        measures = {f"q{place}": {"quantile_disc": column, "q": q} for place, q in enumerate(fractions)}
+        assert answer(tmp_path, rows, columns, **measures) == tuple(map(value, fractions.values()))
+    assert answer(tmp_path, "", columns, a={"quantile_disc": "x", "q": 0.5}) == (None,)

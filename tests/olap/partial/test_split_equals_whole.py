@@ -8,8 +8,9 @@ from hypothesis import given, settings, strategies as st
 
 from app_framework.olap import CubeQuery
 from tests.examples import examples
-from tests.olap import test_calculations_oracle as calculations, test_cube_oracle as plain
+from tests.olap import test_cube_oracle as plain
 from tests.olap.partial.splitting import split_cube
+from tests.olap.planner import test_calculations_oracle as calculations
 
 
 @st.composite
