@@ -259,7 +259,8 @@ def _settings_like(name: str) -> list[str]:
     known = _known_settings()
     slips = 1 if len(name) < 6 else 2
     sections = dict.fromkeys(key.partition(".")[0] for key in known)
-    return [key for key in (*sections, *known) if edit_distance(name, key.rpartition(".")[2], slips) <= slips][:3]
+    similar = [key for key in (*sections, *known) if edit_distance(name, key.rpartition(".")[2], slips) <= slips]
+    return sorted(similar, key=lambda key: key.count("."))[:3]
 
 
 def _known_settings() -> list[str]:

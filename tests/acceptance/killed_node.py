@@ -14,7 +14,7 @@ from pathlib import Path
 
 from app_framework.cli import main
 
-LOGGERS = ("app_framework.cluster.membership.store_migration", "app_framework.cluster.membership.leader_duties")
+LOGGERS = ("app_framework.cluster.store_migration", "app_framework.cluster.leader_duties")
 
 
 class KillAt(logging.Filter):

@@ -20,6 +20,7 @@ class SimulatedServer:
     """A server without a process. Its next starts fail as often as a test says."""
 
     failures = 0
+    pid = 1
 
     def __init__(self, settings: NatsServerSettings, _: Path) -> None:
         self.settings = settings

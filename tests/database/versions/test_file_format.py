@@ -27,7 +27,7 @@ def changed_by_hand(file: Path, *statements: str) -> None:
 
 def format_of(file: Path) -> int:
     with duckdb.connect(str(file), read_only=True) as connection:
-        return int(connection.execute("SELECT version FROM _app_framework._internal.format").fetchall()[0][0])
+        return int(connection.execute("SELECT version FROM _app_framework.format").fetchall()[0][0])
 
 
 def test_a_file_without_a_number_is_migrated(tmp_path: Path) -> None:
@@ -51,7 +51,7 @@ def test_a_newer_file_is_refused_and_not_changed(tmp_path: Path) -> None:
     file = tmp_path / "app.duckdb"
     Database.open(file, tables=TABLES).close()
     assert format_of(file) == FORMAT
-    changed_by_hand(file, "UPDATE _app_framework._internal.format SET version = 99")
+    changed_by_hand(file, "UPDATE _app_framework.format SET version = 99")
     before = file.read_bytes()
     with pytest.raises(NewerFormatError, match=f"in format 99; this one reads up to {FORMAT}"):
         Database.open(file, tables=TABLES)

@@ -29,11 +29,11 @@ from app_framework.olap import (
     Modeler,
     QueryTimeoutError,
     TooManyCellsError,
-    arrow,
     build_cubes,
     read_model,
-)  # fmt: skip
+)
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
+from app_framework.olap.execution import arrow
 from app_framework.testing import Client, ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web.autoconfigure import WebAutoConfiguration

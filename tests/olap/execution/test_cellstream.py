@@ -9,15 +9,8 @@ import pyarrow as pa
 import pytest
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Table
-from app_framework.olap import (
-    Cube,
-    CubeDefinition,
-    CubeQuery,
-    MeasureOverflowError,
-    QueryTimeoutError,
-    TooLargeError,
-    arrow,
-)
+from app_framework.olap import Cube, CubeDefinition, CubeQuery, MeasureOverflowError, QueryTimeoutError, TooLargeError
+from app_framework.olap.execution import arrow
 from app_framework.olap.planner.statement import write_sql
 from app_framework.testing import GoldenFiles
 

@@ -25,9 +25,9 @@ from app_framework.olap import (
     TooLargeError,
     UnknownCubeError,
     UnknownVersionError,
-    arrow,
     build_catalogs,
 )
+from app_framework.olap.execution import arrow
 from app_framework.olap.execution.drillthrough import plan_rows, write_count, write_rows
 from app_framework.testing import GoldenFiles
 from tests.examples import examples

@@ -13,8 +13,8 @@ from hypothesis import given, settings, strategies as st
 
 from app_framework.olap import CubeDefinition, CubeQuery, MeasureOverflowError
 from tests.examples import examples
-from tests.olap import test_arrays as arrays
 from tests.olap.partial.splitting import SplitCube, split_table
+from tests.olap.planner import test_arrays as arrays
 
 COLUMNS = {
     "small": "tinyint", "huge": "hugeint", "price": "decimal(20,4)", "weight": "double", "narrow": "float",
