@@ -31,9 +31,14 @@ def incomplete(text: SqlText) -> SqlError:
 
 # Transactions
 
+_MODE = re.compile(
+    r"(ISOLATION LEVEL (?:SERIALIZABLE|REPEATABLE READ|READ (?:UN)?COMMITTED)|READ (?:ONLY|WRITE)|(?:NOT )?DEFERRABLE)"
+    r"(?: , | |\Z)"
+)
+
 
 def _begin(session: SqlSession, text: SqlText) -> ParsedCommand:
-    """{BEGIN | START TRANSACTION} [mode [, …]]."""
+    """{BEGIN | START TRANSACTION} [mode [[,] …]]."""
     words = [word for word in text.words[1:] if word not in {"TRANSACTION", "WORK"}]
 
     def begin() -> None:
@@ -43,20 +48,21 @@ def _begin(session: SqlSession, text: SqlText) -> ParsedCommand:
     return done(begin, "BEGIN" if text.first_word == "BEGIN" else "START TRANSACTION")
 
 
-def _read_modes(session: SqlSession, words: Sequence[str], text: SqlText) -> None:
-    """Read the modes of a transaction. Each statement sees the newest committed data, whatever the isolation level."""
-    for mode in " ".join(words).split(" , "):
-        match mode.split():
-            case [] | ["READ", "ONLY"] | ["DEFERRABLE"] | ["NOT", "DEFERRABLE"]:
-                pass
-            case ["ISOLATION", "LEVEL", "READ", "COMMITTED" | "UNCOMMITTED"]:
-                pass
-            case ["ISOLATION", "LEVEL", *level] if level in (["REPEATABLE", "READ"], ["SERIALIZABLE"]):
-                session.warnings.append("Each statement sees the newest data, as with READ COMMITTED.")
-            case ["READ", "WRITE"]:
-                raise SqlError("Cubes are only read here, so a transaction cannot write.", READ_ONLY)
-            case _:
-                raise incomplete(text)
+def _read_modes(session: SqlSession, words: Sequence[str], text: SqlText, *, is_default: bool = False) -> None:
+    """Read the modes of a transaction. Each statement sees the newest committed data, whatever the isolation level.
+
+    Drivers return to their default with `READ WRITE`. That is accepted, although no transaction can write.
+    """
+    rest = " ".join(words)
+    while rest:
+        mode = _MODE.match(rest)
+        if mode is None:
+            raise incomplete(text)
+        if mode[1] in ("ISOLATION LEVEL REPEATABLE READ", "ISOLATION LEVEL SERIALIZABLE"):
+            session.warnings.append("Each statement sees the newest data, as with READ COMMITTED.")
+        if mode[1] == "READ WRITE" and not is_default:
+            raise SqlError("Cubes are only read here, so a transaction cannot write.", READ_ONLY)
+        rest = rest[mode.end() :]
 
 
 def _commit(session: SqlSession, text: SqlText) -> ParsedCommand:
@@ -101,7 +107,7 @@ def _set(session: SqlSession, text: SqlText) -> ParsedCommand:
     words, first = text.words, 1
     match words[1:]:
         case ["SESSION", "CHARACTERISTICS", "AS", "TRANSACTION", *modes]:
-            return done(lambda: _set_characteristics(session, modes, text), "SET")
+            return done(lambda: _read_modes(session, modes, text, is_default=True), "SET")
         case ["TRANSACTION", *modes]:
             return done(lambda: _read_modes(session, modes, text), "SET")
         case ["SESSION", "AUTHORIZATION", "DEFAULT"] | ["ROLE", "NONE" | "'none'"]:
@@ -120,11 +126,6 @@ def _set(session: SqlSession, text: SqlText) -> ParsedCommand:
     if is_local and session.transaction is None:
         return done(lambda: session.warnings.append("SET LOCAL has no effect without a transaction."), "SET")
     return done(lambda: session.settings.set(name, value, is_local=is_local), "SET")
-
-
-def _set_characteristics(session: SqlSession, modes: Sequence[str], text: SqlText) -> None:
-    if list(modes) != ["READ", "WRITE"]:  # drivers return to their default with it; no transaction can write anyway
-        _read_modes(session, modes, text)
 
 
 def _assignment(tokens: Sequence[SqlToken]) -> tuple[str, Sequence[SqlToken]]:

@@ -240,3 +240,13 @@ def test_a_statement_ends_at_its_time_limit(connection: Connection) -> None:
 )
 def test_a_text_is_taken_apart_at_its_semicolons(text: str, parts: list[str]) -> None:
     assert [statement.sql for statement in statements(text)] == parts
+
+
+def test_modes_of_a_transaction_need_no_commas(connection: Connection) -> None:
+    rows(connection, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION READ ONLY DEFERRABLE; COMMIT")
+    rows(connection, "SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL READ COMMITTED READ WRITE")
+    with pytest.raises(psycopg.errors.ReadOnlySqlTransaction):
+        rows(connection, "START TRANSACTION ISOLATION LEVEL READ COMMITTED READ WRITE")
+    for modes in ("READ ONLY,", "ISOLATION LEVEL REPEATABLE READ ONLY", "READ ONLY,, DEFERRABLE"):
+        with pytest.raises(psycopg.errors.SyntaxError):
+            rows(connection, f"BEGIN {modes}")
