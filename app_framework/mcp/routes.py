@@ -11,13 +11,13 @@ from fastapi import APIRouter
 from starlette.requests import Request
 from starlette.responses import Response
 
-from app_framework.mcp.protocol import answer
+from app_framework.mcp.protocol import PARSE_ERROR, McpReply, answer
 from app_framework.mcp.tools import TOOLS, CubeTools
 from app_framework.olap import Manager
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.disconnect import while_connected
-from app_framework.web.encoding import dumps, loads, read_json
+from app_framework.web.encoding import dumps, loads
 from app_framework.web.problems import problem_of
 from app_framework.web.studio.section import CubePages
 
@@ -34,11 +34,16 @@ async def answer_assistant(
     base_url = str(request.base_url).rstrip("/")
     link = None if pages is None else lambda cube: base_url + pages.url(cube)
     tools = CubeTools(manager, access_of(request), link)
-    message = read_json(await request.body(), loads)
-    found = await while_connected(request, answer(message, TOOLS, partial(_call, tools)))
-    if found is None:
-        return Response(status_code=202)
-    return Response(dumps(found), media_type="application/json")
+    body = await request.body()
+    try:
+        message = loads(body)
+    except ValueError as error:
+        reply = McpReply.error(400, None, PARSE_ERROR, f"the body is not JSON: {error}")
+    else:
+        reply = await while_connected(request, answer(message, request.headers.items(), TOOLS, partial(_call, tools)))
+    if reply.message is None:
+        return Response(status_code=reply.status)
+    return Response(dumps(reply.message), reply.status, media_type="application/json")
 
 
 async def _call(tools: CubeTools, name: str, arguments: Mapping[str, Any]) -> Mapping[str, Any]:

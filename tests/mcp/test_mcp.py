@@ -14,6 +14,7 @@ import pytest
 from app_framework.boot import ApplicationContext
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.mcp.autoconfigure import McpAutoConfiguration
+from app_framework.mcp.protocol import CAPABILITIES_KEY, NEWEST, VERSION_KEY
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
@@ -179,16 +180,60 @@ def test_nonsense_is_refused(node: ApplicationContext, body: bytes) -> None:
     assert answer.status_code == 400 or "error" in answer.json()
 
 
+def envelope(version: str = NEWEST) -> dict[str, object]:
+    return {"_meta": {VERSION_KEY: version, CAPABILITIES_KEY: {}}}
+
+
+@pytest.mark.parametrize(
+    ("message", "headers", "status", "code"),
+    [
+        ({"params": envelope()}, {}, 200, None),
+        ({"params": envelope("2099-01-01")}, {"mcp-protocol-version": "2099-01-01"}, 400, -32022),
+        ({"params": envelope()}, {"mcp-protocol-version": "2025-11-25"}, 400, -32020),
+        ({"params": envelope()}, {"mcp-method": "tools/call"}, 400, -32020),
+        ({"params": envelope()}, {"mcp-method": ""}, 400, -32020),
+        ({"params": {"_meta": {VERSION_KEY: NEWEST}}}, {}, 400, -32602),
+        ({}, {}, 400, -32602),
+        ({"method": "no/such", "params": envelope()}, {}, 404, -32601),
+        ({"method": "tools/call", "params": {"name": "list_cubes", **envelope()}}, {}, 400, -32020),
+        ({"method": "tools/call", "params": {"name": "x", **envelope()}}, {"mcp-name": "=?base64?eA==?="}, 200, -32602),
+        ({}, {"mcp-protocol-version": "2025-06-18"}, 200, None),
+        ({}, {"mcp-protocol-version": "1900-01-01"}, 400, -32022),
+        ({"method": "no/such"}, {"mcp-protocol-version": "2025-06-18"}, 200, -32601),
+        ({"id": None}, {}, 400, -32600),
+        ({"jsonrpc": "1.0"}, {}, 400, -32600),
+    ],
+)
+def test_status_codes_follow_the_specification(
+    node: ApplicationContext, message: dict[str, Any], headers: dict[str, str], status: int, code: int | None
+) -> None:
+    message = {"jsonrpc": "2.0", "id": 1, "method": "tools/list", **message}
+    headers = {"mcp-protocol-version": NEWEST, "mcp-method": message["method"], **headers}
+    sent = {name: value for name, value in headers.items() if value}
+    answer = httpx.post(f"{node.addresses['http']}/mcp", json=message, headers=sent)
+    assert (answer.status_code, answer.json().get("error", {}).get("code")) == (status, code)
+
+
+def test_only_requests_are_answered(node: ApplicationContext) -> None:
+    with httpx.Client(base_url=node.addresses["http"]) as client:
+        assert client.post("/mcp", json={"jsonrpc": "2.0", "method": "notifications/initialized"}).status_code == 202
+        assert client.post("/mcp", content=b"{").json()["error"]["code"] == -32700
+        assert [client.request(method, "/mcp").status_code for method in ("GET", "DELETE")] == [405, 405]
+
+
 @pytest.mark.processes
-def test_an_assistant_starts_a_program_that_passes_its_messages_on(secured: ApplicationContext) -> None:
+@pytest.mark.parametrize("mode", ["legacy", "2026-07-28"])
+def test_an_assistant_starts_a_program_that_passes_its_messages_on(secured: ApplicationContext, mode: str) -> None:
     """With the token of its environment. If the node refuses it, the assistant learns why."""
     from mcp import Client, MCPError, StdioServerParameters
 
     async def talk(token: str) -> Any:
         environment = {**os.environ, "AF_URL": secured.addresses["http"], "AF_TOKEN": token}
         program = StdioServerParameters(command=sys.executable, args=["-m", "app_framework", "mcp"], env=environment)
-        async with Client(program, mode="legacy") as client:
+        async with Client(program, mode=mode) as client:
             found = await client.call_tool("query_cube", {"cube": "sales", "measures": ["revenue"]})
+            with pytest.raises(MCPError, match="has no method 'prompts/list'"):
+                await client.list_prompts()
             return found.structured_content["rows"]
 
     assert asyncio.run(talk("a-token-of-an-assistant-0123456789")) == [[7.3]]

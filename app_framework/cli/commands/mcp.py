@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import json
 import sys
+from contextlib import suppress
 
 import click
 
 from app_framework.cli.connection import Connection, connecting
+from app_framework.client import Client
+from app_framework.client.failover import Request, error_of
 from app_framework.errors import FrameworkError, UserError
+from app_framework.mcp.protocol import routing_headers
 
 FAILED = -32000
 """The code of JSON-RPC for an error of the server."""
@@ -25,7 +29,7 @@ def command(connection: Connection) -> None:
     for line in sys.stdin.buffer:
         try:
             client = client or connection.client(failover=True)
-            answer = client.post("/mcp", line, replaces=True)
+            answer = _pass_on(client, line)
         except (UserError, FrameworkError) as error:
             answer = _refusal(line, str(error))
         if answer:
@@ -33,6 +37,17 @@ def command(connection: Connection) -> None:
             sys.stdout.buffer.flush()
     if client is not None:
         client.close()
+
+
+def _pass_on(client: Client, line: bytes) -> bytes:
+    """Return the answer of the node to a message. Errors of the protocol are answers, whatever their status is."""
+    headers = {"Content-Type": "application/json"}
+    with suppress(ValueError, RecursionError):  # the node says what is wrong
+        headers |= routing_headers(json.loads(line))
+    answer = client._answered(Request("POST", "/mcp", line, headers, is_repeatable=True), client.timeout_s)
+    if not answer.is_success and not answer.content.startswith(b'{"jsonrpc"'):
+        raise error_of(answer)
+    return answer.content
 
 
 def _refusal(line: bytes, reason: str) -> bytes:
