@@ -27,6 +27,7 @@ from app_framework.security.authenticator import Authenticator
 from app_framework.security.errors import TooManyAttemptsError, UnauthenticatedError
 from app_framework.security.password import PASSWORD_BYTES_MAX, STRONG, PasswordHash
 from app_framework.security.principal import Principal
+from app_framework.security.scram import ScramProof, ScramVerifier
 
 CACHE_MAX = 1024
 """The maximum number of cached credentials. The least recently used ones are removed first."""
@@ -83,6 +84,7 @@ class User:
         attributes: the values that cube rules refer to.
         is_hash_stable: whether the hash is the same on every node and after every start, until the password changes.
             Only then does a new hash end the sessions of the user.
+        scram: checks logins with SCRAM; None if only the hash of the password is known.
     """
 
     name: str
@@ -91,6 +93,7 @@ class User:
     groups: tuple[str, ...] = ()
     attributes: Mapping[str, tuple[object, ...]] = field(default_factory=dict)
     is_hash_stable: bool = False
+    scram: ScramVerifier | None = field(default=None, compare=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,10 +138,16 @@ class Credentials(Authenticator):
         cache_max: int = CACHE_MAX,
         checks_max: int = CHECKS_MAX,
     ) -> None:
+        tokens = list(tokens)
         self._key = secrets.token_bytes(32)
         self._users = {user.name: user for user in users}
         self._versions = {name: _session_version(user) for name, user in self._users.items()}
         self._tokens = {self._digest(hash_token(token.token).encode()): _principal(token) for token in tokens}
+        plain = [token for token in tokens if not is_token_hash(token.token)]
+        self._scram_tokens = {ScramVerifier.of(token.token): _principal(token) for token in plain}
+        self._has_hashed_tokens = len(plain) < len(tokens)
+        self._scram_by_name = {token.name: not is_token_hash(token.token) for token in tokens}
+        self._scram_by_name |= {name: user.scram is not None for name, user in self._users.items()}
         costs = [user.password.cost for user in self._users.values()] or [STRONG]
         self._decoys = tuple(PasswordHash.decoy(cost) for cost in costs)
         self._checks_max = checks_max
@@ -176,6 +185,34 @@ class Credentials(Authenticator):
     def close(self) -> None:
         """Cancel waiting checks and stop the threads."""
         self._workers.shutdown(wait=True, cancel_futures=True)
+
+    def _offers_scram(self, name: str) -> bool:
+        """Return whether the secret of a user or token allows SCRAM. An unknown name is treated like a known one."""
+        like = [*self._users] or [*self._scram_by_name]
+        if name not in self._scram_by_name and like:
+            name = like[self._number_of(name) % len(like)]
+        return self._scram_by_name.get(name, False)
+
+    async def _authenticate_proof(self, name: str, proof: ScramProof) -> tuple[Principal, ScramVerifier]:
+        """Return the user or token whose secret a client has proved to know, and the verifier of that secret.
+
+        Raises:
+            UnauthenticatedError: when the proof is wrong.
+            TooManyAttemptsError: when too many passwords are waiting to be checked.
+        """
+        for verifier, principal in self._scram_tokens.items():
+            if verifier.accepts(proof):
+                return principal, verifier
+        user = self._users.get(name)
+        right = user.scram if user and user.scram and user.scram.accepts(proof) else None
+        digest = b"scram " + (right.stored_key if right else secrets.token_bytes(32))  # never that of a header
+        if self._verified.get(digest) is None:
+            # A proof is checked in microseconds. It waits like a password, so that guessing is just as slow.
+            await self._checked(digest, name, "")
+        if user is None or right is None:
+            raise UnauthenticatedError(WRONG, name if user else "")
+        self._verified.keep(digest, _principal(user))
+        return _principal(user), right
 
     def _of_token(self, token: bytes) -> Principal:
         principal = self._tokens.get(self._digest(hash_token(token).encode()))
@@ -219,8 +256,10 @@ class Credentials(Authenticator):
 
         It is always the same for the same name, and as slow to check as that of a user.
         """
-        number = int.from_bytes(self._digest(name.encode("utf-8", "surrogateescape"))[:4])
-        return self._decoys[number % len(self._decoys)]
+        return self._decoys[self._number_of(name) % len(self._decoys)]
+
+    def _number_of(self, name: str) -> int:
+        return int.from_bytes(self._digest(name.encode("utf-8", "surrogateescape"))[:4])
 
     def _digest(self, raw: bytes) -> bytes:
         return hmac.digest(self._key, raw, "sha256")

@@ -22,6 +22,7 @@ from app_framework.security.cube_rules import EVERYBODY, CubeRule, CubeRules
 from app_framework.security.errors import InvalidHashError, InvalidPasswordError
 from app_framework.security.password import QUICK, PasswordHash, check_password, is_hash
 from app_framework.security.principal import Role
+from app_framework.security.scram import ScramVerifier
 from app_framework.security.tls import TlsFiles
 
 _logger = logging.getLogger(__name__)
@@ -366,7 +367,15 @@ class SecurityProperties(ConfigProperties, prefix="security"):
     def known_users(self) -> list[User]:
         """Return the users. Plain passwords are hashed here, which takes 40 ms each."""
         return [
-            User(name, _hash(name, user), self._roles_of(user), user.groups, user.attributes, is_hash_stable=True)
+            User(
+                name,
+                _hash(name, user),
+                self._roles_of(user),
+                user.groups,
+                user.attributes,
+                is_hash_stable=True,
+                scram=_verifier(user),
+            )
             for name, user in self.users.items()
         ]
 
@@ -383,6 +392,11 @@ class SecurityProperties(ConfigProperties, prefix="security"):
             Token(name, each.token.get_secret_value(), self._roles_of(each), each.groups, each.attributes)
             for name, each in self.tokens.items()
         ]
+
+
+def _verifier(user: UserProperties) -> ScramVerifier | None:
+    text = user.password.get_secret_value()
+    return None if is_hash(text) else ScramVerifier.of(text)
 
 
 def _hash(name: str, user: UserProperties) -> PasswordHash:

@@ -133,7 +133,9 @@ class SqlEndpointAutoConfiguration:
         catalog.prepare()
         memory = AnswerMemory(properties.max_buffered_size)
         phase_s = environment.bind(AppProperties).lifecycle.timeout_per_phase.total_seconds()
-        login = CubeLogin(Lazy(lambda: context[Manager]), catalog, authenticator, app.settings)
+        login = CubeLogin(
+            Lazy(lambda: context[Manager]), catalog, authenticator, app.settings, properties.authentication
+        )
         setup = ConnectionSetup(
             login,
             memory,

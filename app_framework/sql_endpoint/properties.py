@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from typing import Literal
 
 from app_framework.boot import ConfigProperties, DataSize, Duration, Field
 from app_framework.boot.config.properties import HostAddress
@@ -10,6 +11,8 @@ from app_framework.security.properties import SslProperties
 from app_framework.security.tls import TlsFiles
 
 SECTION = "sql-endpoint"
+
+AuthenticationMethod = Literal["auto", "scram-sha-256", "password"]
 
 
 class SqlEndpointProperties(ConfigProperties, prefix=SECTION):
@@ -34,6 +37,11 @@ class SqlEndpointProperties(ConfigProperties, prefix=SECTION):
     ssl: SslProperties | None = Field(
         default=None,
         description="Certificate. Unless set, that of `server.ssl`. Other machines cannot log in without one.",
+    )
+    authentication: AuthenticationMethod = Field(
+        default="auto",
+        description="How clients send their passwords. `auto` uses SCRAM where the stored secret allows it, and clear "
+        "text otherwise. `scram-sha-256` never asks for clear text, and `password` always does.",
     )
     max_connections: int = Field(
         default=100, ge=1, description="Most connected users; a further one is refused with SQLSTATE 53300."

@@ -19,6 +19,7 @@ from app_framework.sql_endpoint import SqlError, types
 from app_framework.sql_endpoint.protocol.client_stream import StreamLimits
 from app_framework.sql_endpoint.protocol.connection import ConnectionSetup, SqlConnection
 from app_framework.sql_endpoint.protocol.cursors import AnswerMemory
+from app_framework.sql_endpoint.protocol.password_exchange import PasswordExchange
 from app_framework.sql_endpoint.protocol.server import SqlServer
 from app_framework.sql_endpoint.protocol.session import SessionLimits
 from app_framework.sql_endpoint.protocol.startup import Startup
@@ -104,8 +105,8 @@ class AnyLogin:
     needs_password: bool = False
     readers: list[DuckDBStatements] = field(default_factory=list)
 
-    async def reader(self, startup: Startup, password: str, source: str) -> DuckDBStatements:
-        if self.needs_password and password != "open sesame":
+    async def reader(self, startup: Startup, client: PasswordExchange) -> DuckDBStatements:
+        if self.needs_password and await client.ask_for_password() != "open sesame":
             raise UnauthenticatedError("wrong name or password")
         self.readers.append(DuckDBStatements())
         return self.readers[-1]

@@ -31,6 +31,7 @@ from app_framework.sql_endpoint.protocol.cursors import AnswerMemory
 from app_framework.sql_endpoint.protocol.failures import error_fields, sql_error_of
 from app_framework.sql_endpoint.protocol.messages import MessageReader
 from app_framework.sql_endpoint.protocol.parameters import parameter_value
+from app_framework.sql_endpoint.protocol.password_exchange import PasswordExchange
 from app_framework.sql_endpoint.protocol.rows import TEXT_FORMAT, row_messages
 from app_framework.sql_endpoint.protocol.session import CommandAnswer, ParsedCommand, Portal, SessionLimits, SqlSession
 from app_framework.sql_endpoint.protocol.session_commands import SESSION_COMMANDS
@@ -43,9 +44,6 @@ SHORT_ROWS = 1000
 """The most rows that are converted on the event loop, because a thread would take longer."""
 SHORT_BYTES = 1_000_000
 
-PASSWORD_BYTES_MAX = 65_535
-"""The longest password, as in PostgreSQL. A token with 200 groups has more than 10 kB."""
-
 _COUNTED = frozenset({"SELECT", "FETCH", "COPY"})
 """The commands whose clients are told the number of rows."""
 
@@ -53,17 +51,12 @@ _COUNTED = frozenset({"SELECT", "FETCH", "COPY"})
 class Login(Protocol):
     """Decides who may connect."""
 
-    @property
-    def needs_password(self) -> bool:
-        """Whether users have passwords. Otherwise everybody on this machine may connect."""
-
-    async def reader(self, startup: Startup, password: str, source: str) -> StatementReader:
-        """Return the reader of statements with the rights of a user.
+    async def reader(self, startup: Startup, client: PasswordExchange) -> StatementReader:
+        """Authenticate a client, and return the reader of statements with the rights of its user.
 
         Args:
             startup: the names of the user and the database.
-            password: the password or token; empty if none is needed.
-            source: the address of the client.
+            client: asks for the password, if one is needed.
 
         Raises:
             SqlError, ForbiddenError, TooManyAttemptsError: the user may not connect.
@@ -208,8 +201,7 @@ class SqlConnection:
                 if isinstance(startup, CancelRequest):
                     self._connections.cancel(startup)
                     return False
-                password = await self._password() if self._setup.login.needs_password else ""
-                self._reader = await self._setup.login.reader(startup, password, self._stream.source)
+                self._reader = await self._setup.login.reader(startup, PasswordExchange(self._stream))
         except TimeoutError:
             late = SqlError(f"The login took longer than {timeout_s:g} s (sql-endpoint.login-timeout).", INTERRUPTED)
             raise self._end or late from None
@@ -225,17 +217,6 @@ class SqlConnection:
         self._session = SqlSession(self._reader, settings, self._setup.memory, self._setup.limits)
         self._stream.send(messages.AUTHENTICATION_OK, messages.backend_key(self.key.process, self.key.secret))
         return True
-
-    async def _password(self) -> str:
-        if not self._stream.is_private:
-            hint = "Connect with sslmode=require. The node needs a certificate for it (server.ssl)."
-            raise SqlError("Passwords are only read from encrypted connections.", "28000", hint)
-        self._stream.send(messages.ASK_FOR_PASSWORD)
-        await self._stream.flush()
-        kind, body = await self._stream.receive(PASSWORD_BYTES_MAX)
-        if kind != b"p":
-            raise messages.malformed()
-        return MessageReader(body).text()
 
     async def _answer_messages(self) -> None:
         await self._get_ready()

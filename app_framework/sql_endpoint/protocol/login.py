@@ -13,6 +13,7 @@ from app_framework.olap import Manager
 from app_framework.security import (
     Authenticator,
     Authorization,
+    Credentials,
     ForbiddenError,
     Principal,
     UnauthenticatedError,
@@ -20,9 +21,11 @@ from app_framework.security import (
 from app_framework.security.audit import log_session
 from app_framework.security.credentials import NO_CREDENTIALS
 from app_framework.security.login_watch import LoginWatch
-from app_framework.security.sessions import Sessions, admit
+from app_framework.security.sessions import admit
 from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog
 from app_framework.sql_endpoint.errors import WRONG_PASSWORD, SqlError
+from app_framework.sql_endpoint.properties import AuthenticationMethod
+from app_framework.sql_endpoint.protocol.password_exchange import PasswordExchange
 from app_framework.sql_endpoint.protocol.startup import Startup
 from app_framework.sql_endpoint.statement import CheckedStatement, StatementReader
 from app_framework.sql_endpoint.translation.cube_statements import CubeStatements
@@ -31,6 +34,9 @@ from app_framework.web.request_middleware import MiddlewareSettings
 
 METHOD = "SQL"
 """The value that stands for the method of a request in the audit log."""
+
+_NEEDED = ("POST", "/cubes/query")
+"""The request over HTTP that a user must be allowed to send."""
 
 LoginCheck = Callable[[], Awaitable[Principal]]
 
@@ -45,6 +51,7 @@ class CubeLogin:
         catalog: answers what tools ask beside cubes.
         authenticator: knows the users and tokens; None if nobody has to log in.
         settings: those of the web server, whose access rules and audit log hold here, too.
+        method: whether clients use SCRAM or send their passwords.
     """
 
     def __init__(
@@ -53,6 +60,7 @@ class CubeLogin:
         catalog: SqlCatalog,
         authenticator: Authenticator | None,
         settings: MiddlewareSettings,
+        method: AuthenticationMethod = "auto",
     ) -> None:
         self._manager = manager
         self._catalog = catalog
@@ -60,13 +68,11 @@ class CubeLogin:
         self._rules = settings.access_rules
         self._audit = settings.audit
         self._sessions = settings.sessions
+        self._method = method
+        # The authenticator of an application, even a subclass, has to see each password.
+        self._credentials = authenticator if type(authenticator) is Credentials and method != "password" else None
 
-    @property
-    def needs_password(self) -> bool:
-        """Whether users have passwords."""
-        return self._authenticator is not None
-
-    async def reader(self, startup: Startup, password: str, source: str) -> StatementReader:
+    async def reader(self, startup: Startup, client: PasswordExchange) -> StatementReader:
         """Return the reader of statements with the rights of a user. See `Login`.
 
         Raises:
@@ -74,10 +80,10 @@ class CubeLogin:
             ForbiddenError: the user may not read cubes.
             TooManyAttemptsError: too many passwords are waiting to be checked.
         """
-        principal, check = None, None
+        principal, check, source = None, None, client.source
         if self._authenticator is not None:
             authorization = Authorization(self._authenticator, self._rules)
-            principal, check = await _authenticated(authorization, self._sessions, startup.user, password, source)
+            principal, check = await self._authenticate(authorization, startup.user, client)
         name = principal.name if principal else ""
         access = AccessCheck(self._rules, principal, partial(self._audit.read, name, source, METHOD, ""))
         statements = CubeStatements(
@@ -88,6 +94,69 @@ class CubeLogin:
             database=startup.database,
         )
         return statements if principal is None or check is None else _WatchedStatements(statements, principal, check)
+
+    async def _authenticate(
+        self, authorization: Authorization, user: str, client: PasswordExchange
+    ) -> tuple[Principal, LoginCheck]:
+        """Return the user, and the check that has admitted them."""
+        try:
+            if self._credentials is not None and (self._method != "auto" or self._credentials._offers_scram(user)):
+                found = await self._check_proof(authorization, self._credentials, user, client)
+            elif self._method == "scram-sha-256":
+                hint = "Set sql-endpoint.authentication to auto."
+                raise SqlError("SCRAM cannot check the logins of this node.", "28000", hint)
+            else:
+                found = await self._check_password(authorization, user, await client.ask_for_password())
+        except (UnauthenticatedError, ForbiddenError) as error:
+            log_session("refused login", error.name, client.source, "sql")
+            if isinstance(error, UnauthenticatedError):
+                hint = "A token is accepted as the password of any user."
+                if self._method == "scram-sha-256":
+                    hint = "This node requires SCRAM, which cannot check hashed secrets or the tokens of `af login`."
+                raise SqlError("Wrong name or password.", WRONG_PASSWORD, hint) from None
+            raise
+        log_session("login", found[0].name, client.source, "sql")
+        return found
+
+    async def _check_proof(
+        self, authorization: Authorization, credentials: Credentials, user: str, client: PasswordExchange
+    ) -> tuple[Principal, LoginCheck]:
+        proof = await client.ask_for_proof()
+        try:
+            principal, verifier = await credentials._authenticate_proof(user, proof)
+        except UnauthenticatedError as wrong:
+            # The client may have a token that the node knows only by its hash, such as one of `af login`.
+            if self._method != "auto" or (self._sessions is None and not credentials._has_hashed_tokens):
+                raise
+            try:
+                password = await client.ask_for_password()
+            except (ConnectionError, EOFError, SqlError):
+                raise wrong from None
+            return await self._check_password(authorization, user, password)
+
+        async def check() -> Principal:
+            await authorization.admit(*_NEEDED, None, principal)
+            return principal
+
+        client.confirm_proof(verifier.sign(proof))
+        return await check(), check
+
+    async def _check_password(
+        self, authorization: Authorization, user: str, password: str
+    ) -> tuple[Principal, LoginCheck]:
+        async def check(credentials: bytes) -> Principal:
+            principal = await admit(authorization, self._sessions, *_NEEDED, credentials)
+            if principal is None:  # a session that has ended, where anyone may query over HTTP
+                raise UnauthenticatedError(NO_CREDENTIALS)
+            return principal
+
+        credentials = f"Bearer {password}".encode()
+        try:
+            principal = await check(credentials)
+        except UnauthenticatedError:
+            credentials = b"Basic " + base64.b64encode(f"{user}:{password}".encode())
+            principal = await check(credentials)
+        return principal, partial(check, credentials)
 
 
 @dataclass(eq=False)
@@ -112,31 +181,3 @@ class _WatchedStatements:
         if self._watch is not None:
             self._watch.cancel()
         self.statements.close()
-
-
-async def _authenticated(
-    authorization: Authorization, sessions: Sessions | None, user: str, password: str, source: str
-) -> tuple[Principal, LoginCheck]:
-    """Return the user, and the check that has admitted them."""
-
-    async def check(credentials: bytes) -> Principal:
-        principal = await admit(authorization, sessions, "POST", "/cubes/query", credentials)
-        if principal is None:  # a session that has ended, where anyone may query over HTTP
-            raise UnauthenticatedError(NO_CREDENTIALS)
-        return principal
-
-    credentials = f"Bearer {password}".encode()
-    try:
-        try:
-            principal = await check(credentials)
-        except UnauthenticatedError:
-            credentials = b"Basic " + base64.b64encode(f"{user}:{password}".encode())
-            principal = await check(credentials)
-    except (UnauthenticatedError, ForbiddenError) as error:
-        log_session("refused login", error.name, source, "sql")
-        if isinstance(error, UnauthenticatedError):
-            hint = "A token is accepted as the password of any user."
-            raise SqlError("Wrong name or password.", WRONG_PASSWORD, hint) from None
-        raise
-    log_session("login", principal.name, source, "sql")
-    return principal, partial(check, credentials)

@@ -94,7 +94,6 @@ def _text(text: str) -> bytes:
 
 
 AUTHENTICATION_OK = message(b"R", bytes(4))
-ASK_FOR_PASSWORD = message(b"R", (3).to_bytes(4))
 PARSE_COMPLETE = message(b"1")
 BIND_COMPLETE = message(b"2")
 CLOSE_COMPLETE = message(b"3")
