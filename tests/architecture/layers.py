@@ -50,10 +50,10 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
     "client": (),
     "web": (*DOMAIN, "backup", "inference", "security", "verify"),
     "login": ("cluster", "security", "web"),
-    "mcp": ("olap", "security", "web"),
+    "mcp": ("database", "olap", "security", "web"),
     "sql_endpoint": ("database", "olap", "security", "web"),
     # what works without a node: `recover`, `files`, `backup check`
-    "cli": ("backup", "client", "cluster", "database", "engines", "inference", "security", "sql", "web"),
+    "cli": ("backup", "client", "cluster", "database", "engines", "inference", "mcp", "security", "sql", "web"),
     "testing": (*DOMAIN, "client", "sql", "verify", "web"),
 }
 """The imports that each package may have, beside ROOTS. CONNECTING_FILES and BUILT_ON_BOOT may also import `boot`."""
