@@ -288,14 +288,14 @@ class _Builder:
             else:
                 document = {
                     "avg": column_text(column.name),
-                    "caption": f"Mean {_inside(column)}",
+                    "caption": f"Average {_inside(column)}",
                     "format": _format(each),
                 }
                 self._measure(self._name(f"avg_{column.name}"), document, each.reason)
         for each in self._base.having(Use.ID):
             column = each.column
             if not column.is_unique:
-                text = f"Different {_inside(column)}"
+                text = f"Distinct count of {_inside(column)}"
                 document = {"count_distinct": column_text(column.name), "caption": text, "format": "#,##0"}
                 self._measure(self._name(f"distinct_{column.name}"), document, each.reason)
 

@@ -1,7 +1,7 @@
 """A summary of the state of a cluster, one word for scripts and one sentence for people, used by all endpoints.
 
 >>> verdict(alone("node1")).summary
-'node1 is the whole cluster: it decides alone.'
+'node1 is the only node in the cluster.'
 """
 
 from __future__ import annotations
@@ -39,10 +39,12 @@ def verdict(view: ClusterView) -> Verdict:
         return Verdict("none", f"{view.node_id} runs without a cluster.")
     if view.state == "PASSIVE":
         why = f": {view.reason}." if view.reason else ". Register its URL at one of the members to add it."
-        return Verdict("degraded", f"{view.node_id} is no member of a cluster{why}")
+        return Verdict("degraded", f"{view.node_id} is not a member of a cluster{why}")
     obstacles = _obstacles(view)
     if view.is_electing and not view.reason:
-        return Verdict("degraded", f"{obstacles}The voting nodes are choosing a leader; until then nothing is decided.")
+        return Verdict(
+            "degraded", f"{obstacles}A leader election is in progress; cluster changes wait until it completes."
+        )
     if not view.has_quorum:
         return Verdict("no-quorum", _without_leader(obstacles, view))
     if any(node.id == view.node_id and node.status != "ACTIVE" for node in view.nodes):
@@ -50,7 +52,7 @@ def verdict(view: ClusterView) -> Verdict:
     if obstacles:
         return Verdict("degraded", f"{obstacles}{_leads(view)} {_tolerates(view)}")
     if len(view.nodes) == 1:
-        return Verdict("healthy", f"{view.leader_id} is the whole cluster: it decides alone.")
+        return Verdict("healthy", f"{view.leader_id} is the only node in the cluster.")
     everyone = "Both nodes" if len(view.nodes) == 2 else f"All {len(view.nodes)} nodes"
     return Verdict("healthy", f"{everyone} are active. {_leads(view)} {_tolerates(view)}")
 
@@ -85,20 +87,20 @@ def _obstacles(view: ClusterView) -> str:
     elif others and not view.quorum.is_lost:
         absent = f"{view.node_id} cannot reach {_joined(others)}. "
     is_full = not all(why.startswith(DAMAGED_FILES) for why in view.troubles.values())
-    advice = "Make room there, and it continues by itself. " if is_full else ""
+    advice = "Free up disk space there, and it recovers automatically. " if is_full else ""
     return absent + (f"{view.trouble}. {advice}" if view.troubles else "")
 
 
 def _without_leader(obstacles: str, view: ClusterView) -> str:
     if view.reason and view.quorum.holds:
         return (
-            f"This node should lead and cannot, so nothing is decided, and changes answer NO_QUORUM: {view.reason}. "
-            "It continues by itself after that."
+            f"This node should be the leader but cannot take over, so changes fail with NO_QUORUM: {view.reason}. "
+            "It recovers automatically after that."
         )
-    outlook = "It continues by itself when a majority of the voting nodes can be reached again."
+    outlook = "It recovers automatically once a majority of the voting nodes is reachable again."
     parts = (view.advice, "" if view.quorum.is_lost else outlook)
     return (
-        "No node leads now, so nothing can be decided: no node joins or leaves, and changes answer NO_QUORUM. "
+        "The cluster has no leader: nodes cannot join or leave, and changes fail with NO_QUORUM. "
         f"{obstacles}{' '.join(part for part in parts if part)}"
     )
 
@@ -106,8 +108,8 @@ def _without_leader(obstacles: str, view: ClusterView) -> str:
 def _unheard(view: ClusterView) -> str:
     """Return what a node knows that runs, and is INACTIVE for the leader."""
     return (
-        f"It has received no heartbeat of {view.node_id} yet, or none for some seconds. If that lasts, repair the "
-        f"network from {view.node_id} to {view.leader_id}."
+        f"It has received no recent heartbeat from {view.node_id}. If this persists, check the network from "
+        f"{view.node_id} to {view.leader_id}."
     )
 
 
@@ -117,9 +119,9 @@ def _leads(view: ClusterView) -> str:
 
 def _tolerates(view: ClusterView) -> str:
     if view.tolerates == 0:
-        return "The death of one more voting node would stop decisions."
-    more = "one more voting node" if view.tolerates == 1 else f"{view.tolerates} more voting nodes"
-    return f"It survives the death of {more}."
+        return "The cluster cannot tolerate a voting node failure."
+    failures = "one node failure" if view.tolerates == 1 else f"{view.tolerates} node failures"
+    return f"The cluster tolerates {failures}."
 
 
 def _are(names: Sequence[str], what: str) -> str:

@@ -143,7 +143,7 @@ def test_ra1_in_the_browser(nodes: Cluster) -> None:
         expect(page.get_by_test_id("id")).to_have_text("users/1")
 
         page.goto(f"{a.url}/studio/cluster")
-        page.get_by_label("Its address, once it runs").fill(b.url)
+        page.get_by_label("URL of the running node").fill(b.url)
         page.get_by_role("button", name="Add node").click()
         expect(page.get_by_test_id("peer")).to_have_count(2)
 

@@ -59,7 +59,7 @@ def test_a_session_with_many_groups_holds_and_ends_on_every_node(tmp_path: Path,
         below = {"cookies": browser.cookies, "headers": {"x-forwarded-prefix": "/shop"}, "timeout": 30}
         until(lambda: b.get("/studio/databases/Notes", **below).status_code != 404, "b knows the database")
         forwarded = b.get("/studio/databases/Notes", **below).text
-        assert "You see the copy of" in forwarded
+        assert "Showing the copy on" in forwarded
         assert 'href="/shop/assets/studio.css"' in forwarded
 
         exchange = allow_program(browser)

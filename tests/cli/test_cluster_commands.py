@@ -58,7 +58,7 @@ def test_status_shows_members_and_health(af: Af, url: str, cluster: FakeCluster)
     done = af("cluster", "status", "--url", url)
     assert done.exit_code == 0
     assert done.stdout.splitlines()[0] == (
-        "healthy: Both nodes are active. node1 leads in term 1. The death of one more voting node would stop decisions."
+        "healthy: Both nodes are active. node1 leads in term 1. The cluster cannot tolerate a voting node failure."
     )
     assert done.stdout.splitlines()[-1].split() == ["node2", SECOND, "FOLLOWER", "ACTIVE", "B", "voter", "0.2.7"]
     view = json.loads(af("cluster", "status", "--url", url, "-o", "json").stdout)

@@ -210,7 +210,7 @@ def test_the_total_decides_the_order_when_its_column_is_left_out(pivot: Pivot) -
     by_month_1 = {"by": "amount", "at": [1], "descending": False}
     page = pivot.open(rows=["item"], columns=["month"], values=["amount"], sort=by_month_1, top=1).page
     pivot.head("1").click(button="right")
-    page.get_by_role("menuitem", name="Leave out month 1").click()
+    page.get_by_role("menuitem", name="Exclude month 1").click()
     expect(pivot.head("Total").first).to_have_attribute("aria-sort", "ascending")
     assert [row[:2] for row in pivot.rows] == [["Total", "19"], ["tea", "5"], ["Others", "14"]]
 
@@ -218,7 +218,7 @@ def test_the_total_decides_the_order_when_its_column_is_left_out(pivot: Pivot) -
 def test_each_group_shows_its_first_rows(pivot: Pivot) -> None:
     """The totals stay those of all rows. The cube computes the others, and a click shows them in their group."""
     pivot.open(rows=["version", "item"], values=["amount"])
-    pivot.page.get_by_label("Rows of each group").select_option("First 5")
+    pivot.page.get_by_label("Rows of each group").select_option("Top 5")
     pivot.open(rows=["version", "item"], values=["amount"], top=1, sort={"by": "amount", "descending": True})
     pivot.shows(("Total", "22"), ("plan", "12"), ("tea", "8"), ("Others", "4"), ("Others", "10"))
     pivot.table.get_by_text("Others").first.click()
@@ -252,7 +252,7 @@ def test_a_group_can_be_closed_and_the_address_remembers_it(pivot: Pivot) -> Non
     expect(pivot.head("fact")).to_have_attribute("aria-expanded", "false")
     pivot.page.reload()
     pivot.shows(*closed)
-    for choice, rows in (("Close its groups", 3), ("Open all groups", 7)):
+    for choice, rows in (("Collapse all groups", 3), ("Expand all groups", 7)):
         pivot.place("Rows").get_by_role("button", name="version", exact=True).click()
         pivot.page.get_by_role("menuitem", name=choice).click()
         expect(pivot.table.locator("tr[data-line]")).to_have_count(rows)
@@ -340,17 +340,17 @@ def test_a_refused_query_has_no_numbers_and_says_what_helps(pivot: Pivot) -> Non
     pivot.open(rows=["item"], columns=["month", "version"], values=["lines", "amount", "items", "revenue"])
     pivot.says("more than 20 columns (studio.max-columns)")
     expect(pivot.table).to_have_count(0)
-    pivot.page.get_by_role("button", name="Leave out version").click()
+    pivot.page.get_by_role("button", name="Remove version", exact=True).click()
     expect(pivot.table).to_be_visible()
     expect(pivot.page.get_by_test_id("problem")).to_be_hidden()
     pivot.open(rows=["itm"], values=["lines"]).says("no level 'itm'")
-    pivot.page.get_by_role("button", name="Leave out itm").click()
+    pivot.page.get_by_role("button", name="Remove itm", exact=True).click()
     pivot.shows(("Total", "6"))
 
 
 def test_nothing_is_said_to_be_nothing(pivot: Pivot) -> None:
     pivot.open(rows=["item"], values=["lines"], where={"city": "nowhere"})
-    expect(pivot.page.get_by_test_id("answered")).to_contain_text("No rows pass the filters.")
+    expect(pivot.page.get_by_test_id("answered")).to_contain_text("No rows match the filters.")
     pivot.page.get_by_role("button", name="Remove the filters").click()
     expect(pivot.table.locator("tr[data-line]")).to_have_count(4)
 
@@ -522,7 +522,7 @@ def test_a_data_link_has_the_rows_of_the_table(pivot: Pivot, layout: dict[str, o
     (by, *_), rows = layout["values"], layout["rows"]  # type: ignore[misc]
     page = pivot.open(**layout, sort={"by": by, "at": [], "descending": True}, totals="no").page
     choose(page, "Export", "Copy a data link")
-    expect(page.get_by_test_id("told")).to_contain_text("is copied")
+    expect(page.get_by_test_id("told")).to_contain_text("Data link copied")
     link = page.evaluate("navigator.clipboard.readText()")
     found = [*csv.DictReader(httpx.get(link, timeout=60).text.splitlines())]
     with page.expect_download() as download:
@@ -700,7 +700,7 @@ def test_the_menus_of_numbers_and_members_ask_on(pivot: Pivot) -> None:
     expect(reasons.get_by_role("row", name="pot 7 +7")).to_be_visible()
     page.keyboard.press("Escape")
     pivot.head("plan").click()
-    page.get_by_role("menuitem", name="Leave out plan").click()
+    page.get_by_role("menuitem", name="Exclude plan").click()
     pivot.shows(("Total", "10", "10"), ("fact", "10", "10"))
     pivot.table.locator("td").last.click()
     page.get_by_role("menuitem", name="Split by").click()
@@ -718,7 +718,7 @@ def test_a_filter_has_members_or_a_range(pivot: Pivot) -> None:
     dialog.get_by_role("button", name="Apply").click()
     expect(dialog.get_by_role("alert")).to_contain_text("Select a member")
     dialog.get_by_label("Search members").fill("1")
-    dialog.get_by_role("button", name="Select all found").click()
+    dialog.get_by_role("button", name="Select all matches").click()
     dialog.get_by_role("button", name="Apply").click()
     pivot.shows(("Total", "2"), ("1", "1"), ("10", "1"))
     pivot.place("Filters").get_by_role("button", name="month: 1, 10").click()
@@ -825,7 +825,7 @@ def test_members_without_rows_are_shown_on_request(pivot: Pivot) -> None:
     pivot.open(rows=["version", "month"], values=["lines"], where={"item": "cup"})
     pivot.shows(("Total", "3"), ("fact", "2"), ("2", "2"), ("plan", "1"), ("2", "1"))
     pivot.place("Rows").get_by_role("button", name="month", exact=True).click()
-    pivot.page.get_by_role("menuitem", name="Show members without rows").click()
+    pivot.page.get_by_role("menuitem", name="Show items with no data").click()
     months = [("1", "0"), ("2", "2"), ("10", "0")], [("1", "0"), ("2", "1"), ("10", "0")]
     pivot.shows(("Total", "3"), ("fact", "2"), *months[0], ("plan", "1"), *months[1])
     pivot.open(rows=["version"], columns=["month"], values=["lines"], where={"item": "cup"}, all=["month"])

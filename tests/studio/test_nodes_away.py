@@ -59,15 +59,18 @@ def test_a_page_follows_the_death_and_the_return_of_a_node(tmp_path: Path) -> No
             await expect(page.get_by_test_id("problem")).to_contain_text("Node b (region south) is away")
             await expect(page.get_by_test_id("problem")).to_contain_text("Numbers from")
             await expect(lines).to_have_text(["\u25beTotal3", "north1", "south2"])
-            await page.get_by_role("button", name="Show what the other nodes have").click()
+            await page.get_by_role("button", name="Show partial results").click()
             await expect(lines).to_have_text(["\u25beTotal1", "north1"])
-            await expect(page.get_by_test_id("partial")).to_contain_text("They lack what is only on b (region south)")
+            await expect(page.get_by_test_id("partial")).to_contain_text(
+                "They are missing the data on b (region south)"
+            )
             await page.get_by_role("button", name="Export").click()
             async with page.expect_download() as download:
                 await page.get_by_role("menuitem", name="Table as CSV").click()
             file = await (await download.value).path()
             assert (
-                file.read_text("utf-8-sig").splitlines()[-1] == "Partial. They lack what is only on b (region south)."
+                file.read_text("utf-8-sig").splitlines()[-1]
+                == "Partial. They are missing the data on b (region south)."
             )
             async with node(network, tmp_path, "b", DATA_NODE, "south,2\n"):
                 await expect(lines).to_have_text(["\u25beTotal3", "north1", "south2"])

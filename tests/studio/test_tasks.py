@@ -103,7 +103,7 @@ class Person:
     def save(self, name: str) -> None:
         """Save the table as a view."""
         self.choose("Views", "Save this view\N{HORIZONTAL ELLIPSIS}")
-        self.page.get_by_label("Its name").fill(name)
+        self.page.get_by_label("Enter its name").fill(name)
         self.use(self.page.get_by_role("dialog").get_by_role("button", name="Save"))
         expect(self.page.get_by_test_id("told")).to_contain_text(name)
 
@@ -149,7 +149,7 @@ def test_delays_by_airline_and_month(person: Person) -> None:
 def test_the_top_five_with_the_others(person: Person) -> None:
     """Planes of several airlines count once."""
     person.pivot.open(rows=["airline"], values=["planes", "flights"])
-    person.page.get_by_test_id("top").select_option("First 5")
+    person.page.get_by_test_id("top").select_option("Top 5")
     others = person.pivot.table.locator("tbody tr").last
     expect(others).to_contain_text("Others")
     shown = {row[0] for row in person.pivot.rows}
@@ -197,7 +197,7 @@ def test_one_month_is_left_out(person: Person) -> None:
             person.page.keyboard.press(key)
     else:
         month.click(button="right")
-    person.choice("Leave out month 2")
+    person.choice("Exclude month 2")
     expect(month).to_have_count(0)
     assert person.pivot.heads[1:] == ["Total", "1", "7"]
 
@@ -213,7 +213,7 @@ def test_a_number_is_kept_and_proved(person: Person, tmp_path: Path) -> None:
     assert person.pivot.rows[-1] == ["Air 7", planes(airline="Air 7", month=7), planes(airline="Air 7", month=7)]
     person.use(number)
     with person.page.expect_download() as download:
-        person.choice("Prove")
+        person.choice("Verify this number")
     with ZipFile(download.value.path()) as proof:
         proof.extractall(tmp_path)
     with duckdb.connect(config={"file_search_path": str(tmp_path)}) as connection:
@@ -281,7 +281,7 @@ def test_several_views_with_one_filter(person: Person) -> None:
     for name in names:
         person.pivot.open(rows=[name.split()[0]], values=["flights"])
         person.save(name)
-    person.choose("Views", "Several on one page")
+    person.choose("Views", "Dashboard of views")
     for name in names:
         person.choose("Add a view", f"{name} (flights)")
     person.choose("Add a filter", "month")

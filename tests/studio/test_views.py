@@ -31,7 +31,7 @@ def save(pivot: Pivot, name: str) -> None:
     """Save what the page shows as a view."""
     pivot.page.get_by_role("button", name="Views").click()
     pivot.page.get_by_role("menuitem", name="Save this view").click()
-    pivot.page.get_by_label("Its name").fill(name)
+    pivot.page.get_by_label("Enter its name").fill(name)
     pivot.page.get_by_role("dialog").get_by_role("button", name="Save", exact=True).click()
     expect(pivot.page.get_by_test_id("told")).to_contain_text(f"Saved \N{LEFT DOUBLE QUOTATION MARK}{name}")
 
@@ -61,7 +61,7 @@ def test_views_of_a_node_are_on_one_page_with_shared_filters(tmp_path: Path, chr
             queries: list[Route] = []
             page.route(QUERY, lambda route: queries.append(route))
             with page.expect_request(QUERY):
-                page.get_by_role("menuitem", name="Several on one page").click()
+                page.get_by_role("menuitem", name="Dashboard of views").click()
             page.get_by_role("button", name="Add a view").click()
             queries[0].continue_()  # the page receives the list of views after the click
             page.unroute(QUERY)
@@ -101,7 +101,7 @@ def test_without_document_databases_the_browser_keeps_views(tmp_path: Path, chro
         expect(page.get_by_test_id("told")).to_contain_text("is back")
         page.get_by_role("button", name="Views").click()
         expect(page.get_by_role("menuitem")).to_have_text(
-            ["Lines (this browser)", "Save this view\u2026", "Delete a view\u2026", "Several on one page"]
+            ["Lines (this browser)", "Save this view\u2026", "Delete a view\u2026", "Dashboard of views"]
         )
 
 
@@ -114,14 +114,14 @@ def test_nobody_replaces_the_view_of_somebody_else_unasked(tmp_path: Path, chrom
             save(first, "Report")
             second.open(rows=["city"], values=["lines"])
             choose(theirs, "Views", "Save this view")
-            theirs.get_by_label("Its name").fill("Report")
+            theirs.get_by_label("Enter its name").fill("Report")
             theirs.keyboard.press("Enter")
             expect(theirs.get_by_role("dialog").get_by_role("alert")).to_contain_text("There is a view")
             theirs.get_by_role("button", name="Replace it").click()
             expect(theirs.get_by_test_id("view")).to_contain_text("Report")
             first.field("version").click()
             mine.get_by_test_id("view").get_by_role("button", name="Save", exact=True).click()
-            expect(mine.get_by_test_id("told")).to_contain_text("Somebody has changed the view")
+            expect(mine.get_by_test_id("told")).to_contain_text("Someone else has changed the view")
             mine.reload()
             choose(mine, "Views", "Report")
             expect(first.place("Rows").get_by_role("listitem")).to_have_text(["city\u00d7"])

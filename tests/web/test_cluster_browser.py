@@ -43,7 +43,7 @@ def page(chromium: Browser, cluster: FakeCluster, complaints: list[str]) -> Iter
 
 def test_the_page_follows_the_cluster_by_itself(page: Page, cluster: FakeCluster, complaints: list[str]) -> None:
     """Members, term and words change without a click, and what a person types stays (JA12)."""
-    page.get_by_label("Its address, once it runs").fill("http://half")
+    page.get_by_label("URL of the running node").fill("http://half")
     second = cluster.running["node2"]
     cluster.change(cluster.document(second, "FOLLOWER"), "cluster_register", "node2 was registered")
     expect(page.get_by_test_id("verdict")).to_contain_text("Both nodes are active")
@@ -51,25 +51,25 @@ def test_the_page_follows_the_cluster_by_itself(page: Page, cluster: FakeCluster
     cluster.kill("node2")
     expect(page.get_by_test_id("verdict")).to_have_class(re.compile("no-quorum"))
     expect(page.get_by_test_id("state")).to_have_text("Candidate")
-    assert page.get_by_label("Its address, once it runs").input_value() == "http://half"
+    assert page.get_by_label("URL of the running node").input_value() == "http://half"
     assert complaints == []
 
 
 def test_a_node_is_added_and_removed(page: Page, cluster: FakeCluster, complaints: list[str]) -> None:
     """As RavenDB's walk-through does it; the removal asks before it is done (R16)."""
-    page.get_by_label("Its address, once it runs").fill(SECOND)
+    page.get_by_label("URL of the running node").fill(SECOND)
     page.get_by_role("button", name="Add node").click()
-    expect(page.get_by_text("node2 is a member now.")).to_be_visible()
+    expect(page.get_by_text("node2 has joined the cluster.")).to_be_visible()
     expect(page.get_by_test_id("peer")).to_have_count(2)
     page.get_by_role("button", name="Remove").nth(1).click()
-    expect(page.get_by_text("node2 is no member any more.")).to_be_visible()
+    expect(page.get_by_text("node2 has left the cluster.")).to_be_visible()
     assert list(cluster.members) == ["node1"]
     assert complaints == []
 
 
 def test_a_refusal_is_shown_where_it_was_asked(page: Page) -> None:
     """With what to do."""
-    page.get_by_label("Its address, once it runs").fill("http://127.0.0.1:7")
+    page.get_by_label("URL of the running node").fill("http://127.0.0.1:7")
     page.get_by_role("button", name="Add node").click()
     expect(page.get_by_text("no node answers at http://127.0.0.1:7")).to_be_visible()
 
@@ -77,9 +77,9 @@ def test_a_refusal_is_shown_where_it_was_asked(page: Page) -> None:
 def test_a_silent_node_is_said_to_be_silent(page: Page) -> None:
     """What is shown then is old, and the page says from when."""
     page.route("**/studio/cluster", lambda route: route.abort())
-    expect(page.get_by_text("This node cannot be asked (it does not answer). What you see is from")).to_be_visible()
+    expect(page.get_by_text("This node is not available (it does not answer). What you see is from")).to_be_visible()
     page.unroute("**/studio/cluster")
-    expect(page.get_by_text("This node cannot be asked")).to_be_hidden()
+    expect(page.get_by_text("This node is not available")).to_be_hidden()
 
 
 def test_the_page_fits_a_phone(page: Page) -> None:

@@ -39,10 +39,7 @@ def test_the_page_shows_state_term_leader_and_members(three: list[Node]) -> None
     """Every node shows the same members, and its own state (JA12, J27)."""
     facts = shown(three[1])
     assert (facts["state"], facts["leader"], facts["term"], facts["tolerates"]) == ("Follower", "node1", "1", "1")
-    assert (
-        facts["verdict"]
-        == "All 3 nodes are active. node1 leads in term 1. It survives the death of one more voting node."
-    )
+    assert facts["verdict"] == "All 3 nodes are active. node1 leads in term 1. The cluster tolerates one node failure."
     page = three[1].http.get("/studio/cluster")
     assert page.text.count('data-testid="peer"') == page.text.count("<td>0.2.7</td>") == 3
     assert page.headers["content-security-policy"] == CONTENT_SECURITY_POLICY
@@ -62,7 +59,7 @@ def test_a_death_and_a_new_leader_are_seen(cluster: FakeCluster, three: list[Nod
     cluster.kill("node1")
     facts = shown(three[2])
     assert (facts["leader"], facts["term"], facts["tolerates"]) == ("node2", "2", "0")
-    assert facts["verdict"].startswith("node1 is not active. node2 leads in term 2. The death of one more")
+    assert facts["verdict"].startswith("node1 is not active. node2 leads in term 2. The cluster cannot tolerate")
 
 
 def test_a_lost_majority_is_said_in_plain_words(cluster: FakeCluster, three: list[Node]) -> None:
@@ -71,14 +68,14 @@ def test_a_lost_majority_is_said_in_plain_words(cluster: FakeCluster, three: lis
         cluster.kill(node)
     facts = shown(three[0])
     assert (facts["state"], facts["leader"]) == ("Candidate", "none")
-    assert "No node leads now, so nothing can be decided" in facts["verdict"]
+    assert "The cluster has no leader" in facts["verdict"]
     assert "node1 cannot reach node2 and node3" in facts["verdict"]
-    assert "continues by itself" in facts["verdict"]
+    assert "recovers automatically" in facts["verdict"]
 
 
 def test_a_removed_node_says_how_to_come_back(three: list[Node]) -> None:
     three[0].http.post("/api/cluster/deregister", json={"url": URLS[2]})
-    assert "node3 is no member of a cluster. Register its URL" in shown(three[2])["verdict"]
+    assert "node3 is not a member of a cluster. Register its URL" in shown(three[2])["verdict"]
 
 
 def test_a_node_without_a_cluster_says_how_to_get_one(web: ContextRunner) -> None:

@@ -78,7 +78,7 @@ def test_a_document_is_found_edited_and_deleted(page: Page, nodes: DocumentClust
     assert "1.10" in page.get_by_label("JSON").input_value()
     assert "</textarea><script>" in page.get_by_label("JSON").input_value()
     page.goto("/studio/databases/Shop")
-    page.get_by_label("Beginning of the id").fill("items/")
+    page.get_by_label("ID prefix").fill("items/")
     page.get_by_role("button", name="Search").click()
     expect(page.get_by_test_id("document")).to_have_count(1)
     page.get_by_role("link", name="items/<b>1</b>").click()
@@ -94,7 +94,7 @@ def test_the_editor_refuses_what_is_not_json(page: Page) -> None:
     page.goto("/studio/databases/Shop/docs/users/1")
     page.get_by_label("JSON").fill('{\n  "Name": Ada\n}')
     page.get_by_role("button", name="Save").click()
-    expect(page.get_by_text("This is not JSON. Look at line 2, column 11.")).to_be_visible()
+    expect(page.get_by_text("Invalid JSON at line 2, column 11.")).to_be_visible()
     page.get_by_label("JSON").fill("[1]")
     expect(page.get_by_text("A document is a JSON object")).to_be_visible()
 
@@ -104,7 +104,7 @@ def test_the_editor_does_not_replace_what_somebody_else_wrote(page: Page, nodes:
     nodes["b"].http.put("/databases/Shop/docs/users/1", json={"Name": "Grace"})
     page.get_by_label("JSON").fill('{"Name": "Ada Lovelace"}')
     page.get_by_role("button", name="Save").click()
-    expect(page.get_by_text("Somebody else has changed this document meanwhile.")).to_be_visible()
+    expect(page.get_by_text("Someone else has changed this document in the meantime.")).to_be_visible()
     assert page.get_by_label("JSON").input_value() == '{"Name": "Ada Lovelace"}'
     assert nodes["b"].http.get("/databases/Shop/docs/users/1").json()["Name"] == "Grace"
 
@@ -133,7 +133,7 @@ def test_a_conflict_is_resolved_from_a_merged_draft(page: Page, nodes: DocumentC
 
 def test_links_between_nodes_are_shown(page: Page) -> None:
     page.goto("/studio/replication")
-    expect(page.get_by_role("region", name="Shop").get_by_test_id("link")).to_contain_text("In step")
+    expect(page.get_by_role("region", name="Shop").get_by_test_id("link")).to_contain_text("In sync")
 
 
 def test_a_task_is_added_says_why_it_waits_and_is_deleted(
@@ -143,21 +143,21 @@ def test_a_task_is_added_says_why_it_waits_and_is_deleted(
     page.goto("/studio/databases/Shop")
     page.get_by_role("link", name="Tasks").click()
     expect(page.get_by_text("No tasks")).to_be_visible()
-    page.get_by_label("Name of the task").fill("offsite")
+    page.get_by_label("Task name").fill("offsite")
     page.get_by_label("Address").fill(nodes["a"].url)
-    page.get_by_label("Database there").fill("Coppy")
+    page.get_by_label("Target database").fill("Coppy")
     page.get_by_role("button", name="Add task").click()
     offsite = page.get_by_test_id("task").filter(has_text="offsite")
-    expect(offsite).to_contain_text("Waits")
+    expect(offsite).to_contain_text("Waiting")
     expect(page.get_by_text("Did you mean: Copy?")).to_be_visible()
-    page.get_by_label("Name of the task").fill("offsite")
+    page.get_by_label("Task name").fill("offsite")
     page.get_by_label("Address").fill(nodes["a"].url)
-    page.get_by_label("Database there").fill("Copy")
+    page.get_by_label("Target database").fill("Copy")
     page.get_by_role("button", name="Add task").click()
     expect(offsite).to_contain_text("Nothing to do")
     offsite.get_by_role("button", name="Delete").click()
     expect(page.get_by_text("No tasks")).to_be_visible()
-    page.get_by_label("Name of the task").fill("sales")
+    page.get_by_label("Task name").fill("sales")
     page.get_by_label("Destination").select_option("A table")
     expect(page.get_by_label("Address")).to_be_hidden()
     page.get_by_label("Table in application.yml").fill("orders")
@@ -185,6 +185,6 @@ def test_a_page_fits_a_phone_and_has_a_twin(
 def test_a_page_of_another_node_says_so(page: Page, nodes: DocumentCluster) -> None:
     nodes.create("Remote", "a")
     page.goto("/studio/databases/Remote")
-    expect(page.get_by_test_id("shown-by")).to_have_text("b does not have this database itself. You see the copy of a.")
+    expect(page.get_by_test_id("shown-by")).to_have_text("b has no copy of this database. Showing the copy on a.")
     page.goto("/studio/databases/Remot")
     expect(page.get_by_text("Did you mean: Remote?")).to_be_visible()

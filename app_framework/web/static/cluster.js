@@ -10,12 +10,12 @@ const change = async (what, body) => {
   try {
     const answer = await request(`/api/cluster/${what}`, { method: "POST", body: JSON.stringify(body) });
     const told = await answer.json();
-    const done = { registered: "is a member now.", deregistered: "is no member any more.", stop_sent: "is stopping." };
+    const done = { registered: "has joined the cluster.", deregistered: "has left the cluster.", stop_sent: "is stopping." };
     say(outcome, answer.ok ? `${told.node._id} ${done[told.status]}` : told.detail, answer.ok);
     await refresh();
     return answer.ok;
   } catch {
-    say(outcome, "The node did not answer. Look at the list above before you try again.");
+    say(outcome, "The node did not respond. Check the list above before you try again.");
     return false;
   }
 };

@@ -14,7 +14,7 @@ const send = async (method, address, body, done) => {
     await refresh();
     return answer.ok;
   } catch {
-    say(outcome, "The node did not answer. Look at the list above before you try again.");
+    say(outcome, "The node did not respond. Check the list above before you try again.");
     return false;
   }
 };
@@ -26,10 +26,10 @@ document.addEventListener("click", (event) => {
   const address = `/databases/${encodeURIComponent(name)}`;
   if (button.dataset.remove) {
     const node = button.dataset.remove;
-    if (window.confirm(`Remove ${node} from ${name}? It deletes its copy when the others have all of its changes.`)) {
+    if (window.confirm(`Remove ${node} from ${name}? Its copy is deleted once the other nodes have all its changes.`)) {
       send("DELETE", `${address}/nodes?node=${encodeURIComponent(node)}`, null, `${node} does not have ${name} any more.`);
     }
-  } else if (window.prompt(`This deletes all documents of ${name} on every node. Write its name to confirm.`) === name) {
+  } else if (window.prompt(`This deletes all documents of ${name} on every node. Type its name to confirm.`) === name) {
     send("DELETE", `${address}?confirm=${encodeURIComponent(name)}`, null, `${name} was deleted.`);
   }
 });

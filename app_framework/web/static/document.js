@@ -13,7 +13,7 @@ const say = (words, good = false, link = "") => {
   if (link) {
     const anchor = document.createElement("a");
     anchor.href = link;
-    anchor.textContent = "Open the present version in a new tab";
+    anchor.textContent = "Open the current version in a new tab";
     anchor.target = "_blank";
     outcome.append(" ", anchor, ".");
   }
@@ -58,7 +58,7 @@ const mistake = () => {
     return value !== null && typeof value === "object" && !Array.isArray(value) ? "" : "A document is a JSON object: {…}";
   } catch {
     const before = text.value.slice(0, mistakeAt(text.value)).split("\n");
-    return `This is not JSON. Look at line ${before.length}, column ${before.at(-1).length + 1}.`;
+    return `Invalid JSON at line ${before.length}, column ${before.at(-1).length + 1}.`;
   }
 };
 
@@ -78,14 +78,14 @@ const send = async (method, body) => {
     const told = await answer.json();
     if (!answer.ok) {
       const changed = told.code === "CONCURRENCY" || told.code === "CONFLICT";
-      say(changed ? "Somebody else has changed this document meanwhile. Nothing was saved." : told.detail, false, changed ? location.href : "");
+      say(changed ? "Someone else has changed this document in the meantime. Nothing was saved." : told.detail, false, changed ? location.href : "");
       return;
     }
     saved.text = text.value;
     const id = told["@id"].split("/").map(encodeURIComponent).join("/");
     location.assign(addressOfPath(method === "DELETE" ? `/studio/databases/${encodeURIComponent(form.dataset.database)}` : page + id));
   } catch {
-    say("The node did not answer. Your text is still here; try again.");
+    say("The node did not respond. Your text is still here; try again.");
   }
 };
 

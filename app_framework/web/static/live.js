@@ -47,7 +47,7 @@ export const refresh = async () => {
     say(silence, "");
   } catch (error) {
     const reason = error.message.startsWith("it answers") ? error.message : "it does not answer";
-    say(silence, `This node cannot be asked (${reason}). What you see is from ${clock(seenAt)}; the page tries again.`);
+    say(silence, `This node is not available (${reason}). What you see is from ${clock(seenAt)}; retrying automatically.`);
   }
   say(freshness, `· ${clock(seenAt)}`);
 };

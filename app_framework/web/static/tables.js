@@ -34,7 +34,7 @@ if (form) {
       say(outcome, answer.ok ? text : JSON.parse(text).detail, answer.ok);
       await refresh();
     } catch {
-      say(outcome, "The node did not answer. Read the tuple before you send it again.");
+      say(outcome, "The node did not respond. Check the entry before you send it again.");
     }
   });
 }

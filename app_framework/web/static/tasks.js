@@ -17,7 +17,7 @@ const send = async (method, path, body, done) => {
     await refresh();
     return answer.ok;
   } catch {
-    say(outcome, "The node did not answer. Look at the list above before you try again.");
+    say(outcome, "The node did not respond. Check the list above before you try again.");
     return false;
   }
 };
@@ -29,7 +29,7 @@ document.addEventListener("click", (event) => {
   const path = encodeURIComponent(name);
   if (button.dataset.again) {
     send("POST", `${path}/undelivered`, null, `${name} sends the refused documents again.`);
-  } else if (window.confirm(`Delete ${name}? What it has sent stays there.`)) {
+  } else if (window.confirm(`Delete ${name}? Documents it has already sent are not deleted.`)) {
     send("DELETE", path, null, `${name} was deleted.`);
   }
 });
@@ -58,7 +58,7 @@ if (form) {
     const button = form.querySelector("button");
     button.disabled = true;
     const name = fields.name.value.trim();
-    if (await send("PUT", encodeURIComponent(name), body, `${name} begins.`)) form.reset();
+    if (await send("PUT", encodeURIComponent(name), body, `${name} was started.`)) form.reset();
     showFields();
     button.disabled = false;
   });

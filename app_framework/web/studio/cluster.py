@@ -26,7 +26,7 @@ DECISIONS_SHOWN = 30
 """The number of decisions on the page. `/api/cluster/decisions` returns all that are kept."""
 
 _PLACES = {
-    "sqlite": "SQLite of the founding node",
+    "sqlite": "SQLite on the first node",
     "jetstream": "JetStream, replicated among the voters",
     "memory": "memory of this process",
     "none": "nowhere",

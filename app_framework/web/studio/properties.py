@@ -15,12 +15,12 @@ class StudioProperties(ConfigProperties, prefix="studio"):
     """The pivot in the browser."""
 
     max_cells: int = Field(
-        default=1_000_000, ge=1, description="Most cells of one pivot, rows times columns; a larger one is refused."
+        default=1_000_000, ge=1, description="Maximum number of cells in a pivot table (rows times columns)."
     )
     max_columns: int = Field(
-        default=500, ge=1, description="Most columns of one pivot, with its totals; a wider one is refused."
+        default=500, ge=1, description="Maximum number of columns in a pivot table, including totals."
     )
-    query_timeout: Duration = Field(default="30s", description="Time that each query of a pivot may take.")
+    query_timeout: Duration = Field(default="30s", description="Timeout for each query of a pivot table.")
     max_connections: Annotated[int | None, Deprecated("server.streams.max-connections", "0.1", reason=_SHARED)] = Field(
         default=None, ge=1, description="Most browser windows with a pivot at a time."
     )

@@ -103,17 +103,17 @@ class StudioSection(ABC):
 
 
 _ENDPOINTS = {
-    "health": "Whether this node and its parts work",
-    "info": "Versions of the application and its surroundings",
-    "beans": "Every component, where it is written, what it needs",
-    "conditions": "Why each piece is on or off",
+    "health": "Health of this node and its components",
+    "info": "Application and runtime versions",
+    "beans": "All components, with their source and dependencies",
+    "conditions": "Why each auto-configuration did or did not apply",
     "configprops": "Bound configuration, with the origin of each value",
-    "env": "Every source of configuration",
-    "loggers": "Log levels, to read and to change",
-    "metrics": "What is counted and timed",
-    "prometheus": "What is counted and timed, for Prometheus",
+    "env": "All property sources",
+    "loggers": "View and change log levels",
+    "metrics": "Application metrics",
+    "prometheus": "Metrics in Prometheus format",
     "mappings": "Every route with its handler",
-    "startup": "What the start was spent on",
+    "startup": "Startup steps and their timings",
     "tasks": "Running tasks and threads",
 }
 
@@ -167,7 +167,9 @@ class DatabasesSection(StudioSection):
         databases = f"{count} database{'' if count == 1 else 's'}, {here} on this node" if count else without
         return [
             StudioItem("Databases", "/studio/databases", databases),
-            StudioItem("Conflicts", "/studio/conflicts", "Some need a decision" if conflicts else "None on this node"),
+            StudioItem(
+                "Conflicts", "/studio/conflicts", "Some need to be resolved" if conflicts else "None on this node"
+            ),
             StudioItem("Replication", "/studio/replication", "Has trouble" if troubles else "Between the nodes"),
             StudioItem("Keyed tables", "/studio/tables", "Which node has which entries"),
         ]
@@ -195,7 +197,7 @@ class ApiSection(StudioSection):
         """Return the links."""
         return [
             StudioItem("API documentation", f"{self._below}/docs", "Try every route in the browser"),
-            StudioItem("openapi.json", f"{self._below}/openapi.json", "The same for programs"),
+            StudioItem("openapi.json", f"{self._below}/openapi.json", "The OpenAPI specification"),
         ]
 
 

@@ -99,9 +99,9 @@ def test_a_node_that_is_cut_off_says_so_and_not_that_the_others_are_down(tmp_pat
         a, b = (f"{node} ({nodes.url(node)})" for node in "ab")
         advice = f"Start {a} or {b}, or repair the network between them and c."
         assert view().advice == advice
-        assert f" c cannot reach a and b. {advice} It continues by itself" in verdict(view()).summary
+        assert f" c cannot reach a and b. {advice} It recovers automatically" in verdict(view()).summary
         assert {node.id: node.status for node in view().nodes}["c"] == "ACTIVE"
-        assert f"{advice} It continues by itself" in str(await refused(nodes.agents["c"].deregister("a")))
+        assert f"{advice} It recovers automatically" in str(await refused(nodes.agents["c"].deregister("a")))
 
     run(tmp_path, scenario)
 
@@ -116,8 +116,8 @@ def test_a_node_that_the_leader_does_not_hear_does_not_call_itself_inactive(tmp_
         await asyncio.sleep(5)
         summary = verdict(nodes.agents["c"].view()).summary
         assert summary == (
-            "a leads in term 1. It has received no heartbeat of c yet, or none for some seconds. "
-            "If that lasts, repair the network from c to a."
+            "a leads in term 1. It has received no recent heartbeat from c. If this persists, check the network "
+            "from c to a."
         )
 
     run(tmp_path, scenario)
@@ -155,7 +155,7 @@ def test_whoever_has_the_only_copy_names_the_recovery(restarts: bool, tmp_path: 
         summary = verdict(second.view()).summary
         assert f"a ({nodes.url('a')}) runs with a new data folder, so it is not the member that it was" in summary
         assert "stop b, run 'af cluster recover' on its data folder, and start it again" in summary
-        assert "by itself" not in summary
+        assert "recovers automatically" not in summary
         assert "af cluster recover" in str(await refused(second.deregister("a")))
 
         await nodes.kill("b")

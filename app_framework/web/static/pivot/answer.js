@@ -34,7 +34,7 @@ const nodesOf = ({ missing }) => (missing ?? []).map(({ node, members }) => {
 }).join(" and ");
 
 // What a partial answer lacks, as a sentence.
-export const describeMissing = (answer) => `They lack what is only on ${nodesOf(answer) || "nodes that are away"}.`;
+export const describeMissing = (answer) => `They are missing the data on ${nodesOf(answer) || "unavailable nodes"}.`;
 
 // Why a query has no answer now, as a sentence.
 export const describeAway = (error) => (nodesOf(error) ? `Node ${nodesOf(error)} is away.` : error.message);

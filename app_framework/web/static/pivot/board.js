@@ -56,7 +56,7 @@ class Card {
       this.cube = await cubeOf(this.view.cube);
       this.layout = this.view.old ? await converted(this.cube, this.view.old) : fromHash(this.view.layout);
       this.follower = new Follower(this.cube, ({ away, versions }) => {
-        if (away) this.note.textContent = "The node cannot be reached; the page tries again.";
+        if (away) this.note.textContent = "The node cannot be reached; retrying automatically.";
         else if (!versions || !this.answer || Object.entries(versions).some(([node, version]) => !(this.answer.answers[0].versions[node] >= version))) this.show();
       });
     } catch (error) {
@@ -127,7 +127,7 @@ const show = (keys, filters, { keepAddress = false } = {}) => {
   }
   one("cards").append(...chosen.filter((key) => cards.has(key)).map((key) => cards.get(key).place));
   for (const card of cards.values()) card.show();
-  const hint = views.length ? "Add the views that belong together. Their filters are here." : "There is no view yet. Open a cube, and save a view of it.";
+  const hint = views.length ? "Add views to build a dashboard. Shared filters appear here." : "No saved views yet. Open a cube and save a view.";
   one("answered").textContent = unknown.length ? `There is no view ${unknown.join(", ")} any more.` : chosen.length ? "" : hint;
   showFilters();
   Promise.all([...cards.values()].map((card) => card.started)).then(showFilters); // with the captions of their cubes
@@ -170,7 +170,7 @@ const acts = {
   },
   link: async () => {
     await copyText(location.href);
-    one("answered").textContent = "The link to this page is copied.";
+    one("answered").textContent = "Link copied.";
   },
 };
 document.addEventListener("click", ({ target }) => {

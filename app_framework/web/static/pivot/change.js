@@ -11,7 +11,7 @@ export const explainChange = async (cube, measure, from, to, where) => {
   const [write, change] = [writerOf(field), signed(writerOf(field))];
   const period = (filter) => Object.entries(filter).map(([level, member]) => nameOf(cube.fields.get(level), member)).join(", ");
   const closed = new AbortController();
-  const note = el("p", { role: "status" }, "Asking the cube\u2026");
+  const note = el("p", { role: "status" }, "Running query\u2026");
   const place = el("div", { class: "scroll rows", tabindex: 0, role: "region", "aria-label": "Reasons" });
   const dialog = el("dialog", { class: "told", "aria-labelledby": "change-title", "data-testid": "change" },
     el("form", { method: "dialog" }, el("h2", { id: "change-title" }, `Why did ${field.caption} change?`), el("button", {}, "Close")), note, place);
@@ -24,7 +24,7 @@ export const explainChange = async (cube, measure, from, to, where) => {
   try {
     const ask = async (more) => (await post(cube, "explain-change", { measure, from, to, where, ...more }, { signal: closed.signal, accept: "application/json" })).json();
     const answer = await ask();
-    note.replaceChildren(`${period(from)}: `, el("strong", {}, write(answer.before) || "none"), ` \u2192 ${period(to)}: `, el("strong", {}, write(answer.after) || "none"), `. The effect of a member is how much smaller the change of ${change(answer.change)} would be if this member had stayed as it was.`);
+    note.replaceChildren(`${period(from)}: `, el("strong", {}, write(answer.before) || "none"), ` \u2192 ${period(to)}: `, el("strong", {}, write(answer.after) || "none"), `. Each effect shows how much of the change of ${change(answer.change)} would disappear if that member had not changed.`);
     const line = (name, { before, after, effect }) => el("tr", {}, el("th", { scope: "row" }, name), [before === undefined ? "" : write(before), after === undefined ? "" : write(after), change(effect)].map((text) => el("td", { class: "number" }, text)));
     const tables = ({ levels }) => levels.filter(({ members }) => members.length).map(({ level, members, rest }) => {
       const known = cube.fields.get(level) ?? { caption: level, type: "", role: "level" };

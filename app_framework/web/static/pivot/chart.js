@@ -238,7 +238,7 @@ const choose = (kind, { series, notes }) => {
 export const drawChart = (place, kind, table) => {
   const data = dataOf(table, kind === "heat" ? HEAT_ROWS_MAX : ROWS_MAX);
   const isEmpty = !data.names.length || !data.series.some(({ values }) => values.some((value) => value !== null));
-  const lacks = isEmpty ? "There are no numbers to draw." : kind === "scatter" && data.series.length < 2 ? "Points need two values: one for each direction." : "";
+  const lacks = isEmpty ? "There are no numbers to draw." : kind === "scatter" && data.series.length < 2 ? "A scatter chart needs two values, one for each axis." : "";
   if (lacks) return place.replaceChildren(el("p", { class: "small" }, lacks));
   data.series = choose(kind, data);
   place.replaceChildren();

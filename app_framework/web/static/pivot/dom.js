@@ -104,6 +104,6 @@ export const copyText = async (text) => {
   place.select();
   const isCopied = document.execCommand("copy");
   place.remove();
-  if (!isCopied) throw new Error("This browser does not let the page copy anything.");
+  if (!isCopied) throw new Error("This browser does not allow access to the clipboard.");
   return undefined;
 };

@@ -59,7 +59,7 @@ const aboutOf = ({ cube, layout, answers, at, fields }) => [
   ["cube", cube.caption],
   ["values", layout.values.map((name) => fields.get(name).caption).join("; ")],
   ...Object.entries({ ...layout.where, ...layout.having }).map(([name, filter]) => [`filter: ${fields.get(name)?.caption ?? name}`, describeFilter(filter, fields.get(name) ?? {}, Infinity, exact)]),
-  ...(layout.top === null ? [] : [["rows", `the first ${layout.top} of each group`]]),
+  ...(layout.top === null ? [] : [["rows", `the top ${layout.top} of each group`]]),
   ...(layout.zone ? [["times in", layout.zone]] : []),
   ["read at", at.toISOString()],
   ...Object.entries(answers[0].versions).map(([node, version]) => [`version of ${node}`, String(version)]),
@@ -140,5 +140,5 @@ export const copyTable = (table, answer) => {
   const remark = remarkOf(answer);
   const put = (event) => putOnClipboard(event, [...headsOf(table), ...lines, ...(remark ? [[remark]] : [])]);
   document.addEventListener("copy", put, { capture: true, once: true });
-  if (!document.execCommand("copy")) throw new Error("This browser does not let the page copy anything.");
+  if (!document.execCommand("copy")) throw new Error("This browser does not allow access to the clipboard.");
 };

@@ -45,7 +45,7 @@ export class FieldPanel {
       const lists = hierarchies.map(({ caption, levels }) => [caption, levels.filter(({ visible }) => visible).map(({ name }) => name)]);
       if (lists.some(([, names]) => names.length)) groups.push(this.#group(dimension.caption, lists, isOpen, dimension.description));
     }
-    this.nothing = el("p", { class: "small", hidden: true }, "No field has this name.");
+    this.nothing = el("p", { class: "small", hidden: true }, "No matching fields.");
     this.tree.replaceChildren(search, ...groups, this.nothing);
     rove(this.tree, "summary, .pick, .how");
     rove(this.shelves, "button");
@@ -159,11 +159,11 @@ export class FieldPanel {
       const other = place === "rows" ? "columns" : "rows";
       const isAll = this.layout.all.includes(name);
       const all = isAll ? this.layout.all.filter((each) => each !== name) : [...this.layout.all, name];
-      choices.push([isAll ? "Hide members without rows" : "Show members without rows", change({ ...this.layout, all })]);
+      choices.push([isAll ? "Hide items with no data" : "Show items with no data", change({ ...this.layout, all })]);
       choices.push([`Move to ${other}`, change(put(this.layout, name, other))], ["Filter\u2026", () => this.act.filter(name)]);
     }
-    if (place === "rows" && at < count - 1) choices.push(["Close its groups", change({ ...this.layout, depth: at + 1, toggled: [] })]);
-    if (place === "rows" && (this.layout.depth !== null || this.layout.toggled.length)) choices.push(["Open all groups", change({ ...this.layout, depth: null, toggled: [] })]);
+    if (place === "rows" && at < count - 1) choices.push(["Collapse all groups", change({ ...this.layout, depth: at + 1, toggled: [] })]);
+    if (place === "rows" && (this.layout.depth !== null || this.layout.toggled.length)) choices.push(["Expand all groups", change({ ...this.layout, depth: null, toggled: [] })]);
     if (role === "measure") {
       const { values } = this.layout;
       for (const [text, derived] of derivationsOf(name, this.layout, this.cube.fields)) {

@@ -19,8 +19,8 @@ const rangeOf = (before, field) => {
   const [from, to] = [boundOf(before?.from, field), boundOf(before?.to, field)];
   const read = () => {
     const range = Object.fromEntries([["from", from.read()], ["to", to.read()]].filter(([, value]) => value !== undefined));
-    if (!Object.keys(range).length) throw new Error("Type the least or the largest value.");
-    if (range.from !== undefined && range.to !== undefined && compare(range.from, range.to, isNumeric(field.type)) > 0) throw new Error("The first value is larger than the last one.");
+    if (!Object.keys(range).length) throw new Error("Enter a minimum or a maximum.");
+    if (range.from !== undefined && range.to !== undefined && compare(range.from, range.to, isNumeric(field.type)) > 0) throw new Error("The minimum is greater than the maximum.");
     return range;
   };
   return { place: el("div", { class: "line" }, el("label", {}, "From ", from.input), el("label", {}, "to ", to.input)), read };
@@ -46,7 +46,7 @@ export const editFilter = async (cube, layout, name, done) => {
     const isFull = shown.every((member) => chosen.has(JSON.stringify(member)));
     for (const member of shown) isFull ? chosen.delete(JSON.stringify(member)) : chosen.set(JSON.stringify(member), member);
     draw();
-  } }, "Select all found");
+  } }, "Select all matches");
 
   let [found, isCut] = [[], false];
   const draw = () => {
@@ -60,8 +60,8 @@ export const editFilter = async (cube, layout, name, done) => {
     count();
   };
   const count = () => {
-    all.textContent = shown.length && shown.every((member) => chosen.has(JSON.stringify(member))) ? "Select none of these" : "Select all found";
-    const about = isCut ? `The first ${MEMBERS_MAX.toLocaleString()} members are here; search for the beginning of another one.` : shown.length ? "" : "No member matches.";
+    all.textContent = shown.length && shown.every((member) => chosen.has(JSON.stringify(member))) ? "Deselect all matches" : "Select all matches";
+    const about = isCut ? `The first ${MEMBERS_MAX.toLocaleString()} members are shown. Search by prefix to find others.` : shown.length ? "" : "No member matches.";
     note.textContent = [chosen.size ? `${chosen.size.toLocaleString()} selected.` : "", about].filter(Boolean).join(" ");
   };
 
@@ -112,6 +112,6 @@ export const editFilter = async (cube, layout, name, done) => {
 export const editRange = (cube, before, name, done) => {
   const field = cube.fields.get(name);
   const range = rangeOf(before, field);
-  const about = el("p", { class: "small" }, "Keeps the rows whose value is between the two. Totals stay those of all rows.");
+  const about = el("p", { class: "small" }, "Keeps rows whose value is in this range. Totals still include all rows.");
   openForm(`Filter by ${field.caption}`, [about, range.place], "Apply", () => done(range.read()), [["No filter", () => done(undefined)]]).classList.add("filter");
 };

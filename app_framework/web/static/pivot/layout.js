@@ -26,7 +26,7 @@ export const EMPTY = {
   toggled: [], // the paths of rows that are open or closed in spite of `depth`
   opened: [], // the paths of groups that show more than their top N
   chart: null, // the kind of chart above the table
-  partial: false, // whether an answer without the nodes that are away is welcome
+  partial: false, // whether an answer without the unavailable nodes is welcome
   view: null, // the name of the saved view that is open
 };
 

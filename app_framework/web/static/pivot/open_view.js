@@ -54,7 +54,7 @@ export class OpenView {
     const name = el("input", { type: "text", maxlength: 80, required: true, autocomplete: "off", id: "view-name" });
     let taken = null; // the name for which the reader was asked
     name.addEventListener("input", () => (taken = null));
-    openForm("Save this view", [el("label", { for: "view-name" }, "Its name"), name], "Save", async (button) => {
+    openForm("Save this view", [el("label", { for: "view-name" }, "Enter its name"), name], "Save", async (button) => {
       const text = name.value.trim();
       if (!text) throw new Error("A view needs a name.");
       try {
@@ -86,7 +86,7 @@ export class OpenView {
       ...(views.length ? [null] : []),
       ["Save this view\u2026", () => this.saveAs()],
       ...(views.length ? [["Delete a view\u2026", remove]] : []),
-      ["Several on one page", () => location.assign(addressOfPath("/studio/views"))],
+      ["Dashboard of views", () => location.assign(addressOfPath("/studio/views"))],
     ]);
   }
 }

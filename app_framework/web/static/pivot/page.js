@@ -59,10 +59,10 @@ const questions = new Questions(cube, table, {
     showRows(cube, { title, coordinates, where, zone, versions: shown.answers[0].versions });
   },
   prove: async (row, column) => {
-    tell("The cube collects the rows of this number\u2026");
+    tell("Collecting the rows behind this number\u2026");
     try {
       save(await proofOf(cube, { ...layout, coordinates: membersOf(layout, row, column), depth: row.depth, at: column.measure, versions: shown.answers[0].versions }), `${cube.caption} proof.zip`);
-      tell("Saved the rows of this number, and one SQL statement that computes it from them. Any DuckDB runs it.");
+      tell("Downloaded the rows behind this number, with a SQL query that recomputes it in DuckDB.");
     } catch (error) {
       tell(error.message);
     }
@@ -95,7 +95,7 @@ const change = (next, { isStep = true, keepAddress = false, about = "" } = {}) =
   panel.update(layout);
   openView.update(layout);
   if (isStep) tell("");
-  select(one("top"), layout.top ?? "", `First ${layout.top}`);
+  select(one("top"), layout.top ?? "", `Top ${layout.top}`);
   one("charts").value = layout.chart ?? "";
   const key = keyOf(layout, cube);
   if (shown?.key === key && !running) draw();
@@ -112,7 +112,7 @@ const run = async ({ isQuiet = false } = {}) => {
     table.clear();
     showChart();
     say("");
-    status.textContent = "Choose a measure: its numbers appear here.";
+    status.textContent = "Choose a measure to get started.";
     return;
   }
   const mine = (running = new AbortController());
@@ -143,11 +143,11 @@ const draw = () => {
   table.show(shown.grid, { ...layout }, cube.fields);
   const { answers, elapsed } = shown;
   const versions = Object.entries(answers[0].versions).map(([node, version]) => `${node} ${version}`).join(", ");
-  status.title = `${Math.max(...answers.map(({ elapsed_ms: each }) => each)).toFixed(1)} ms in the node, ${Math.round(elapsed).toLocaleString()} ms in all. Version of the data: ${versions}`;
+  status.title = `${Math.max(...answers.map(({ elapsed_ms: each }) => each)).toFixed(1)} ms on the node, ${Math.round(elapsed).toLocaleString()} ms in total. Data version: ${versions}`;
   const size = `${count(table.rows.filter(({ row, isMore }) => row.depth && !isMore).length, "row")} \u00d7 ${count(table.columns.length, "column")}`;
   const hasRows = !layout.rows.length || shown.grid.rows.children.size > 0;
   const isFiltered = Object.keys({ ...layout.where, ...layout.having }).length > 0;
-  status.textContent = hasRows ? size : isFiltered ? "No rows pass the filters." : "This cube has no rows yet.";
+  status.textContent = hasRows ? size : isFiltered ? "No rows match the filters." : "This cube has no rows yet.";
   if (!hasRows && isFiltered) status.append(" ", action("Remove the filters", () => change({ ...layout, where: {}, having: {} })));
   showZone();
   showMissing(answers[0]);
@@ -211,9 +211,9 @@ const tell = (text, buttons = []) => write(told, text, buttons.map(([name, act])
 const refuse = (error) => {
   if (!(error instanceof RefusedError)) console.error(error);
   if (error.isPassing) again = setTimeout(() => !running && run({ isQuiet: true }), RETRY_MS);
-  const others = error.missing && !layout.partial ? [action("Show what the other nodes have", () => change({ ...layout, partial: true }))] : [];
+  const others = error.missing && !layout.partial ? [action("Show partial results", () => change({ ...layout, partial: true }))] : [];
   if (error.isPassing && shown?.key === keyOf(layout, cube)) {
-    say(`Numbers from ${shown.at.toLocaleTimeString()}. ${describeAway(error)} The page tries again.`, others);
+    say(`Numbers from ${shown.at.toLocaleTimeString()}. ${describeAway(error)} Retrying automatically.`, others);
     return;
   }
   const before = shown?.layout;
@@ -226,22 +226,22 @@ const refuse = (error) => {
   root.dataset.ready = "";
   const text = error instanceof RefusedError ? describeAway(error) : `This page cannot show the answer: ${error.message}`;
   const unknown = [...layout.rows, ...layout.columns, ...layout.values, ...Object.keys(layout.where), ...Object.keys(layout.having)].filter((name) => !cube.fields.has(name));
-  const help = unknown.map((name) => action(`Leave out ${name}`, () => change(withFilter(withFilter(remove(refused, name), name), name, undefined, "having"))));
+  const help = unknown.map((name) => action(`Remove ${name}`, () => change(withFilter(withFilter(remove(refused, name), name), name, undefined, "having"))));
   help.push(...others);
   if (error.code === "TOO_LARGE") {
     const last = layout.columns.at(-1) ?? layout.rows.at(-1);
-    if (layout.top === null && layout.rows.length && !layout.columns.length) help.push(action("Show the first 10 of each group", () => change({ ...refused, top: 10, sort: refused.sort ?? { by: refused.values[0], at: [], descending: true } })));
-    if (last) help.push(action(`Leave out ${cube.fields.get(last)?.caption ?? last}`, () => change(remove(refused, last))));
+    if (layout.top === null && layout.rows.length && !layout.columns.length) help.push(action("Show the top 10 of each group", () => change({ ...refused, top: 10, sort: refused.sort ?? { by: refused.values[0], at: [], descending: true } })));
+    if (last) help.push(action(`Remove ${cube.fields.get(last)?.caption ?? last}`, () => change(remove(refused, last))));
   }
   if (before && toHash(before) !== toHash(refused)) help.push(action("Back to the last table", () => change(before)));
   if (!help.length || error.status === 0 || error.status >= 500) help.push(action("Try again", () => run()));
-  say(error.isPassing ? `${text} The page tries again.` : text, help);
+  say(error.isPassing ? `${text} Retrying automatically.` : text, help);
 };
 
 const showMissing = (answer) => {
   const leftOut = describeLeftOut(answer);
   partial.hidden = !answer.partial && !leftOut;
-  const missing = answer.partial ? [el("strong", {}, "These numbers are partial. "), `${describeMissing(answer)} `, action("Ask for all again", () => change({ ...layout, partial: false })), " "] : [];
+  const missing = answer.partial ? [el("strong", {}, "These numbers are partial. "), `${describeMissing(answer)} `, action("Retry with all nodes", () => change({ ...layout, partial: false })), " "] : [];
   partial.replaceChildren(...missing, leftOut);
 };
 
@@ -256,7 +256,7 @@ let lastSeen = new Date();
 const follower = new Follower(cube, async ({ versions, problem, away: isAway, isBack }) => {
   if (isAway) {
     const isThere = await request("/studio/status").then(({ ok }) => ok, () => false);
-    away.textContent = isThere ? "New data does not appear by itself now, perhaps because too many pages are open. The page tries again." : `The node cannot be reached. The table is from ${lastSeen.toLocaleTimeString()}; the page tries again.`;
+    away.textContent = isThere ? "Live updates are paused, perhaps because too many pages are open. Retrying automatically." : `The node cannot be reached. The table is from ${lastSeen.toLocaleTimeString()}; retrying automatically.`;
   } else lastSeen = new Date();
   away.hidden = !isAway || follower.isOpen;
   if (isAway || !layout.values.length) return;
@@ -293,9 +293,9 @@ const exports = () => [
   ["Table as CSV", () => save(toCsv(cellsOf(table, shown.answers[0])), `${cube.name}.csv`)],
   ["Copy the table", () => {
     copyTable(table, shown.answers[0]);
-    tell("The table is copied.");
+    tell("Table copied.");
   }],
-  ["Copy a data link", () => copy(addressOf(cube, table, "csv"), "The address of these rows is copied. A spreadsheet can load their newest numbers at any time.")],
+  ["Copy a data link", () => copy(addressOf(cube, table, "csv"), "Data link copied. A spreadsheet can use it to load the latest numbers at any time.")],
   ...(layout.chart in CHARTS ? [null, ["Chart as PNG", async () => save(await (await import("./chart.js")).chartAsPng(one("chart")), `${cube.caption}.png`)], ["Chart as SVG", async () => save((await import("./chart.js")).chartAsSvg(one("chart")), `${cube.caption}.svg`)]] : []),
   null,
   ["Cells for Excel", async () => save(await fileOf(cube, layout, XLSX), `${cube.name}.xlsx`)],
@@ -329,7 +329,7 @@ const acts = {
     const isOpen = root.classList.toggle("open-fields");
     document.querySelector('[data-act="fields"]').setAttribute("aria-expanded", isOpen);
   },
-  link: () => copy(new URL(toHash(layout), location.href).href, "The link to this table is copied."),
+  link: () => copy(new URL(toHash(layout), location.href).href, "Link copied."),
 };
 document.addEventListener("click", async ({ target }) => {
   const name = target.closest?.("[data-act]")?.dataset.act;
@@ -344,7 +344,7 @@ one("top").addEventListener("change", ({ target }) => {
   const top = target.value ? Number(target.value) : null;
   change({ ...layout, top, sort: top && !layout.sort && layout.values.length ? { by: layout.values[0], at: [], descending: true } : layout.sort });
 });
-for (const top of TOPS) select(one("top"), top, `First ${top}`);
+for (const top of TOPS) select(one("top"), top, `Top ${top}`);
 const own = Intl.DateTimeFormat().resolvedOptions().timeZone;
 if (own !== "UTC") select(one("zone"), own, own);
 one("charts").append(...Object.entries(CHARTS).map(([kind, name]) => new Option(name, kind)));
@@ -363,7 +363,7 @@ const open = async () => {
     if (old) history.replaceState(null, "", toHash(found));
   } catch (error) {
     if (!(error instanceof UnreadableLayoutError || error instanceof RefusedError)) throw error;
-    about = "The layout in this link cannot be read; this is the first one.";
+    about = "The layout in this link cannot be read; showing the default layout.";
   }
   change(found ?? first, { keepAddress: true, about });
 };

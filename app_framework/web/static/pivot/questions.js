@@ -36,7 +36,7 @@ export class Questions {
     choices.push(["Split by\u2026", () => this.#split(cell, members)]);
     const isMoment = Object.keys(members).some((level) => isTime(this.cube.fields.get(level)));
     if (isMoment && this.cube.fields.hasPlain(measure)) choices.push([`Why did it change since\u2026`, () => this.#since(cell, measure, members)]);
-    choices.push(["Prove", () => this.act.prove(row, column)]);
+    choices.push(["Verify this number", () => this.act.prove(row, column)]);
     openMenu(cell, "This number", choices);
   }
 
@@ -50,7 +50,7 @@ export class Questions {
     openMenu(cell, name, [
       ...more,
       [`Keep only ${name}`, () => this.#keep(members)],
-      [`Leave out ${name}`, () => this.#leaveOut(level, path.at(-1))],
+      [`Exclude ${name}`, () => this.#leaveOut(level, path.at(-1))],
       ["Split by\u2026", () => this.#split(cell, members)],
       [`Compare with\u2026`, () => this.#compare(cell, place, path)],
     ]);
@@ -68,7 +68,7 @@ export class Questions {
     if (before === undefined) return this.act.change(withFilter(layout, level, { not: [member] }));
     if (Array.isArray(before)) return this.act.change(withFilter(layout, level, before.filter((each) => !isSame(each))));
     if (typeof before === "object" && before !== null && "not" in before) return this.act.change(withFilter(layout, level, { not: [...[before.not].flat(), member] }));
-    return this.act.say(`${this.cube.fields.get(level).caption} is filtered already. Change its filter to leave out ${this.#name(level, member)}.`);
+    return this.act.say(`${this.cube.fields.get(level).caption} is already filtered. Change its filter to exclude ${this.#name(level, member)}.`);
   }
 
   #split(cell, members) {

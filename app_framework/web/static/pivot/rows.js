@@ -13,7 +13,7 @@ export const showRows = async (cube, { title, coordinates, where, zone, versions
   const query = { coordinates, where, version: versions, ...(zone ? { "time-zone": zone } : {}) };
   const closed = new AbortController();
   const ask = (limit, accept) => post(cube, "drillthrough", { ...query, limit }, { signal: closed.signal, accept });
-  const note = el("p", { class: "small", role: "status" }, "Asking the cube\u2026");
+  const note = el("p", { class: "small", role: "status" }, "Running query\u2026");
   const place = el("div", { class: "scroll rows", tabindex: 0, role: "region", "aria-label": "Rows" });
   const files = el("div", { class: "line", hidden: true });
   const dialog = el("dialog", { class: "told", "aria-labelledby": "rows-title", "data-testid": "rows" },
@@ -43,7 +43,7 @@ export const showRows = async (cube, { title, coordinates, where, zone, versions
   // All rows are read before they are sorted, so the first ones are the first of all.
   const sortBy = async (at) => {
     if (answer.rows.length < answer.count) {
-      if (answer.count > ROWS_SAVED) throw new Error(`Up to ${ROWS_SAVED.toLocaleString()} rows can be sorted. Keep only a part of them first.`);
+      if (answer.count > ROWS_SAVED) throw new Error(`Up to ${ROWS_SAVED.toLocaleString()} rows can be sorted. Filter them first.`);
       answer = await (await ask(ROWS_SAVED)).json();
     }
     sort = { at, descending: sort?.at === at && !sort.descending };

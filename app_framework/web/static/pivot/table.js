@@ -328,7 +328,7 @@ export class Table {
     const { row: line, hasMembers, isOpen, isMore } = this.rows[row];
     if (isMore || (column < 0 && !line.depth)) return false;
     if (column >= 0) this.act.cell(cell, line, this.columns[column]);
-    else this.act.member(cell, "rows", line.path, hasMembers ? [[isOpen ? "Close this group" : "Open this group", () => this.act.toggle(line)]] : []);
+    else this.act.member(cell, "rows", line.path, hasMembers ? [[isOpen ? "Collapse this group" : "Expand this group", () => this.act.toggle(line)]] : []);
     return true;
   }
 

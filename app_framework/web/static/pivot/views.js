@@ -55,7 +55,7 @@ export const saveView = async (node, { name, cube, layout }, known) => {
     write(key, { ...read(key), [name]: layout });
     return { name, cube, layout, isShared: false, about };
   };
-  if (!node.keeps_views || known?.isShared === false) return inBrowser("Only you see this view, in this browser.");
+  if (!node.keeps_views || known?.isShared === false) return inBrowser("Only you can see this view, in this browser.");
   const send = (method, address, body, headers = {}) => request(address, { method, headers: { ...json, ...headers }, body: JSON.stringify(body) });
   const condition = known === null ? { "If-None-Match": "*" } : known ? { "If-Match": `"${known.version}"` } : {};
   let answer = node.has_views ? null : await send("POST", "/studio/views", {});
@@ -65,9 +65,9 @@ export const saveView = async (node, { name, cube, layout }, known) => {
     node.has_views = true;
     return { name, cube, layout, version: document["@change-vector"], isShared: true, about: "Everyone who sees this cube can open this view." };
   }
-  if (answer.status === 409) throw new TakenError(known ? `Somebody has changed the view \u201c${name}\u201d meanwhile.` : `There is a view \u201c${name}\u201d already.`);
+  if (answer.status === 409) throw new TakenError(known ? `Someone else has changed the view \u201c${name}\u201d meanwhile.` : `There is a view \u201c${name}\u201d already.`);
   if (answer.status >= 500) throw new Error(document.detail); // soon it will work
-  return inBrowser(`Only you see this view, in this browser: ${document.detail}`);
+  return inBrowser(`Only you can see this view, in this browser: ${document.detail}`);
 };
 
 export const deleteView = async ({ application }, { cube, name, isShared }) => {
