@@ -18,6 +18,10 @@ _FILTER = re.compile(r"(?P<level>[^=!<>]+)(?P<sign>!=|>=|<=|=|>|<)(?P<member>.*)
 _BOUNDS = {">=": "from", "<=": "to", ">": "above", "<": "below"}
 _NEXT_FILTER = re.compile(r",(?=[^,=!<>]+(?:!=|>=|<=|=|>|<))")
 """A comma before another filter. Other commas belong to a member."""
+_RELATIVE = re.compile(
+    r"\b(today|yesterday|tomorrow|[wmqy]td|to.date|ago|this|last|previous|next|rolling)\b", re.IGNORECASE
+)
+"""A word of a relative period. The node reads the rest."""
 
 
 def names(given: Iterable[str]) -> list[str]:
@@ -71,7 +75,11 @@ def where(
         if found is None:
             raise CommandError(f"{option} {text!r} is not a filter.", "Write NAME=VALUE, or with !=, >=, <=, > or <.")
         level, sign = found["level"].strip(), found["sign"]
-        members = [_member(found["member"], _type(level, types, unknown))]
+        kind = _type(level, types, unknown)
+        if sign == "=" and kind != "string" and level not in filters and _RELATIVE.search(found["member"]):
+            filters[level] = {"relative": found["member"]}
+            continue
+        members = [_member(found["member"], kind)]
         filters[level] = combined(f"{option}: the filters of {level!r}", filters.get(level), sign, members)
     return filters
 
@@ -127,7 +135,7 @@ def combined(filters: str, before: Any, sign: str, members: Sequence[Any]) -> An
         return [*(before or []), *members]
     if sign == "!=" and (before is None or (isinstance(before, dict) and "not" in before)):
         return {"not": [*(before["not"] if before else []), *members]}
-    if sign in _BOUNDS and (before is None or (isinstance(before, dict) and "not" not in before)):
+    if sign in _BOUNDS and (before is None or (isinstance(before, dict) and before.keys() <= {*_BOUNDS.values()})):
         return {**(before or {}), _BOUNDS[sign]: members[-1]}
     raise CommandError(f"{filters} cannot be combined.", "Use =, or !=, or a lower with an upper bound.")
 

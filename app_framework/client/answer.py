@@ -218,6 +218,7 @@ class Answer(Rows):
         partial: whether data is missing.
         missing: the missing data of a partial answer.
         left_out: for each table, the number of documents that are left out because they are in conflict.
+        periods: for each relative period in the filters, its words and the days `from` and `to`.
         elapsed_ms: the time that the node needed.
     """
 
@@ -227,6 +228,7 @@ class Answer(Rows):
         self.partial = bool(document.get("partial"))
         self.missing: Sequence[Mapping[str, Any]] = tuple(document.get("missing") or ())
         self.left_out: Mapping[str, int] = document.get("leftOut") or {}
+        self.periods: Sequence[Mapping[str, str]] = tuple(document.get("periods") or ())
         self.elapsed_ms = float(document.get("elapsed_ms") or 0.0)
 
     def to_arrow(self) -> pyarrow.Table:

@@ -195,7 +195,7 @@ class Following:
         return True
 
 
-_SHOWN = ("columns", "rows", "grouping", "partial", "missing", "leftOut")
+_SHOWN = ("columns", "rows", "grouping", "partial", "missing", "leftOut", "periods")
 """The fields that make an answer a new one."""
 
 

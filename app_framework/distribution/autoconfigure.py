@@ -13,6 +13,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING
 
 from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.clock import Clock
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
     ApplicationContext,
@@ -194,6 +195,7 @@ class DistributionAutoConfiguration:
         rules: CubeRules | None,
         environment: Environment,
         context: ApplicationContext,
+        clock: Clock,
     ) -> AsyncIterator[Distribution]:
         """The data cubes and query cubes from the YAML and from user code."""
         from app_framework.distribution.definition import messenger_problems, problems_of, unruled_data_cubes
@@ -215,6 +217,7 @@ class DistributionAutoConfiguration:
                 store=store,
                 limits=properties.limits.limits,
                 features=node,
+                clock=clock,
                 rules=rules,
             )
         finally:

@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, 
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from app_framework._internal.clock import Clock
 from app_framework._internal.features import ClusterFeatures
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.distribution.data_cube import DataCube
@@ -57,6 +58,7 @@ class Distribution(CubeSource):
         aggregations: the aggregations that measures of data cubes may use.
         features: knows the features of the other nodes; None without a cluster.
         rules: the parts of the cubes that users may read.
+        clock: knows today, for relative periods in queries.
 
     Attributes:
         data_cubes: the data cubes by name. They exist after `connect`.
@@ -77,7 +79,9 @@ class Distribution(CubeSource):
         aggregations: Aggregations = AGGREGATIONS,
         features: ClusterFeatures | None = None,
         rules: CubeRules | None = None,
+        clock: Clock | None = None,
     ) -> None:
+        self._clock = clock
         self._rules = rules
         self._aggregations = aggregations
         self._features = features
@@ -398,6 +402,7 @@ class Distribution(CubeSource):
             features=self._features,
             dimensions=declared.dimensions,
             caption=declared.caption,
+            clock=self._clock,
             rules=self._rules,
         )
 

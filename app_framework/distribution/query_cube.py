@@ -12,9 +12,11 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from functools import cached_property
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
+from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.features import ClusterFeatures, former_meanings
 from app_framework.cluster.store.records import change_record
 from app_framework.database.errors import QueryTimeoutError
@@ -46,6 +48,7 @@ from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.partial.cell_merger import CellMerger
 from app_framework.olap.partial.plan_splitter import Split, resolve_defaults, split
 from app_framework.olap.query import CubeQuery
+from app_framework.olap.relative_dates import RelativeDates
 from app_framework.olap.restricted_cube import without_definitions, without_statement
 from app_framework.security.cube_rules import CubeRules, ReadablePart
 
@@ -134,7 +137,9 @@ class QueryCube:
         dimensions: Mapping[str, object] | None = None,
         rules: CubeRules | None = None,
         caption: str = "",
+        clock: Clock | None = None,
     ) -> None:
+        self._clock = clock or SystemClock()
         self._rules = rules or CubeRules()
         self.name = name
         self.caption = caption or name
@@ -364,7 +369,7 @@ class QueryCube:
         return {each.contribution.id.node: each.contribution.version for each in view.published.values()}
 
     def _versions_of(self, view: View, query: CubeQuery) -> dict[str, int]:
-        wanted, found_in = [self._planner.plan(view, query)], set()
+        wanted, found_in = [self._plan(view, query)], set()
         for each in wanted:  # grows during the loop
             wanted += [members for _, members in each.measured]
             split_plan = split(resolve_defaults(each, lambda level: view.topology.first(level.full_name)))
@@ -379,7 +384,7 @@ class QueryCube:
     def check(self, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
         """Return all mistakes in a query, including those that are already known."""
         try:
-            self._planner.plan(self._started.view, query, known)
+            self._plan(self._started.view, query, known)
         except QueryError as error:
             return error.problems
         return ()
@@ -389,14 +394,14 @@ class QueryCube:
     ) -> tuple[QueryProblem, ...]:
         """Return all mistakes in a drillthrough, except unknown columns, which only data cubes can find."""
         try:
-            self._planner.plan_cell(self._started.view, drillthrough, known)
+            self._plan_cell(self._started.view, drillthrough, known)
         except QueryError as error:
             return error.problems
         return ()
 
     def tables(self, query: CubeQuery) -> frozenset[str]:
         """Return a name that stands for all rows of all data cubes."""
-        return self._planner.plan(self._started.view, query).tables
+        return self._plan(self._started.view, query).tables
 
     async def query(self, query: CubeQuery) -> CellSet:
         """Answer a query from all data cubes. Cancelling the task stops their work.
@@ -461,13 +466,13 @@ class QueryCube:
             DataNodeUnavailableError: a data cube that it needs does not answer.
             TooLargeError: the cell counts more rows than an answer may have, and there is no limit.
         """
+        drillthrough = drillthrough._with_filters(await self._dates.pin(drillthrough.query))
 
         async def gathered(view: View, deadline_s: float) -> RowSet:
-            cell = await run_aside(
-                lambda: self._planner.plan_cell(view, drillthrough), if_long=is_long(drillthrough.query)
-            )
+            cell = await run_aside(lambda: self._plan_cell(view, drillthrough), if_long=is_long(drillthrough.query))
             plan = await self._planner.with_defaults(view, cell, drillthrough.query, deadline_s)
-            return await self._rows.gather(view, plan, drillthrough, self.name, deadline_s)
+            plain = drillthrough._with_filters(self._dates.expand(drillthrough.query).query)
+            return await self._rows.gather(view, plan, plain, self.name, deadline_s)
 
         with query_span(self.name, "drillthrough"):
             query = drillthrough.query
@@ -506,6 +511,19 @@ class QueryCube:
         with query_span(self.name, "members"):
             return await self._renewed(found, self.limits.discovery_timeout_s)
 
+    @cached_property
+    def _dates(self) -> RelativeDates:
+        """The resolver of relative periods in filters. Data cubes receive plain filters."""
+        return RelativeDates(self, self._clock, lambda query: self._started.view.federated.defined.model_for(query)[0])
+
+    def _plan(self, view: View, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> QueryPlan:
+        plain = self._dates.expand(query)
+        return self._planner.plan(view, plain.query, (*known, *plain.problems))
+
+    def _plan_cell(self, view: View, drillthrough: Drillthrough, known: Sequence[QueryProblem] = ()) -> QueryPlan:
+        plain = self._dates.expand(drillthrough.query)
+        return self._planner.plan_cell(view, drillthrough._with_filters(plain.query), (*known, *plain.problems))
+
     def _merger(self, view: View) -> CellMerger:
         federated, known = view.federated, self._gatherer.dictionaries
         return CellMerger(federated.model, federated.database, self.limits.rows_max, dictionaries=known)
@@ -514,15 +532,17 @@ class QueryCube:
 
     async def _answered(self, query: CubeQuery, *, arrow: bool = False) -> tuple[CellSet, Split, GatheredAnswer, View]:
         started = time.perf_counter()
+        query = await self._dates.pin(query)
 
         async def answered(view: View, deadline_s: float) -> tuple[CellSet, Split, GatheredAnswer, View]:
-            plan = await run_aside(lambda: self._planner.plan(view, query), if_long=is_long(query))
-            split_plan, gathered = await self._gathered(view, plan, query, deadline_s)
+            plan = await run_aside(lambda: self._plan(view, query), if_long=is_long(query))
+            plain = self._dates.expand(query)
+            split_plan, gathered = await self._gathered(view, plan, plain.query, deadline_s)
             merger = self._merger(view)
             left = replace(query, timeout=left_s(deadline_s, query.timeout_s))
             merge = merger.cells_arrow if arrow else merger.cells
             cells = await merge(split_plan, gathered.parts, left)
-            cells.cube = self.name
+            cells.cube, cells.periods = self.name, plain.periods
             cells.versions = dict(sorted(gathered.versions.items()))
             cells.partial = bool(gathered.missing)
             cells.missing = tuple(gathered.missing)

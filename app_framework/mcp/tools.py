@@ -65,10 +65,13 @@ TOOLS = (
             "where": {
                 "type": "object",
                 "description": 'Filters by level: a member, a list of members, or a range: {"year": 2024, "city": '
-                '["Oslo", "Wien"], "day": {"from": "2024-01-01", "to": "2024-01-31"}}.',
+                '["Oslo", "Wien"], "day": {"from": "2024-01-01", "to": "2024-01-31"}}. Dates can be relative: '
+                '{"day": {"relative": "last 7 days"}}, also "this month", "last complete week", "year to date", and '
+                'each with " as of latest data" to count from the last day with rows.',
             },
             "order": {**NAMES, "description": "Columns to sort by; `-revenue` begins with the largest."},
             "limit": {"type": "integer", "minimum": 1, "maximum": ROWS_MAX, "default": ROWS_DEFAULT},
+            "time_zone": {"type": "string", "description": "The zone of days and of today, such as Europe/Vienna."},
         },
         required=["cube", "measures"],
     ),
@@ -175,11 +178,18 @@ class CubeTools:
         where: Mapping[str, Any] | None = None,
         order: Sequence[str] = (),
         limit: int = ROWS_DEFAULT,
+        time_zone: str | None = None,
     ) -> Mapping[str, Any]:
         """Return rows, and the total of all rows."""
         self._cube(cube)
         sorting = [{"by": each.removeprefix("-"), "descending": each.startswith("-")} for each in order]
-        document = {"measures": list(measures), "levels": list(levels), "where": where or {}, "order": sorting}
+        document = {
+            "measures": list(measures),
+            "levels": list(levels),
+            "where": where or {},
+            "order": sorting,
+            "time-zone": time_zone,
+        }
         query = self._manager.read(cube, {**document, "totals": "grand" if levels else "none", "limit": limit + 1})
         read = self._access.check_query(cube, query)
         cells = await self._manager.query(cube, query)
@@ -187,13 +197,14 @@ class CubeTools:
         names = [column.name for column in cells.columns]
         details = [row for row, bits in zip(cells.rows, cells.grouping, strict=True) if not bits or not levels]
         total = next((row for row, bits in zip(cells.rows, cells.grouping, strict=True) if bits), None)
-        is_cut = len(details) > limit
+        is_cut, zone = len(details) > limit, f"&zone={quote_plus(time_zone)}" if time_zone else ""
         return {
             "columns": names,
             "rows": details[:limit],
             "total": None if total is None else dict(zip(names[len(levels) :], total[len(levels) :], strict=True)),
             "truncated": f"There are more than these {limit} rows. `total` has all of them." if is_cut else False,
-            **({"url": self._link(cube) + _layout(measures, levels, where)} if self._link is not None else {}),
+            **({"periods": list(cells.periods)} if cells.periods else {}),
+            **({"url": self._link(cube) + _layout(measures, levels, where) + zone} if self._link is not None else {}),
         }
 
     async def explain_change(

@@ -61,6 +61,7 @@ class CellSet:
 
     Attributes:
         left_out: for each table, the number of documents that the cells lack because they are in conflict.
+        periods: for each relative period in the filters, its field, its words, and the days that it stood for.
     """
 
     def __init__(
@@ -84,6 +85,7 @@ class CellSet:
         self.missing = tuple(missing)
         self.elapsed_ms = elapsed_ms
         self.left_out: Mapping[str, int] = {}
+        self.periods: Sequence[Mapping[str, str]] = ()
         self._rows = rows
         self._data = data
         self._grouping = grouping
@@ -133,6 +135,8 @@ class CellSet:
             "partial": self.partial,
             "elapsed_ms": round(self.elapsed_ms, 3),
         }
+        if self.periods:
+            document["periods"] = list(self.periods)
         if self.left_out:
             document["leftOut"] = dict(self.left_out)
         return {**document, "missing": list(self.missing)} if self.partial else document

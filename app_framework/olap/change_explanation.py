@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from decimal import localcontext
 from functools import partial
 from typing import Any
@@ -18,7 +18,8 @@ from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.long_queries import is_long, run_aside
 from app_framework.olap.manager import Manager
 from app_framework.olap.model.aggregation import ADDITIVE
-from app_framework.olap.query import DEFINED_MAX
+from app_framework.olap.query import DEFINED_MAX, CubeQuery, is_period
+from app_framework.olap.relative_dates import pin_periods
 
 ESTIMATED = frozenset({"avg", "formula"})
 """The kinds of measures for which the values and rows of the members tell which of them have the largest effects."""
@@ -59,6 +60,7 @@ async def explain_change(manager: Manager, cube: str, question: ChangeQuestion) 
         QueryError: the question has mistakes, or the measure is not a number.
     """
     described: Mapping[str, Any] = manager.describe(cube)
+    question = await _pinned(manager, cube, question)
     for where in (question.before, question.after):
         filters = {**question.where, **where}
         query = {"measures": [question.measure], "levels": [*question.levels], "where": filters}
@@ -86,6 +88,19 @@ async def explain_change(manager: Manager, cube: str, question: ChangeQuestion) 
         "left_out": explainer.left_out,
         "versions": explainer.versions,
     }
+
+
+async def _pinned(manager: Manager, cube: str, question: ChangeQuestion) -> ChangeQuestion:
+    """Return a question with dates in its relative periods, so that its queries agree also around midnight."""
+
+    async def pinned(where: Mapping[str, Any]) -> Any:
+        if not any(map(is_period, where.values())):
+            return where
+        query = await pin_periods(manager.cube(cube), CubeQuery([question.measure], where=where))
+        return query.to_dict()["where"]
+
+    before, after = await pinned(question.before), await pinned(question.after)
+    return replace(question, before=before, after=after, where=await pinned(question.where))
 
 
 class _Explainer:

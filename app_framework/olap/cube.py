@@ -50,6 +50,7 @@ if TYPE_CHECKING:
     from app_framework.olap.planner.stages import AggregateRows
     from app_framework.olap.planner.statement import Statement
     from app_framework.olap.query import CubeQuery
+    from app_framework.olap.relative_dates import RelativeDates
     from app_framework.security.cube_rules import ReadablePart
 
 T = TypeVar("T")
@@ -217,6 +218,17 @@ class Cube:
         return DefinedMeasures(self.model, self.database, self._aggregations or AGGREGATIONS)
 
     @cached_property
+    def _dates(self) -> RelativeDates:
+        """The resolver of relative periods in filters."""
+        from app_framework.olap.relative_dates import RelativeDates
+
+        return RelativeDates(self, self.database._clock, lambda query: self._model_for(query)[0])
+
+    def _model_for(self, query: CubeQuery) -> tuple[CubeModel, tuple[QueryProblem, ...]]:
+        """Return the model with the definitions of a query, and the mistakes in them."""
+        return self._defined.model_for(query) if query.define else (self.model, ())
+
+    @cached_property
     def _bitmaps(self) -> DistinctBitmaps:
         """The choice of distinct counts that are computed with bitmaps."""
         from app_framework.olap.planner.bitmaps import BITMAPS_FROM, DistinctBitmaps
@@ -259,20 +271,23 @@ class Cube:
                 busy.
         """
         started = time.perf_counter()
+        query = await self._dates.pin(query)
         plan = await self._plan_aside(query)
-        return self._with_left_out(await self._submitted(plan, query, started).wait())
+        return self._annotated(await self._submitted(plan, query, started).wait(), query)
 
     def query_sync(self, query: CubeQuery) -> CellSet:
         """Answer a query and block this thread until then. See `query`."""
         started = time.perf_counter()
+        query = self._dates.pin_sync(query)
         plan = self.plan(query)
-        return self._with_left_out(self._submitted(plan, query, started).result())
+        return self._annotated(self._submitted(plan, query, started).result(), query)
 
     async def query_arrow(self, query: CubeQuery) -> CellSet:
         """Answer a query with rows that stay in Arrow until they are read. See `query`."""
         from app_framework.olap.execution.arrow import ArrowCellSet
 
         started = time.perf_counter()
+        query = await self._dates.pin(query)
         plan = await self._plan_aside(query)
 
         def answer(cursor: Cursor) -> CellSet:
@@ -286,7 +301,7 @@ class Cube:
                 elapsed_ms=milliseconds_since(started),
             )
 
-        return self._with_left_out(await self.database.submit_job(answer, query.timeout_s).wait())
+        return self._annotated(await self.database.submit_job(answer, query.timeout_s).wait(), query)
 
     async def query_stream(self, query: CubeQuery) -> CellStream:
         """Answer a query in batches of Arrow, the first as soon as it is available. The caller closes the stream."""
@@ -294,6 +309,7 @@ class Cube:
         from app_framework.olap.execution.drillthrough import delivered
 
         started = time.perf_counter()
+        query = await self._dates.pin(query)
         plan = await self._plan_aside(query)
         if plan.has_functions:
             from app_framework.olap.execution.arrow import cell_stream
@@ -317,7 +333,7 @@ class Cube:
 
         try:
             opening = self.database.submit_stream(opened, query.timeout_s, self._version_of(query), query.branch)
-            return self._with_left_out(await delivered(opening))
+            return self._annotated(await delivered(opening), query)
         except EngineError as error:
             failed = error
 
@@ -331,6 +347,7 @@ class Cube:
     async def explain(self, query: CubeQuery) -> dict[str, object]:
         """Run a query and return how it was answered."""
         started = time.perf_counter()
+        query = await self._dates.pin(query)
         plan = await self._plan_aside(query)
         reading = await self.database.submit_job(
             lambda cursor: self._read(cursor, plan, query, cursor.rows), query.timeout_s
@@ -391,11 +408,13 @@ class Cube:
         """
         from app_framework.olap.execution.drillthrough import delivered
 
+        drillthrough = drillthrough._with_filters(await self._dates.pin(drillthrough.query))
         plan = await run_aside(partial(self._row_plan, drillthrough), if_long=is_long(drillthrough.query))
         return await delivered(self._opened(plan, drillthrough))
 
     def drillthrough_sync(self, drillthrough: Drillthrough) -> RowSet:
         """Return the rows of a cell and block this thread until then. See `drillthrough`."""
+        drillthrough = drillthrough._with_filters(self._dates.pin_sync(drillthrough.query))
         return self._opened(self._row_plan(drillthrough), drillthrough).result()
 
     def check_drillthrough(
@@ -468,9 +487,10 @@ class Cube:
         """
         from app_framework.olap.planner.plan import plan_query
 
-        model, mistakes = self._defined.model_for(query) if query.define else (self.model, ())
-        problems = (*known, *mistakes, *self._state_problems(query))
-        return plan_query(model, query, problems, former_meanings(self._cluster))
+        plain = self._dates.expand(query)
+        model, mistakes = self._model_for(plain.query)
+        problems = (*known, *plain.problems, *mistakes, *self._state_problems(query))
+        return plan_query(model, plain.query, problems, former_meanings(self._cluster))
 
     async def _plan_aside(self, query: CubeQuery) -> QueryPlan:
         """Return the plan of a query without blocking the event loop."""
@@ -497,6 +517,11 @@ class Cube:
         return self.database.submit_job(
             lambda cursor: self._answer(plan, self._read(cursor, plan, query, cursor.rows), started), query.timeout_s
         )
+
+    def _annotated(self, cells: Cells, query: CubeQuery) -> Cells:
+        """Record in an answer the days of its relative periods, and what its tables lack."""
+        cells.periods = self._dates.expand(query).periods
+        return self._with_left_out(cells)
 
     def _with_left_out(self, cells: Cells) -> Cells:
         """Record in an answer how many documents the tables of this cube lack now."""
@@ -527,7 +552,9 @@ class Cube:
     def _row_plan(self, drillthrough: Drillthrough, known: Sequence[QueryProblem] = ()) -> RowPlan:
         from app_framework.olap.execution.drillthrough import plan_rows
 
-        return plan_rows(self.model, drillthrough, (*known, *self._state_problems(drillthrough.query)))
+        plain = self._dates.expand(drillthrough.query)
+        problems = (*known, *plain.problems, *self._state_problems(plain.query))
+        return plan_rows(self.model, drillthrough._with_filters(plain.query), problems)
 
     def _read(
         self, cursor: Cursor, plan: QueryPlan, query: CubeQuery, fetch: Fetch[T], *, bounded: bool = False

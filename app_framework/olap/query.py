@@ -22,6 +22,7 @@ from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import near_matches
 from app_framework.olap.errors import INVALID_QUERY, INVALID_REQUEST, ProblemList, QueryError, QueryProblem
+from app_framework.olap.relative_period import EXAMPLES, RELATIVE, RelativePeriod
 
 T = TypeVar("T")
 Totals = Literal["none", "grand", "all"]
@@ -73,6 +74,7 @@ class CubeQuery:
         where: the filter for each level: a member, a list of members, None for rows without a member, or one of
             ``{"not": …}``, ``{"from": …, "to": …}`` and ``{"prefix": …}``; for a hierarchy ``{"path": [[…], …]}``.
             The bounds ``above`` and ``below`` are like ``from`` and ``to``, but leave out the bound itself.
+            Dates can be counted from today: ``{"relative": "last 7 days"}``.
         totals: ``grand`` adds the total of all rows, ``all`` also the totals of each level.
         order: the columns to sort detail rows by, before the levels: ``{"by": …, "descending": …}``.
         limit: the largest number of detail rows. Totals are always kept.
@@ -382,7 +384,9 @@ class _QueryReader:
             if not self._is_short(field_, str(name)) or not self._has_room(field_, body):
                 continue
             try:
-                filters[str(name)] = read_filter(body)
+                # Cubes replace periods by plain filters before they plan a query.
+                read = read_period(body) if is_period(body) and what == "levels" else read_filter(body)
+                filters[str(name)] = cast("Filter", read)
             except FilterShapeError as error:
                 self._refuse(f"{field_}.{name}{error.within}", str(error), None, error.near)
                 # Only a path filters a hierarchy. An empty filter is enough to have the name checked.
@@ -802,9 +806,32 @@ def read_filter(value: object) -> Filter:
     """
     if isinstance(value, In | NotIn | Between | StartsWith | AtPath):
         return value
+    if is_period(value):
+        raise FilterShapeError(
+            "only a query can filter by a relative period, and only its levels: in `where`, `any` and `define`."
+        )
     if isinstance(value, Mapping):
         return _read_mapping(value)
     return In(_members(value, ""))
+
+
+def is_period(value: object) -> bool:
+    """Return whether a filter, or its JSON, is a relative period."""
+    return isinstance(value, RelativePeriod) or (isinstance(value, Mapping) and RELATIVE in value)
+
+
+def read_period(value: object) -> RelativePeriod:
+    """Return the period of a filter such as ``{"relative": "last 7 days"}``."""
+    if isinstance(value, RelativePeriod):
+        return value
+    words = value.get(RELATIVE) if isinstance(value, Mapping) and len(value) == 1 else None
+    if not isinstance(words, str):
+        raise FilterShapeError('a relative period is a text, without other keys: {"relative": "last 7 days"}.')
+    try:
+        return RelativePeriod.parse(words)
+    except ValueError as error:
+        near = near_matches(words[:NAME_CHARS_MAX], EXAMPLES)
+        raise FilterShapeError(str(error), f".{RELATIVE}", near) from None
 
 
 def _count_values(filter_: object) -> int:
@@ -825,7 +852,7 @@ def _count_values(filter_: object) -> int:
 def _read_mapping(value: Mapping[object, object]) -> Filter:
     keys = {str(key) for key in value}
     for key in keys - set(_KEYS):
-        raise FilterShapeError(f"a filter has no key {key!r}.", f".{key}", near_matches(key, _KEYS))
+        raise FilterShapeError(f"a filter has no key {key!r}.", f".{key}", near_matches(key, (*_KEYS, RELATIVE)))
     if keys == {"not"}:
         return NotIn(_members(value["not"], ".not"))
     if keys and keys <= {"from", "above", "to", "below"}:

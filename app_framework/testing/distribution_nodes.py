@@ -307,6 +307,7 @@ class QueryNode(DistributedNode[QueryCube]):
             limits=self._helper.limits,
             inline=True,
             dimensions=setting.dimensions,
+            clock=self._helper.clock,
         )
 
     def __repr__(self) -> str:

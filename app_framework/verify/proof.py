@@ -21,6 +21,7 @@ from zipfile import ZipFile
 from app_framework.database.model.quoting import literal
 from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.query import CubeQuery
+from app_framework.olap.relative_dates import resolve_periods
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.comparison import same, without_zone
 from app_framework.verify.conditions import in_json
@@ -95,6 +96,7 @@ def prove(cube: Queryable, query: CubeQuery, coordinates: Mapping[str, object]) 
     """
     if query.time_zone and OFFSET.search(json.dumps(query.to_dict(), default=str)):
         raise NoProofError("With a time zone, a proof needs filters with times of this zone, without an offset.")
+    query = resolve_periods(cube, query)
     answer = cube.query_sync(query)
     if answer.partial:
         raise NoProofError("A partial answer cannot be proved: some rows are on nodes that do not answer.")

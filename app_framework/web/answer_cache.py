@@ -177,10 +177,13 @@ class ParsedQuery:
         media_type: the media type of the answer.
     """
 
-    __slots__ = ("_fields", "_seen", "_tag", "cube", "is_long", "media_type", "query")
+    __slots__ = ("_fields", "_seen", "_tag", "cube", "has_periods", "is_long", "media_type", "query")
 
     def __init__(self, cube: Queryable, query: CubeQuery, media_type: str) -> None:
+        from app_framework.olap.relative_dates import has_periods  # not needed at the start
+
         self.cube = cube
+        self.has_periods = has_periods(query)
         self.query = query
         self.is_long = is_long(query)
         self.media_type = media_type

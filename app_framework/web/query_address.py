@@ -17,7 +17,7 @@ LISTS = ("measures", "levels", "all-members")
 OBJECTS = ("where", "any", "having", "define", "top")
 FILTERS = ("where", "having")
 """The fields whose entries may be parameters of their own: ``where.month=7``, ``having.flights.above=100``."""
-BOUNDS = ("from", "above", "to", "below", "prefix")
+BOUNDS = ("from", "above", "to", "below", "prefix", "relative")
 NUMBERS = ("limit", "offset", "version")
 FORMAT = "format"
 """The parameter that chooses the media type. It is not part of the query."""
@@ -59,7 +59,7 @@ def document_of(parameters: Iterable[tuple[str, str]], type_of: Callable[[str], 
 def _add_filter(filters: dict[str, object], name: str, column: str, value: str, type_of: Callable[[str], str]) -> None:
     """Add the filter in a parameter: a member, which may be one of several, or a bound."""
     known, _, bound = column.rpartition(".")
-    if bound not in BOUNDS or type_of(column) or not type_of(known):
+    if bound not in BOUNDS or type_of(column) or not (type_of(known) or (known and bound == "relative")):
         members = filters.setdefault(column, [])
         if not isinstance(members, list):
             raise InvalidBodyError(f"{column!r} has members and a bound; write one of them", field=name)
@@ -69,7 +69,7 @@ def _add_filter(filters: dict[str, object], name: str, column: str, value: str, 
     if not isinstance(bounds, dict) or bound in bounds:
         text = "is there twice" if isinstance(bounds, dict) else "has members and a bound; write one of them"
         raise InvalidBodyError(f"{known!r} {text}", field=name)
-    bounds[bound] = value if bound == "prefix" else _member(value, type_of(known))
+    bounds[bound] = value if bound in ("prefix", "relative") else _member(value, type_of(known))
 
 
 def type_in(description: Mapping[str, Any], name: str) -> str:

@@ -45,13 +45,19 @@ class Prefix(TypedDict):
     prefix: str
 
 
+class Relative(TypedDict):
+    """Days counted from today: `last 7 days`, `this month`, `last complete week`, `year to date as of latest data`."""
+
+    relative: str
+
+
 class MemberPath(TypedDict):
     """Members below others: one list for each, from coarse to fine."""
 
     path: list[list[Scalar]]
 
 
-Filter = TypeAliasType("Filter", Scalar | list[Scalar] | Not | Range | Prefix | MemberPath)
+Filter = TypeAliasType("Filter", Scalar | list[Scalar] | Not | Range | Prefix | Relative | MemberPath)
 Filters = dict[str, Filter]
 
 
@@ -230,6 +236,14 @@ class CellSet(TypedDict):
     versions: Annotated[dict[str, int], about("The data version of each node that was read.")]
     partial: bool
     missing: NotRequired[Annotated[list[MissingNode], about("Of a partial answer.")]]
+    periods: NotRequired[
+        Annotated[
+            list[dict[str, str]],
+            about(
+                "For each relative period: its `field`, its words in `relative`, and the days `as-of`, `from`, `to`."
+            ),
+        ]
+    ]
     leftOut: NotRequired[
         Annotated[
             dict[str, int],

@@ -66,7 +66,8 @@ def workbook_of(cells: CellSet) -> bytes:
             members = node.get("members")
             named = [f"{level} {', '.join(map(value_text, kept))}" for level, kept in _members(members).items()]
             missing.append((f"missing: {node.get('node')}", _fitting("; ".join(named), "the list of missing members")))
-        book.add_origin(cells.cube, cells.versions, missing)
+        periods = [(each["field"], "{relative}: {from} to {to}".format_map(each)) for each in cells.periods]
+        book.add_origin(cells.cube, cells.versions, [*periods, *missing])
     return book.content
 
 

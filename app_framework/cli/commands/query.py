@@ -23,7 +23,7 @@ from app_framework.cli.output import DEBUG, say
 from app_framework.cli.query_words import alternatives, definitions, names, orders, where
 
 if TYPE_CHECKING:
-    from app_framework.client import Cube, Rows
+    from app_framework.client import Answer, Cube, Rows
 
 MEDIA_TYPES = {
     "csv": "text/csv",
@@ -256,7 +256,13 @@ def _follow(cube: Cube, query: dict[str, Any]) -> None:
     with contextlib.suppress(KeyboardInterrupt), cube.follow(**query) as follow:
         for answer in follow:
             click.echo(_table(answer))
+            _say_periods(answer)
             say(f"Version {', '.join(map(str, follow.versions.values()))}. Press Ctrl+C to stop.")
+
+
+def _say_periods(answer: Answer) -> None:
+    for period in answer.periods:
+        say("{relative}: {from} to {to}".format_map(period))
 
 
 def _table(answer: Rows) -> str:
@@ -298,6 +304,7 @@ def _write(cube: Cube, query: dict[str, Any], output: str) -> None:
         return
     answer = Answer.of_json(body)
     click.echo(_table(answer))
+    _say_periods(answer)
     if answer.note:
         say(answer.note)
     if not answer.rows:

@@ -16,6 +16,7 @@ import logging
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from datetime import date
 
 from app_framework._internal.background import BackgroundTasks
 from app_framework.database.commits.commit_listener import CommitListener, CommitNews
@@ -49,6 +50,7 @@ from app_framework.olap.long_queries import is_long, run_aside
 from app_framework.olap.manager import Manager
 from app_framework.olap.modeler import ModelChange
 from app_framework.olap.query import CubeQuery
+from app_framework.olap.relative_dates import RelativeDates, dates_of, has_periods, pin_periods
 
 _logger = logging.getLogger("app_framework.olap.following")
 
@@ -56,6 +58,9 @@ ABREAST = 4
 """The number of queries that run at a time after a commit, because other clients use the same queue."""
 
 LISTEN_AGAIN_S = 0.5
+
+LOOK_AT_CLOCK_S = 1.0
+"""The time between two looks for midnight. A timer would miss it after the clock was set, or the machine slept."""
 
 ROWS_FEW = 1_000
 """Answers with fewer rows are compared on the event loop, because that is faster than using a thread."""
@@ -158,6 +163,7 @@ class _FollowedQuery:
     inboxes: dict[str, Inbox] = field(default_factory=dict)
     tasks: BackgroundTasks = field(default_factory=lambda: BackgroundTasks("a continuous query"))
     alarm: asyncio.TimerHandle | None = None
+    answered: CubeQuery | None = None  # the query of the last answer, with dates in its relative periods
     messages: list[tuple[SendAnswer, asyncio.Task[AnswerMessage]]] = field(default_factory=list)
 
     def cancel(self) -> None:
@@ -259,9 +265,21 @@ class ContinuousQueries:
             source = self._sources[cube] = _Source(listener, asyncio.create_task(self._listen(cube, listener)))
         # Users with the same rights have the same manager, which exists as long as it is followed.
         key = f"{id(manager)} {json.dumps(query.to_dict(), sort_keys=True, default=repr)}"
+        dates = dates_of(manager.cube(cube)) if has_periods(query) else None
+        if dates is not None:
+            key += f" {dates.today(query)}"  # a new follower must not begin with yesterday's answer
         if key not in source.queries:
-            source.queries[key] = _FollowedQuery(cube, query, manager, key, Watch(pace_s=self.limits.pace_s))
+            followed = source.queries[key] = _FollowedQuery(cube, query, manager, key, Watch(pace_s=self.limits.pace_s))
+            if dates is not None:
+                followed.tasks.start(self._watch_days(followed, dates, dates.today(query)), "days")
         return source.queries[key]
+
+    async def _watch_days(self, followed: _FollowedQuery, dates: RelativeDates, day: date) -> None:
+        """Run a query with relative periods again whenever a new day begins in its time zone."""
+        while True:
+            await asyncio.sleep(LOOK_AT_CLOCK_S)
+            if day != (day := dates.today(followed.query)):
+                self._repeat(followed)
 
     async def _listen(self, cube: str, listener: CommitListener) -> None:
         while True:
@@ -300,7 +318,10 @@ class ContinuousQueries:
         for name in cubes:
             source = self._sources.get(name)
             for followed in tuple(source.queries.values()) if source else ():
-                self._happened(followed, Committed(CommitNews(followed.query.branch, followed.watch.version, None)))
+                self._repeat(followed)
+
+    def _repeat(self, followed: _FollowedQuery) -> None:
+        self._happened(followed, Committed(CommitNews(followed.query.branch, followed.watch.version, None)))
 
     def _happened(self, followed: _FollowedQuery, event: Event) -> None:
         followed.watch, effects = step(followed.watch, event, asyncio.get_running_loop().time())
@@ -349,15 +370,19 @@ class ContinuousQueries:
         self._happened(followed, event)
 
     async def _answer(self, followed: _FollowedQuery, effect: RunQuery) -> Answered | Untouched:
-        cube, query = followed.manager.cube(followed.cube), followed.query
-        if effect.since is not None and effect.tables is not None:
+        cube = followed.manager.cube(followed.cube)
+        query = await pin_periods(cube, followed.query)
+        if effect.since is not None and effect.tables is not None and query == followed.answered:
             version = await cube.untouched(query, effect.since, effect.tables)
-            if version is not None:
+            # A commit since the first line may have moved the last day with data.
+            if version is not None and query == await pin_periods(cube, followed.query):
                 return Untouched(version)
         self.counts.asked += 1
         most = self.limits.rows_max
         bounded = query if query.limit is not None and query.limit <= most else replace(query, limit=most + 1)
         cells = await cube.query(bounded)
+        if query != await pin_periods(cube, followed.query):
+            self._repeat(followed)
         if len(cells) > most:
             raise FollowedTooLargeError(most)
         tables = await run_aside(lambda: cube.tables(query), if_long=is_long(query))
@@ -366,7 +391,8 @@ class ContinuousQueries:
             latest = cells
             cells = await asyncio.to_thread(settled, followed.watch.answer, latest)
             # If the rows are the same, this is the previous answer.
-            cells.versions, cells.left_out = latest.versions, latest.left_out
+            cells.versions, cells.left_out, cells.periods = latest.versions, latest.left_out, latest.periods
+        followed.answered = query
         return Answered(cells, version, tables)
 
     async def _send(self, followed: _FollowedQuery, effect: SendAnswer) -> None:

@@ -301,7 +301,7 @@ def settled(before: CellSet, after: CellSet) -> CellSet:
 
     The result differs from the new answer by less than `NOISE`, however often this is repeated.
     """
-    if before.columns != after.columns or before.partial != after.partial:
+    if before.columns != after.columns or before.partial != after.partial or before.periods != after.periods:
         return after
     known = dict(zip(_keys(before), before.rows, strict=True))
     rows = [
@@ -326,7 +326,7 @@ def settled(before: CellSet, after: CellSet) -> CellSet:
 def changes_between(before: CellSet, after: CellSet) -> CellChanges | None:
     """Return the changes from one answer to another, None if it is better to send the whole answer.
 
-    That is the case if columns changed, or more than half of the rows.
+    That is the case if columns or the days of relative periods changed, or more than half of the rows.
 
     >>> from app_framework.olap.cellset import CellColumn
     >>> columns = [CellColumn("item", "level", "string"), CellColumn("sold", "measure", "int64")]
@@ -334,7 +334,7 @@ def changes_between(before: CellSet, after: CellSet) -> CellChanges | None:
     >>> changes_between(CellSet("till", columns, rows=rows), CellSet("till", columns, rows=[*rows[1:], ("urn", 2)]))
     CellChanges(removed=(0,), at=(2,), rows=(('urn', 2),), grouping=(0,))
     """
-    if before.columns != after.columns or before.partial or after.partial:
+    if before.columns != after.columns or before.periods != after.periods or before.partial or after.partial:
         return None
     old = dict(zip(_keys(before), range(len(before)), strict=True))
     kept: list[tuple[int, int]] = []

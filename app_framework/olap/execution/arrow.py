@@ -325,7 +325,7 @@ def cell_stream(cells: CellSet) -> CellStream:
         missing=cells.missing,
         elapsed_ms=cells.elapsed_ms,
     )
-    stream.left_out = cells.left_out
+    stream.left_out, stream.periods = cells.left_out, cells.periods
     return stream
 
 
@@ -340,6 +340,8 @@ def _metadata(cells: CellSet | CellStream) -> dict[str, str]:
     metadata = {"cube": cells.cube, "versions": json.dumps(cells.versions), "partial": json.dumps(cells.partial)}
     if cells.partial:
         metadata["missing"] = json.dumps(cells.missing, default=value_text)
+    if cells.periods:
+        metadata["periods"] = json.dumps(cells.periods)
     if cells.left_out:
         metadata["leftOut"] = json.dumps(cells.left_out)
     return metadata

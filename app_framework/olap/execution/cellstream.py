@@ -31,7 +31,7 @@ class CellStream:
 
     Attributes:
         complete: whether the engine has returned everything, because the answer is small.
-        left_out: see `CellSet`.
+        left_out, periods: see `CellSet`.
         rows_read: the number of rows that were read so far.
     """
 
@@ -58,6 +58,7 @@ class CellStream:
         self.missing = tuple(missing)
         self.elapsed_ms = elapsed_ms
         self.left_out: Mapping[str, int] = {}
+        self.periods: Sequence[Mapping[str, str]] = ()
         self.close = close
         self.rows_read = 0
         self._batches = chain(begun, batches)

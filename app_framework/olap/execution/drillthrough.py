@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Future
+from copy import copy
 from dataclasses import dataclass, field, replace
 from itertools import islice
 from types import TracebackType
@@ -94,6 +95,13 @@ class Drillthrough:
             document["columns"] = list(self.columns)
         shared = self.query.to_dict()
         return document | {name: shared[name] for name in _SHARED if name in shared}
+
+    def _with_filters(self, query: CubeQuery) -> Drillthrough:
+        """Return this drillthrough with other filters. It is not checked again, because it may have mistakes."""
+        changed = copy(self)
+        for name, value in (("query", query), ("where", query.where), ("any", query.any)):
+            object.__setattr__(changed, name, value)
+        return changed
 
     def __hash__(self) -> int:
         return hash((frozenset(self.coordinates), self.columns, self.query))

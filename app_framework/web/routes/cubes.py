@@ -23,6 +23,7 @@ from app_framework.olap.change_explanation import ChangeQuestion, explain_change
 from app_framework.olap.errors import INVALID_REQUEST, QueryProblem, TooManyQuestionsError
 from app_framework.olap.execution import arrow
 from app_framework.olap.long_queries import LONG_BYTES, read_ahead, run_aside
+from app_framework.olap.relative_dates import pin_periods
 from app_framework.security import Principal, Role
 from app_framework.security.audit import AuditedRead
 from app_framework.web import query_address
@@ -86,6 +87,7 @@ _CELL_HEADERS = {
     **{name: _ROW_HEADERS[name] for name in ("X-Cube", "X-Versions")},
     "X-Partial": "Whether nodes are missing (all but JSON).",
     "X-Left-Out": "`leftOut`, if documents are in conflict (all but JSON).",
+    "X-Periods": "`periods`, if a filter is a relative period (all but JSON).",
     **ETAG,
     "X-Missing": "Of a partial answer: the missing nodes and their members, as JSON (all but JSON).",
 }
@@ -274,6 +276,10 @@ async def _answer_query(cube: str, request: Request, manager: Manager, cache: An
     parsed = await _parse_cached(cube, request, manager, cache.queries)
     target, query = parsed.cube, parsed.query
     read = access_of(request).check_query(cube, query)
+    if parsed.has_periods:
+        # With their dates in the query, tag and cached answer belong to one day.
+        query = await while_connected(request, pin_periods(target, query))
+        parsed = ParsedQuery(target, query, parsed.media_type)
     await read_ahead(lambda: target.check(query), if_long=parsed.is_long)
     try:
         tag = parsed.tag()
@@ -462,6 +468,8 @@ def _headers(cells: CellSet | CellStream) -> dict[str, str]:
         "X-Partial": "true" if cells.partial else "false",
         "X-Elapsed-Ms": f"{cells.elapsed_ms:.3f}",
     }
+    if cells.periods and len(periods := json.dumps(cells.periods)) <= MISSING_CHARS_MAX:
+        headers["X-Periods"] = periods
     if cells.left_out:
         headers["X-Left-Out"] = json.dumps(cells.left_out)
     missing = json.dumps(cells.missing, default=str) if cells.partial else ""

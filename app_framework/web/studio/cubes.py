@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Body
@@ -13,7 +14,7 @@ from starlette.responses import Response, StreamingResponse
 
 from app_framework._internal.recent import RecentValues
 from app_framework.boot import ApplicationContext
-from app_framework.errors import ServiceUnavailableError
+from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap import Manager
 from app_framework.olap.model.aggregation import ADDITIVE
 from app_framework.security.access_rules import VIEWS_DATABASE
@@ -76,7 +77,7 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
         """Return the pivot table of a cube, or its fields as JSON."""
         described = manager.describe(cube)
         document = {
-            **describe_fields(described),
+            **describe_fields(described, _units_of_time(manager, cube)),
             **_settings(context, properties),
             "first": await first_layout(manager, cube, described),
         }
@@ -154,13 +155,14 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
     return router
 
 
-def describe_fields(cube: Mapping[str, Any]) -> dict[str, Any]:
+def describe_fields(cube: Mapping[str, Any], units: Mapping[str, str] | None = None) -> dict[str, Any]:
     """Return the dimensions and measures of a cube for its page, each level with the shortest name that only it has.
 
     Args:
         cube: the description of the cube, as ``GET /cubes/{cube}`` returns it.
+        units: the finest unit of time for each level that takes relative periods, by its full name.
     """
-    names = iter(level_names(cube))
+    names, counted = iter(level_names(cube)), {name: {"unit": unit} for name, unit in (units or {}).items()}
     shown = ("name", "caption", "description", "format", "visible", "type")
     return {
         "name": cube["name"],
@@ -177,7 +179,12 @@ def describe_fields(cube: Mapping[str, Any]) -> dict[str, Any]:
                         "visible": hierarchy["visible"],
                         "slicing": hierarchy["slicing"],
                         "levels": [
-                            {**{key: level[key] for key in shown}, "name": next(names)} for level in hierarchy["levels"]
+                            {
+                                **{key: level[key] for key in shown},
+                                "name": next(names),
+                                **counted.get(level["full_name"], {}),
+                            }
+                            for level in hierarchy["levels"]
                         ],
                     }
                     for hierarchy in dimension["hierarchies"]
@@ -190,6 +197,15 @@ def describe_fields(cube: Mapping[str, Any]) -> dict[str, Any]:
             for measure in cube["measures"]
         ],
     }
+
+
+def _units_of_time(manager: Manager, cube: str) -> Mapping[str, str]:
+    """Return the finest unit of time for each level that takes relative periods."""
+    from app_framework.olap.relative_dates import dates_of
+
+    with suppress(ServiceUnavailableError, UserError):  # a query cube without a model
+        return dates.list_units() if (dates := dates_of(manager.cube(cube))) else {}
+    return {}
 
 
 def _settings(context: ApplicationContext, properties: StudioProperties) -> dict[str, object]:

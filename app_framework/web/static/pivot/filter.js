@@ -13,7 +13,8 @@ export const membersOf = (filter) => {
 // Returns a filter in a few words.
 export const describeFilter = (filter, field, most = MEMBERS_NAMED, write = writerOf({ role: "level", ...field })) => {
   if (typeof filter === "object" && filter !== null && !Array.isArray(filter) && !("not" in filter)) {
-    const { from, to, prefix, path } = filter;
+    const { from, to, prefix, path, relative } = filter;
+    if (relative !== undefined) return String(relative);
     if (prefix !== undefined) return `begins with ${prefix}`;
     if (path) return path.map((members) => members.join(" \u203a ")).join(", ");
     return from === undefined ? `up to ${write(to)}` : to === undefined ? `from ${write(from)}` : `${write(from)} to ${write(to)}`;

@@ -1,0 +1,210 @@
+"""The levels of a cube that say on which day a row is, and their plain filters for a range of days."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import date, datetime, time, timedelta
+from typing import TYPE_CHECKING, Any
+
+from app_framework.olap.model.calendar import PARTS
+from app_framework.olap.query import AtPath, Between
+from app_framework.olap.relative_period import span_of
+
+if TYPE_CHECKING:
+    from app_framework.olap.model.cube_model import CubeModel
+    from app_framework.olap.model.dimension import Hierarchy, Level
+
+_MONTH_NAMES, _DAY_NAMES = PARTS["month_name"].members, PARTS["weekday_name"].members
+_VALUES: Mapping[str, Callable[[date], object]] = {
+    "year": lambda day: day.year,
+    "quarter": lambda day: (day.month + 2) // 3,
+    "month": lambda day: day.month,
+    "monthname": lambda day: _MONTH_NAMES[day.month - 1],
+    "day": lambda day: day.day,
+    "dayofyear": lambda day: day.timetuple().tm_yday,
+    "isoyear": lambda day: day.isocalendar().year,
+    "week": lambda day: day.isocalendar().week,
+    "isodow": lambda day: day.isoweekday(),
+    "dayname": lambda day: _DAY_NAMES[day.weekday()],
+}
+"""The parts of a date by their functions in SQL, each with its value on a day."""
+_SAME = {
+    "weekofyear": "week",
+    "dayofmonth": "day",
+    "doy": "dayofyear",
+    "monthofyear": "month",
+    "quarterofyear": "quarter",
+    "moy": "month",
+    "qoy": "quarter",
+    "dom": "day",
+}
+_STEPS: Mapping[str, Mapping[str, str]] = {
+    "": {"year": "year", "isoyear": "isoyear"},
+    "year": {"quarter": "quarter", "month": "month", "monthname": "month", "dayofyear": "day"},
+    "quarter": {"month": "month", "monthname": "month"},
+    "month": {"day": "day"},
+    "isoyear": {"week": "week"},
+    "week": {"isodow": "day", "dayname": "day"},
+}
+"""For the unit that a path decides, the parts that may follow, each with the unit that the longer path decides."""
+
+_NAME = r"(?:cast\( ?)?(?P<of>[\w.]+)(?: as date ?\)|::date)?"
+_COMPUTED = (
+    re.compile(rf"(?P<part>\w+)\( ?{_NAME} ?\)"),
+    re.compile(rf"extract\( ?'?(?P<part>\w+)'? from {_NAME} ?\)"),
+    re.compile(rf"date_?part\( ?'(?P<part>\w+)' ?, ?{_NAME} ?\)"),
+)
+_COLUMN = re.compile(r"(?:[\w.]+\.)?(?:d_|the_|calendar_?)?(?P<part>[a-z_]+?)(?:_?(?:number|num|no))?")
+_TRUNCATED = re.compile(r"date_?trunc\( ?'(?P<unit>\w+?)s?'")
+_OF_MONTH = re.compile(r"last_day\(|make_date\(.*, ?1 ?\)")
+_UNITS = ("day", "week", "month", "quarter", "year")
+_TIMES = ("date", "timestamp", "zoned")
+
+
+@dataclass(frozen=True, slots=True)
+class DayLevels:
+    """Levels that together decide the day, or the week, month, quarter or year, of a row."""
+
+    levels: tuple[Level, ...]  # one level of dates or times, or the first levels of a hierarchy
+    unit: str
+    parts: tuple[tuple[str, str], ...] = ()  # in a hierarchy, the part of each level and the unit decided so far
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names under which a filter applies to these levels."""
+        first = self.levels[0]
+        return (f"{first.dimension}.{first.hierarchy}", first.hierarchy) if self.parts else first.names[::-1]
+
+    def filter_days(self, first: date, last: date) -> Between | AtPath:
+        """Return the filter that keeps the days from `first` to `last`, which are whole units."""
+        if self.parts:
+            return AtPath(tuple(self._cover(first, last)))
+        if self.levels[0].type.family == "date":
+            return Between(first.isoformat(), last.isoformat())
+        # Times without an offset are in the zone of the query, whose days may have 23 or 25 hours.
+        low, high = (datetime.combine(day, time()).isoformat() for day in (first, last + timedelta(1)))
+        return Between(low, high, below=True)
+
+    def _cover(self, day: date, last: date) -> Iterator[tuple[object, ...]]:
+        """Yield the shortest paths that cover the days."""
+        while day <= last:
+            for length, (_, unit) in enumerate(self.parts, 1):
+                start, end = _span(day, unit)
+                if start == day and end <= last:
+                    yield tuple(_VALUES[part](day) for part, _ in self.parts[:length])
+                    break
+            day = end + timedelta(1)
+
+    def read_day(self, members: Sequence[Any]) -> date | None:
+        """Return the last day that has these members, None if they are no date."""
+        if not self.parts:
+            day = members[0].date() if isinstance(members[0], datetime) else members[0]
+            return span_of(day, self.unit)[1] if isinstance(day, date) else None
+        known = {part: member for (part, _), member in zip(self.parts, members, strict=True)}
+        try:
+            if "week" in known:
+                weekday = _DAY_NAMES.index(known["dayname"]) + 1 if "dayname" in known else known.get("isodow", 7)
+                return date.fromisocalendar(known["isoyear"], known["week"], weekday)
+            month = _MONTH_NAMES.index(known["monthname"]) + 1 if "monthname" in known else known.get("month")
+            day = date(known["year"], month or known.get("quarter", 1) * 3 - 2, known.get("day", 1))
+            day += timedelta(known.get("dayofyear", 1) - 1)
+        except (TypeError, ValueError):
+            return None
+        return None if None in members else span_of(day, self.unit)[1]
+
+
+def _span(day: date, unit: str) -> tuple[date, date]:
+    if unit != "isoyear":
+        return span_of(day, unit)
+    year = day.isocalendar().year
+    return date.fromisocalendar(year, 1, 1), date.fromisocalendar(year + 1, 1, 1) - timedelta(1)
+
+
+class DateLevels:
+    """Finds the levels of a model on which relative periods can be filtered.
+
+    Only levels of the model are used, so a user cannot filter more finely than the levels that she may see.
+    """
+
+    def __init__(self, model: CubeModel) -> None:
+        self.model = model
+        # The levels of a query cube read an empty table; their definitions have the expressions of the data cubes.
+        self._origins = {
+            f"{dimension.name}.{hierarchy.name}.{level.name}": level.origin
+            for dimension in (model.definition.dimensions if model.definition else ())
+            for hierarchy in dimension.hierarchies
+            for level in hierarchy.levels
+        }
+
+    def find(self, name: str) -> DayLevels | None:
+        """Return the finest levels for the date that a level or a hierarchy is about, None if there are none."""
+        levels, hierarchies = self.model.find_levels(name), self.model.find_hierarchies(name)
+        if len(levels or hierarchies) != 1:
+            return None
+        named = levels or hierarchies[0].levels
+        return self._find_for(named[0]) if named else None
+
+    def expression_of(self, level: Level) -> str:
+        """Return the expression of a level over the rows."""
+        return self._origins.get(level.full_name) or level.expression.text
+
+    def _find_for(self, level: Level) -> DayLevels | None:
+        own, part = self._as_dates(level), self._read_part(level)
+        if own is not None and own.unit == "day":
+            return own
+        if own is None and part is None:
+            return None
+        hierarchy = self.model.hierarchy_of(level)
+        found = [own, *map(self._as_dates, hierarchy.levels[level.ordinal + 1 :]), self._as_path(hierarchy, level)]
+        if part is not None and part[1]:
+            found += [self._as_dates(other) for other in self.model.levels if self._read_date(other) == part[1]]
+        return min(filter(None, found), key=_coarseness, default=None)
+
+    def _as_dates(self, level: Level) -> DayLevels | None:
+        if level.type.family not in _TIMES:
+            return None
+        text = self._spelling(level)
+        truncated = _TRUNCATED.search(text)
+        unit = truncated["unit"] if truncated else "month" if _OF_MONTH.search(text) else "day"
+        unit = "day" if unit in ("hour", "minute", "second") else unit
+        return DayLevels((level,), unit) if unit in _UNITS and "time_bucket" not in text else None
+
+    def _as_path(self, hierarchy: Hierarchy, level: Level) -> DayLevels | None:
+        """Return the first levels of a hierarchy, as far as they are parts of the same date as `level`."""
+        parts: list[tuple[str, str]] = []
+        unit, own = "", self._read_part(level)
+        for each in hierarchy.levels:
+            part = self._read_part(each)
+            if part is None or own is None or part[1] != own[1] or part[0] not in _STEPS.get(unit, ()):
+                break
+            unit = _STEPS[unit][part[0]]
+            parts.append((part[0], unit))
+        return DayLevels(hierarchy.levels[: len(parts)], unit, tuple(parts)) if unit in _UNITS else None
+
+    def _read_part(self, level: Level) -> tuple[str, str] | None:
+        """Return the part of a date that a level is, and the date; "" if the level is a column named after the part."""
+        text = self._spelling(level)
+        found = next(filter(None, (pattern.fullmatch(text) for pattern in (*_COMPUTED, _COLUMN))), None)
+        if found is None:
+            return None
+        part, of = found["part"].replace("_", ""), found.groupdict().get("of", "")
+        part = _SAME.get(part, part)
+        is_text = part.endswith("name")
+        # Columns number their weeks and name their months in many ways.
+        is_known = part in _VALUES if of else part in ("year", "quarter", "month", "day")
+        return (part, of) if is_known and level.type.family == ("text" if is_text else "integer") else None
+
+    def _read_date(self, level: Level) -> str:
+        found = re.fullmatch(_NAME, self._spelling(level))
+        return found["of"] if found else ""
+
+    def _spelling(self, level: Level) -> str:
+        """Return the expression of a level in one spelling. Quoted names lose their quotes and spaces."""
+        text = re.sub(r'"([^"]*)"', lambda name: re.sub(r"\W", "_", name[1]), self.expression_of(level))
+        return " ".join(text.lower().split()).replace(" (", "(")
+
+
+def _coarseness(levels: DayLevels) -> int:
+    return _UNITS.index(levels.unit)

@@ -1,0 +1,320 @@
+"""Relative periods in the filters of queries. They become plain filters in two steps, before a query is planned.
+
+1. `pin` writes the day into each period: today, or the last day with data. Now the same data gives the same answer,
+   so caches can use the query as their key.
+2. `expand` replaces each period by a range or by paths. Aggregates, engines and data cubes see nothing else.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from copy import copy
+from dataclasses import dataclass, replace
+from datetime import date, datetime
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any
+from zoneinfo import ZoneInfo
+
+from app_framework._internal.recent import RecentValues
+from app_framework.errors import ServiceUnavailableError, UserError
+from app_framework.olap.date_levels import DateLevels, DayLevels
+from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.long_queries import is_long, run_aside
+from app_framework.olap.query import CubeQuery, FilterShapeError, In, is_period, read_period
+from app_framework.olap.relative_period import LATEST, RELATIVE, RelativePeriod, span_of
+
+if TYPE_CHECKING:
+    from app_framework._internal.clock import Clock
+    from app_framework.olap.cellset import CellSet
+    from app_framework.olap.manager import Queryable
+    from app_framework.olap.model.cube_model import CubeModel
+
+Filters = Mapping[str, object]
+
+PERIODS_MAX = 100
+LATEST_KEPT = 100
+_ROWS, _LAST = "rows until the latest day", "the latest day"
+
+
+@dataclass(frozen=True, slots=True)
+class Expansion:
+    """A query with plain filters in the place of its relative periods."""
+
+    query: CubeQuery
+    periods: tuple[Mapping[str, str], ...] = ()  # the days of each period, as an answer reports them
+    problems: tuple[QueryProblem, ...] = ()
+
+
+class RelativeDates:
+    """Resolves the relative periods in the queries to one cube.
+
+    Args:
+        cube: the cube as its user sees it, which is asked for its last day with data.
+        clock: knows today.
+        model_for: returns the model of the cube with the levels that a query defines.
+    """
+
+    def __init__(self, cube: Queryable, clock: Clock, model_for: Callable[[CubeQuery], CubeModel]) -> None:
+        self._cube = cube
+        self._clock = clock
+        self._model_for = model_for
+        self._latest = RecentValues[str, tuple[Mapping[str, int], date | None]](LATEST_KEPT)
+
+    def today(self, query: CubeQuery) -> date:
+        """Return the present day in the time zone of a query."""
+        return self._clock.now().astimezone(ZoneInfo(query.time_zone or "UTC")).date()
+
+    async def pin(self, query: CubeQuery) -> CubeQuery:
+        """Return the query with a date in each of its relative periods."""
+        if not has_periods(query):
+            return query
+        latest = {}
+        for name, (levels, probe) in (await run_aside(lambda: self._probes(query), if_long=is_long(query))).items():
+            key = self._key(probe)
+            known = self._recall(key, probe) or self._keep(key, levels, probe, await self._cube.query(probe))
+            latest[name] = known[1]
+        return self._pinned(query, latest)
+
+    def pin_sync(self, query: CubeQuery) -> CubeQuery:
+        """Return the query like `pin`, and block this thread until then."""
+        if not has_periods(query):
+            return query
+        latest = {}
+        for name, (levels, probe) in self._probes(query).items():
+            key = self._key(probe)
+            known = self._recall(key, probe) or self._keep(key, levels, probe, self._cube.query_sync(probe))
+            latest[name] = known[1]
+        return self._pinned(query, latest)
+
+    def expand(self, query: CubeQuery) -> Expansion:
+        """Replace the relative periods of a query. Those without a date count from today, which suffices for checks."""
+        if not has_periods(query):
+            return Expansion(query)
+        expander = _Expander(self._date_levels(query), self.today(query))
+        expanded = _with_filters(query, expander.expand)
+        return Expansion(expanded, tuple(expander.periods), tuple(expander.problems))
+
+    def list_units(self) -> dict[str, str]:
+        """Return the finest unit of time for each level that takes relative periods, by its full name."""
+        dates = self._date_levels(CubeQuery([_ROWS]))
+        return {each.full_name: found.unit for each in dates.model.levels if (found := dates.find(each.full_name))}
+
+    def _date_levels(self, query: CubeQuery) -> DateLevels:
+        return DateLevels(self._model_for(_copied(query, define=_defined_levels(query))))
+
+    def _pinned(self, query: CubeQuery, latest: Mapping[str, date | None]) -> CubeQuery:
+        today = self.today(query)
+
+        def pinned(name: str, body: object) -> object:
+            period = _valid_period(body)
+            if period is None or isinstance(period.as_of, date):
+                return body
+            return replace(period, as_of=(latest.get(name) if period.as_of == LATEST else None) or today)
+
+        return _with_filters(query, lambda _, filters: {name: pinned(name, body) for name, body in filters.items()})
+
+    def _probes(self, query: CubeQuery) -> dict[str, tuple[DayLevels, CubeQuery]]:
+        """Return the queries for the last day with data, by the names of the filters that count from it."""
+        periods = [(name, _valid_period(body)) for _, filters in _filters(query) for name, body in filters.items()]
+        names = dict.fromkeys(name for name, period in periods if period is not None and period.as_of == LATEST)
+        if not names or len(names) > PERIODS_MAX:
+            return {}
+        dates = self._date_levels(query)
+        return {name: (levels, self._probe(query, dates, levels)) for name in names if (levels := dates.find(name))}
+
+    def _probe(self, query: CubeQuery, dates: DateLevels, levels: DayLevels) -> CubeQuery:
+        """Return a query whose rows end with the members of `levels`, followed by a count."""
+        own = [level.full_name for level in levels.levels]
+        # Without their first levels, slicing hierarchies would show only the rows of their default members.
+        slicing = [each.levels[0].full_name for each in dates.model.hierarchies if each.slicing and each.levels]
+        define = {**(_defined_levels(query) if levels.levels[0].computed else {}), _ROWS: {"count": "*"}}
+        probe = CubeQuery(
+            [_ROWS],
+            [*(name for name in slicing if name not in own), *own],
+            branch=query.branch,
+            version=query.version,
+            timeout=query.timeout,
+            unavailable=query.unavailable,
+            define=define,
+            time_zone=query.time_zone,
+        )
+        level = levels.levels[0]
+        if level.type.family not in ("timestamp", "zoned") or level.derived:
+            return probe
+        # Every row may have a time of its own, so look for a way that does not list them all.
+        column, member = dates.expression_of(level), '"{}"'.format(level.full_name.replace('"', '""'))
+        ways = (
+            replace(probe, levels=slicing, measures=[_LAST, _ROWS], define={**define, _LAST: {"max": column}}),
+            replace(probe, levels=[*slicing, _LAST], define={**define, _LAST: {"expression": f"{member}::date"}}),
+        )
+        return next((way for way in ways if not self._cube.check(way)), probe)
+
+    def _key(self, probe: CubeQuery) -> str:
+        return f"{self._cube.fingerprint} {json.dumps(probe.to_dict(), default=str)}"
+
+    def _recall(self, key: str, probe: CubeQuery) -> tuple[Mapping[str, int], date | None] | None:
+        known = self._latest.get(key)
+        with suppress(ServiceUnavailableError, UserError):  # the query reports it, or accepts a partial answer
+            return known if known is not None and known[0] == self._cube.versions(probe) else None
+        return None
+
+    def _keep(
+        self, key: str, levels: DayLevels, probe: CubeQuery, cells: CellSet
+    ) -> tuple[Mapping[str, int], date | None]:
+        zone = ZoneInfo(probe.time_zone or "UTC")
+        days = []
+        for row in cells.rows:
+            members = row[-1 - len(levels.levels) : -1]
+            with suppress(OverflowError):  # the last days of the calendar do not exist in every zone
+                days.append(levels.read_day([_in_zone(member, zone) for member in members]))
+        # The year 9999 stands for "no end" in many tables.
+        found = cells.versions, max((day for day in days if day and day.year < date.max.year), default=None)
+        return found if cells.partial else self._latest.keep(key, found)
+
+
+class _Expander:
+    """Replaces the relative periods in the filters of one query."""
+
+    def __init__(self, dates: DateLevels, today: date) -> None:
+        self.periods: list[Mapping[str, str]] = []
+        self.problems: list[QueryProblem] = []
+        self._dates = dates
+        self._today = today
+        self._left = PERIODS_MAX
+
+    def expand(self, place: str, filters: Filters) -> Filters:
+        """Return filters without relative periods. Those with a mistake keep no rows."""
+        plain = {name: body for name, body in filters.items() if not is_period(body)}
+        for name, body in filters.items():
+            if not is_period(body) or self._left < 0:
+                continue
+            self._left -= 1
+            try:
+                if self._left < 0:
+                    raise FilterShapeError(f"a query has at most {PERIODS_MAX} relative periods.")
+                plain |= self._expand_one(f"{place}.{name}", name, read_period(body), {*plain, *filters} - {name})
+            except FilterShapeError as error:
+                self.problems.append(QueryProblem(INVALID_QUERY, f"{place}.{name}", str(error), error.near))
+        return plain
+
+    def _expand_one(self, field: str, name: str, period: RelativePeriod, taken: set[str]) -> Filters:
+        model, levels = self._dates.model, self._dates.find(name)
+        if levels is None:
+            if len(model.find_levels(name) or model.find_hierarchies(name)) != 1:
+                return {name: In(())}  # the planner reports the name
+            known = [level.name for level in model.levels if self._dates.find(level.full_name)]
+            cure = "Filter a level of dates" if known else "Add a level of dates to the cube, or to `define`"
+            raise FilterShapeError(
+                f"{name!r} is not a date, nor a year with its parts, so it has no {period.words!r}. {cure}.",
+                near=tuple(known[-3:]),
+            )
+        if not period.consists_of(levels.unit):
+            raise FilterShapeError(
+                f"{period.words!r} needs days, and {name!r} has only {levels.unit}s. "
+                f"Count {levels.unit}s, as in 'last 3 {levels.unit}s', or add a level of dates to the hierarchy."
+            )
+        day = period.as_of if isinstance(period.as_of, date) else self._today
+        try:
+            first, last = period.days(day)
+            first, last = span_of(first, levels.unit)[0], span_of(last, levels.unit)[1]
+            plain = levels.filter_days(first, last)
+        except (ValueError, OverflowError):
+            raise FilterShapeError(f"{period.words!r} as of {day} is not within the years 1 to 9998.") from None
+        own = (name,) if not levels.parts and model.find_levels(name) == levels.levels else levels.names
+        free = next((each for each in own if each not in taken), None)
+        if free is None:
+            raise FilterShapeError(f"{own[-1]!r} has other filters already; leave out one of them.")
+        days = {"as-of": day, "from": first, "to": last}
+        self.periods.append({"field": field, RELATIVE: period.words} | {key: str(each) for key, each in days.items()})
+        return {free: plain}
+
+
+def has_periods(query: CubeQuery) -> bool:
+    """Return whether a filter of a query is a relative period."""
+    return any(is_period(body) for _, filters in _filters(query) for body in filters.values())
+
+
+def dates_of(cube: Queryable) -> RelativeDates | None:
+    """Return the resolver of a cube, None for a cube of user code."""
+    return getattr(cube, "_dates", None)
+
+
+async def pin_periods(cube: Queryable, query: CubeQuery) -> CubeQuery:
+    """Return a query to any cube with a date in each of its relative periods."""
+    dates = dates_of(cube)
+    return query if dates is None else await dates.pin(query)
+
+
+def resolve_periods(cube: Queryable, query: CubeQuery) -> CubeQuery:
+    """Return a query to any cube with plain filters instead of its relative periods. This blocks the calling thread.
+
+    Raises:
+        QueryError: a period has a mistake.
+    """
+    dates = dates_of(cube)
+    plain = Expansion(query) if dates is None else dates.expand(dates.pin_sync(query))
+    if plain.problems:
+        raise QueryError.of(plain.problems)
+    return plain.query
+
+
+def _filters(query: CubeQuery) -> Iterator[tuple[str, Filters]]:
+    """Yield each mapping of levels to filters in a query, with its field."""
+    yield from _filters_in("", {"where": query.where, "any": query.any})
+    for name, body in query.definitions.items():
+        if "filter" in body:
+            yield from _filters_in(f"define.{name}.", body)
+
+
+def _filters_in(place: str, body: Mapping[str, object]) -> Iterator[tuple[str, Filters]]:
+    where, alternatives = body.get("where"), body.get("any")
+    if isinstance(where, Mapping):
+        yield f"{place}where", where
+    for position, each in enumerate(alternatives if isinstance(alternatives, list | tuple) else ()):
+        if isinstance(each, Mapping):
+            yield f"{place}any[{position}]", each
+
+
+def _with_filters(query: CubeQuery, change: Callable[[str, Filters], Filters]) -> CubeQuery:
+    """Return a query in which `change` has replaced each mapping of filters that has a relative period."""
+    changed = {field: change(field, each) for field, each in _filters(query) if any(map(is_period, each.values()))}
+
+    def written(field: str, before: object) -> object:
+        if field not in changed:
+            return before
+        return {name: getattr(body, "to_json", lambda body=body: body)() for name, body in changed[field].items()}
+
+    define = {}
+    for name, before in query.definitions.items():
+        body: dict[str, Any] = dict(before)
+        if "where" in body:
+            body["where"] = written(f"define.{name}.where", body["where"])
+        if isinstance(body.get("any"), list | tuple):
+            body["any"] = [written(f"define.{name}.any[{at}]", each) for at, each in enumerate(body["any"])]
+        define[name] = MappingProxyType(body)
+    alternatives = tuple(changed.get(f"any[{position}]", each) for position, each in enumerate(query.any))
+    return _copied(query, where=changed.get("where", query.where), any=alternatives, define=MappingProxyType(define))
+
+
+def _copied(query: CubeQuery, **fields: object) -> CubeQuery:
+    """Return a query with other fields. It is not checked again, because it may have mistakes."""
+    result = copy(query)
+    for name, value in fields.items():
+        object.__setattr__(result, name, value)
+    return result
+
+
+def _defined_levels(query: CubeQuery) -> Mapping[str, Mapping[str, object]]:
+    return {name: body for name, body in query.definitions.items() if "expression" in body}
+
+
+def _valid_period(body: object) -> RelativePeriod | None:
+    with suppress(FilterShapeError):  # `expand` reports it
+        return read_period(body) if is_period(body) else None
+    return None
+
+
+def _in_zone(member: object, zone: ZoneInfo) -> object:
+    return member.astimezone(zone) if isinstance(member, datetime) and member.tzinfo else member
