@@ -59,3 +59,4 @@ def test_the_button_saves_and_replaces_only_on_request(url: str, page: Page, tmp
     dialog.get_by_role("button", name="Replace it").click()
     expect(dialog).to_have_count(0)
     assert "csv: ../sales.csv" in file.read_text()
+    page.goto("about:blank")  # the shared page outlives this node, and would try to reconnect
