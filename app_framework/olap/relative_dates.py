@@ -205,9 +205,9 @@ class _Expander:
             if len(model.find_levels(name) or model.find_hierarchies(name)) != 1:
                 return {name: In(())}  # the planner reports the name
             known = [level.name for level in model.levels if self._dates.find(level.full_name)]
-            cure = "Filter a level of dates" if known else "Add a level of dates to the cube, or to `define`"
             raise FilterShapeError(
-                f"{name!r} is not a date, nor a year with its parts, so it has no {period.words!r}. {cure}.",
+                f"{name!r} is not a date, nor in a hierarchy that begins with a calendar year. Filter a level of "
+                "dates; `define` can add one, such as make_date(year, month, 1).",
                 near=tuple(known[-3:]),
             )
         if not period.consists_of(levels.unit):

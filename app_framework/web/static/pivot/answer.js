@@ -1,5 +1,6 @@
 // Asks a cube for the cells of a layout, and refuses what is too large for a page.
 import { comparisonOf, measuresOf } from "./derived.js";
+import { describeDays } from "./filter.js";
 import { Grid } from "./grid.js";
 import { RefusedError, ask, keyOf, queriesOf } from "./queries.js";
 
@@ -27,6 +28,9 @@ export const describeLeftOut = ({ leftOut = {} }) => {
   const tables = Object.entries(leftOut).map(([table, count]) => `${count.toLocaleString()} ${count === 1 ? "document" : "documents"} of ${table}`);
   return tables.length ? `Without ${tables.join(" and ")}, which are in conflict.` : "";
 };
+
+// The days that each relative period of an answer stood for.
+export const describePeriods = ({ periods = [] }) => periods.map((period) => `${period.relative}: ${describeDays(period)}`);
 
 const nodesOf = ({ missing }) => (missing ?? []).map(({ node, members }) => {
   const which = Object.entries(members ?? {}).map(([level, names]) => `${level} ${names.map((name) => name ?? "N/A").join(", ")}`);

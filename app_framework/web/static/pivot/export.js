@@ -1,7 +1,7 @@
 // Takes the table out of the page: as a file, as copied cells, and as an address that a spreadsheet reads again. What leaves
 // the page is what it shows: its rows, columns and order, with all digits of its numbers.
 import { addressOfPath, request } from "../request.js";
-import { describeLeftOut, describeMissing } from "./answer.js";
+import { describeLeftOut, describeMissing, describePeriods } from "./answer.js";
 import { measuresOf } from "./derived.js";
 import { describeFilter } from "./filter.js";
 import { NOT_AVAILABLE, POINT, writerOf } from "./format.js";
@@ -59,6 +59,7 @@ const aboutOf = ({ cube, layout, answers, at, fields }) => [
   ["cube", cube.caption],
   ["values", layout.values.map((name) => fields.get(name).caption).join("; ")],
   ...Object.entries({ ...layout.where, ...layout.having }).map(([name, filter]) => [`filter: ${fields.get(name)?.caption ?? name}`, describeFilter(filter, fields.get(name) ?? {}, Infinity, exact)]),
+  ...describePeriods(answers[0]).map((days) => ["period", days]),
   ...(layout.top === null ? [] : [["rows", `the top ${layout.top} of each group`]]),
   ...(layout.zone ? [["times in", layout.zone]] : []),
   ["read at", at.toISOString()],

@@ -24,3 +24,6 @@ export const describeFilter = (filter, field, most = MEMBERS_NAMED, write = writ
   const more = members.length > most ? ` and ${members.length - most} more` : "";
   return `${isExcluded ? "not " : ""}${names || "nothing"}${more}`;
 };
+
+// The days that a relative period stood for in an answer.
+export const describeDays = ({ from, to }) => (from === to ? from : `${from} to ${to}`);

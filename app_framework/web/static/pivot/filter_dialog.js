@@ -2,6 +2,7 @@
 import { el, openForm } from "./dom.js";
 import { membersOf } from "./filter.js";
 import { compare, editable, isNumeric, readNumber, writerOf } from "./format.js";
+import { periodOf } from "./period_field.js";
 import { post } from "./queries.js";
 
 const MEMBERS_MAX = 1_000;
@@ -36,6 +37,9 @@ export const editFilter = async (cube, layout, name, done) => {
   const { members, isExcluded } = before === undefined ? { members: [], isExcluded: false } : membersOf(before);
   const chosen = new Map(members.map((member) => [JSON.stringify(member), member]));
   const canRange = isNumeric(field.type) || /^(date|time)/.test(field.type);
+  const measure = cube.measures.find(({ kind }) => kind === "count") ?? cube.measures[0];
+  const zone = layout.zone ? { "time-zone": layout.zone } : {};
+  const slicing = field.slicing ? [[...cube.fields.values()].find(({ id }) => id === field.id).name] : []; // its members are never added up
   const range = canRange ? rangeOf(before, field) : null;
 
   const list = el("ul", { class: "members", "aria-label": "Members" });
@@ -72,8 +76,7 @@ export const editFilter = async (cube, layout, name, done) => {
     asked = new AbortController();
     const { [name]: _, ...others } = layout.where;
     const where = prefix ? { ...others, [name]: { prefix } } : others;
-    const measure = cube.measures.find(({ kind }) => kind === "count") ?? cube.measures[0];
-    const query = { measures: [measure.name], levels: [name], where, limit: MEMBERS_MAX + 1, ...(layout.zone ? { "time-zone": layout.zone } : {}) };
+    const query = { measures: [measure.name], levels: [name], where, limit: MEMBERS_MAX + 1, ...zone };
     try {
       const { rows } = await (await post(cube, "query", query, { signal: asked.signal })).json();
       found = [...new Set([...rows.slice(0, MEMBERS_MAX).map(([member]) => member), ...found])];
@@ -86,24 +89,32 @@ export const editFilter = async (cube, layout, name, done) => {
   search.addEventListener("input", () => (isCut && !isNumeric(field.type) && search.value ? load(search.value) : draw()));
   search.addEventListener("keydown", (event) => event.key === "Enter" && event.preventDefault());
 
-  const isRange = canRange && before !== undefined && !members.length;
-  const choose = el("fieldset", { class: "members-part", hidden: isRange }, el("legend", { class: "unseen" }, "Members"),
+  const period = field.unit && periodOf(before, field, async (filter, signal) => {
+    const query = { measures: [measure.name], where: { [name]: filter }, levels: slicing, limit: 0, ...zone };
+    return (await (await post(cube, "query", query, { signal })).json()).periods[0];
+  });
+  const isRelative = Boolean(period) && before?.relative !== undefined;
+  const isRange = canRange && before !== undefined && !members.length && !isRelative;
+  const choose = el("fieldset", { class: "members-part", hidden: isRange || isRelative }, el("legend", { class: "unseen" }, "Members"),
     el("div", { class: "line" }, radio("kept", "only", "Only these", !isExcluded), radio("kept", "except", "All but these", isExcluded)), search, list, el("div", { class: "line" }, all, note));
   const between = canRange && el("fieldset", { hidden: !isRange }, el("legend", { class: "unseen" }, "Range"), range.place);
+  const relative = period && Object.assign(period.place, { hidden: !isRelative });
+  const parts = [["members", "Members", choose], ["range", "Range", between], ["relative", "Relative dates", relative]].filter(([, , part]) => part);
   const turn = ({ target }) => {
-    choose.hidden = target.value === "range";
-    between.hidden = !choose.hidden;
+    for (const [value, , part] of parts) part.hidden = value !== target.value;
+    if (target.value === "relative") period.preview();
   };
-  const kind = canRange && el("div", { class: "line" }, radio("kind", "members", "Members", !isRange, turn), radio("kind", "range", "Range", isRange, turn));
-  const dialog = openForm(`Filter by ${field.caption}`, [kind, between, choose].filter(Boolean), "Apply", () => {
-    if (choose.hidden) return done(range.read());
+  const kind = parts.length > 1 && el("div", { class: "line" }, ...parts.map(([value, text, part]) => radio("kind", value, text, !part.hidden, turn)));
+  const dialog = openForm(`Filter by ${field.caption}`, [kind, between, relative, choose].filter(Boolean), "Apply", () => {
+    if (choose.hidden) return done((relative && !relative.hidden ? period : range).read());
     const kept = [...chosen.values()];
     if (!kept.length) throw new Error("Select a member, or choose \u201cNo filter\u201d.");
     return done(choose.querySelector("[value=except]").checked ? { not: kept } : kept.length === 1 ? kept[0] : kept);
   }, [["No filter", () => done(undefined)]]);
   dialog.classList.add("filter");
   dialog.addEventListener("close", () => asked?.abort());
-  (isRange ? range.place.querySelector("input") : search).focus();
+  (isRelative ? period.place.querySelector("select") : isRange ? range.place.querySelector("input") : search).focus();
+  if (isRelative) period.preview();
   found = members;
   await load("");
 };

@@ -1,6 +1,6 @@
 // The pivot of a cube: shows one answer of the query API for the layout in the address, and nothing else.
 import { addressOfPath, request } from "../request.js";
-import { answerOf, describeAway, describeLeftOut, describeMissing } from "./answer.js";
+import { answerOf, describeAway, describeLeftOut, describeMissing, describePeriods } from "./answer.js";
 import { copyText, el, one, openMenu, rove } from "./dom.js";
 import { addressOf, cellsOf, copyTable, fileOf, proofOf, save, toCsv, workbookOf, XLSX } from "./export.js";
 import { FieldPanel, fieldsOf } from "./fields.js";
@@ -147,7 +147,7 @@ const draw = () => {
   const size = `${count(table.rows.filter(({ row, isMore }) => row.depth && !isMore).length, "row")} \u00d7 ${count(table.columns.length, "column")}`;
   const hasRows = !layout.rows.length || shown.grid.rows.children.size > 0;
   const isFiltered = Object.keys({ ...layout.where, ...layout.having }).length > 0;
-  status.textContent = hasRows ? size : isFiltered ? "No rows match the filters." : "This cube has no rows yet.";
+  status.textContent = hasRows ? [size, ...describePeriods(answers[0])].join(" \u00b7 ") : isFiltered ? "No rows match the filters." : "This cube has no rows yet.";
   if (!hasRows && isFiltered) status.append(" ", action("Remove the filters", () => change({ ...layout, where: {}, having: {} })));
   showZone();
   showMissing(answers[0]);
@@ -155,11 +155,11 @@ const draw = () => {
   root.dataset.ready = "";
 };
 
-// The zone of the times in the table. A cube whose times have none shows them as they are.
+// The zone of the times in the table. A cube whose times have none shows them as they are, but today still has one.
 const isZoned = [...cube.fields.values()].some(({ type }) => type === "timestamp[UTC]");
 const showZone = () => {
   select(one("zone"), layout.zone ?? "", layout.zone);
-  one("zone").closest("label").hidden = !isZoned && !layout.zone;
+  one("zone").closest("label").hidden = !isZoned && !layout.zone && !shown.answers[0].periods;
 };
 
 const showChart = async () => {
