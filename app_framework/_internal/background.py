@@ -59,7 +59,7 @@ async def begin_again(work: Callable[[], Coroutine[Any, Any, None]], name: str, 
         try:
             return await work()
         except Exception:
-            _logger.exception("%s failed and begins again", name)
+            _logger.exception("%s failed and is restarting", name)
             await asyncio.sleep(pause_s)
 
 

@@ -67,7 +67,7 @@ def _wait_for_threads() -> None:
     while threads := [each for each in threading.enumerate() if isinstance(each, DaemonThread) and each.is_alive()]:
         if time.monotonic() >= until_s:
             names = ", ".join(repr(thread.name) for thread in threads)
-            _logger.warning("the process exits although these threads still work after %g s: %s", EXIT_WAIT_S, names)
+            _logger.warning("exiting although these threads are still running after %g s: %s", EXIT_WAIT_S, names)
             return
         for thread in threads:
             thread.stop()

@@ -46,7 +46,7 @@ def time_format(text: str) -> Format:
         FormatError: when the format is invalid.
     """
     if "%" not in text:
-        raise FormatError(f"{text!r} is not a format of dates and times; write one such as `%d.%m.%Y`")
+        raise FormatError(f"{text!r} is not a valid date format; use one such as `%d.%m.%Y`")
     return lambda value: value.strftime(text) if isinstance(value, date | time) else None
 
 
@@ -81,7 +81,7 @@ class NumberFormat:
         """
         found = _PATTERN.fullmatch(text)
         if found is None:
-            raise FormatError(f"{text!r} is not a format of numbers; write one such as `#,##0.00` or `0.0%`")
+            raise FormatError(f"{text!r} is not a valid number format; use one such as `#,##0.00` or `0.0%`")
         fraction = found["fraction"] or ""
         return cls(
             found["before"],

@@ -99,7 +99,7 @@ def without_escapes(text: str) -> str:
     try:
         return plain.encode("utf-16", "surrogatepass").decode("utf-16")
     except UnicodeDecodeError:
-        raise ValueError("a text has half of a character, such as \\ud800 alone") from None
+        raise ValueError("a string contains an unpaired surrogate, such as \\ud800 alone") from None
 
 
 _ESCAPE = re.compile(r"\\(?:u([0-9a-fA-F]{4})|.)")
@@ -111,7 +111,7 @@ def _plain(found: re.Match[str]) -> str:
         return "/" if found[0] == "\\/" else found[0]
     character = chr(int(code, 16))
     if character == "\0":
-        raise ValueError("a text has the character NUL, which cannot be stored")
+        raise ValueError("a string contains a NUL character, which cannot be stored")
     return character if character >= " " and character not in '"\\' else quoted(character)[1:-1]
 
 
@@ -145,7 +145,7 @@ def _write(value: object, sort_fields: bool, add: Any, depth: int) -> None:
     elif isinstance(value, float):
         add(float.__repr__(value) if isfinite(value) else _refuse(str(value)))
     else:
-        raise TypeError(f"{type(value).__name__} has no JSON form")
+        raise TypeError(f"{type(value).__name__} is not JSON serializable")
 
 
 def _fields(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

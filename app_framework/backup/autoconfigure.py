@@ -111,7 +111,7 @@ class BackupComponents:
         )
         if metrics is not None:
             metrics.gauge("backup.age", schedule.age_s, "Age of the oldest of the newest backups.", unit="seconds")
-            metrics.gauge("backup.overdue", lambda: len(schedule.overdue()), "Things whose backup is overdue.")
+            metrics.gauge("backup.overdue", lambda: len(schedule.overdue()), "Items whose backup is overdue.")
         return schedule
 
     @bean(on_component(DOCUMENTS), on_property("backup.to"), late=UNUSED)

@@ -15,11 +15,14 @@ class BackupProperties(ConfigProperties, prefix="backup"):
 
     to: ConfigGlob = Field(
         "",
-        description="A folder that all nodes reach, or `s3://BUCKET/PREFIX?region=REGION`. Without it, there are none.",
+        description="A folder that all nodes reach, or `s3://BUCKET/PREFIX?region=REGION`. If unset, no backups "
+        "are scheduled.",
     )
-    full: str = Field("0 1 * * 0", description="The times of full backups, as in a crontab. Sundays at 1:00.")
-    incremental: str = Field("0 * * * *", description="The times of incremental backups. Every hour; empty for none.")
-    zone: str = Field("UTC", description="The time zone of these times, such as Europe/Vienna.")
+    full: str = Field("0 1 * * 0", description="Cron schedule for full backups. Default: Sundays at 1:00.")
+    incremental: str = Field(
+        "0 * * * *", description="Cron schedule for incremental backups. Default: hourly; empty for none."
+    )
+    zone: str = Field("UTC", description="Time zone of the schedules, such as Europe/Vienna.")
     keep: Duration = Field(
         "30d",
         description="Any time within this period can be restored. Older backups are removed.",

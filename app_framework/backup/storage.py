@@ -175,7 +175,7 @@ class BucketStorage(Storage):
         try:
             from pyarrow import fs
         except ImportError:
-            reason = "addresses of S3 need pyarrow. Install it with pip install pyarrow"
+            reason = "S3 URLs require pyarrow. Install it with: pip install pyarrow"
             raise BackupAddressError(self.address, reason) from None
         # Many servers with the protocol of S3 refuse the additional checksums. The manifest has one of its own.
         os.environ.setdefault("AWS_REQUEST_CHECKSUM_CALCULATION", "when_required")

@@ -40,7 +40,7 @@ def ordering_failure(error: AutoConfigurationCycleError) -> FailureAnalysis:
     """Explain auto-configurations that each require to come before the other."""
     return FailureAnalysis(
         f"{error}.",
-        f"Leave one of them out: app.autoconfigure.exclude: [{error.ids[0]}], and inform its author.",
+        f"Exclude one of them: app.autoconfigure.exclude: [{error.ids[0]}], and inform its author.",
     )
 
 
@@ -48,7 +48,7 @@ def exclusion_failure(error: UnknownExclusionError, environment: object) -> Fail
     """Explain an excluded auto-configuration that does not exist."""
     origin = getattr(environment, "origin", lambda _: None)("app.autoconfigure.exclude")
     place = f"{origin}: " if origin else ""
-    return FailureAnalysis(f"{place}{error}", "Correct the id, or take it out of the list (af starters lists them).")
+    return FailureAnalysis(f"{place}{error}", "Correct the id, or remove it from the list (af starters lists them).")
 
 
 def creation_failure(error: ComponentCreationError) -> FailureAnalysis:
@@ -56,7 +56,7 @@ def creation_failure(error: ComponentCreationError) -> FailureAnalysis:
     cause = error.__cause__
     return FailureAnalysis(
         f"{error}: {describe_error(cause)}" if cause is not None else f"{error}.",
-        "Correct the cause above. The whole traceback is shown with --debug.",
+        "Fix the error above. Run with --debug for the full traceback.",
     )
 
 
@@ -70,8 +70,7 @@ def start_timeout_failure(error: StartTimeoutError) -> FailureAnalysis:
     slowest = "\n".join(f"  {each.name}  {seconds:.1f} s  {each.origin}" for each, seconds in error.slowest)
     return FailureAnalysis(
         f"The application did not start within {error.timeout_s:g} s (app.lifecycle.start-timeout). "
-        f"Still pending:\n\n{tree}"
-        + (f"\n\nMost of the time went into:\n\n{slowest}" if slow is not error.definition else ""),
+        f"Still pending:\n\n{tree}" + (f"\n\nSlowest steps:\n\n{slowest}" if slow is not error.definition else ""),
         f"See what {slow.name!r} waits for at {slow.origin}, or allow more time: app.lifecycle.start-timeout.",
     )
 
@@ -85,7 +84,7 @@ def full_disk_failure(error: Exception, environment: Environment) -> FailureAnal
     place = f"for {file}" if file else f"on the disk of {folder}"
     return FailureAnalysis(
         f"There is no space {place}: {with_free_space(str(error), folder)}.",
-        f"Make room on this disk and start again. What is stored in {folder} is as it was.",
+        f"Free up space on this disk and restart. The data in {folder} is unchanged.",
     )
 
 
@@ -101,7 +100,7 @@ def no_such_component_failure(error: NoSuchComponentError) -> FailureAnalysis:
 
 def user_failure(error: UserError) -> FailureAnalysis:
     """Explain a user's mistake by the error's own message, which is complete."""
-    return FailureAnalysis(str(error), "Correct it and start again.")
+    return FailureAnalysis(str(error), "Fix it and restart.")
 
 
 CORE_ANALYZERS: tuple[Analyzer, ...] = (

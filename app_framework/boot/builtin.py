@@ -137,7 +137,7 @@ class MetricsAutoConfiguration:
             limit_s=settings.lag_limit.total_seconds(),
             interval_s=settings.interval.total_seconds(),
         )
-        metrics.gauge("event.loop.lag", lambda: watchdog.lag_s, "How late the event loop is.", unit="seconds")
+        metrics.gauge("event.loop.lag", lambda: watchdog.lag_s, "Event loop lag.", unit="seconds")
         watchdog.start()
         yield watchdog
         watchdog.stop()

@@ -136,7 +136,7 @@ def on_module(name: str) -> Condition:
     def evaluate(context: ConditionContext) -> Outcome:
         found = context.has_module(name)
         sentence = "found the module" if found else "did not find the module"
-        return Outcome(found, sentence, remedy=f"install the library that brings the module {name}")
+        return Outcome(found, sentence, remedy=f"install the library that provides the module {name}")
 
     return Condition(f"on_module({name})", evaluate)
 
@@ -184,7 +184,7 @@ def on_profile(expression: str) -> Condition:
     def evaluate(context: ConditionContext) -> Outcome:
         active = ", ".join(context.environment.active_profiles) or "none"
         fits = context.environment.accepts_profiles(expression)
-        return Outcome(fits, f"found active profiles: {active}", remedy=f"activate profiles that fit {expression!r}")
+        return Outcome(fits, f"found active profiles: {active}", remedy=f"activate profiles that match {expression!r}")
 
     return Condition(f"on_profile({expression})", evaluate)
 

@@ -32,14 +32,14 @@ class NotCreatedError(FrameworkError):
     name: str  # the component
 
     def __str__(self) -> str:
-        return f"component {self.name!r} does not exist yet: it is created in the order of needs, at start"
+        return f"component {self.name!r} does not exist yet: components are created at startup, in dependency order"
 
 
 class NoRequestError(NotCreatedError):
     """Raised when a request-scoped component is looked up outside of a request."""
 
     def __str__(self) -> str:
-        return f"component {self.name!r} lives as long as a request, and is looked up where none is answered"
+        return f"component {self.name!r} is request-scoped, but was looked up outside a request"
 
 
 @dataclass(eq=False)

@@ -173,7 +173,7 @@ class ApplicationContext:
             except Exception as error:  # the next check may find more
                 mistakes.append(error)
         if len(mistakes) > 1:
-            raise ExceptionGroup("the configuration has several mistakes", mistakes)
+            raise ExceptionGroup("the configuration has several errors", mistakes)
         if mistakes:
             raise mistakes[0]
 
@@ -198,7 +198,7 @@ class ApplicationContext:
         for sentence in self.wiring.warnings:
             _logger.warning("%s", sentence)
         if trouble:
-            _logger.error("%s. Make room there. Until then, the node answers reads and may refuse writes", trouble)
+            _logger.error("%s. Free up disk space. Until then, the node serves reads and may reject writes", trouble)
         self.events.listen(AddressBound, self._remember_address)
         self._store = ComponentStore(self.wiring)
         self._runner = self._new_runner(self.wiring, self._store)

@@ -163,7 +163,7 @@ class BackgroundTaskMark(MethodMark):
             raise ValueError(f"`max_restarts` must be 0 or more, or None for no limit, not {max_restarts}")
         wait = read_duration("delay", delay)
         if not wait:
-            raise ValueError("`delay` must be longer than nothing, because a task may fail at once")
+            raise ValueError("`delay` must be greater than zero, because a task may fail at once")
         return cls(max_restarts, wait, stop_node)
 
 

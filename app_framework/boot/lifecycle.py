@@ -129,7 +129,7 @@ class StartTimeoutError(FrameworkError):
         super().__init__(definition.name, timeout_s)
 
     def __str__(self) -> str:
-        return f"component {self.definition.name!r} was not there after {self.timeout_s:g} s"
+        return f"component {self.definition.name!r} was not ready after {self.timeout_s:g} s"
 
 
 @dataclass(frozen=True, slots=True)
@@ -252,7 +252,7 @@ class LifecycleRunner:
             failure = await self._finalize(finalizer, min(finalizer.timeout_s, left_s), cancellations)
             if failure is not None:
                 failures.append(failure)
-                _logger.error("%s did not stop well: %s", finalizer.name, _reason(failure.error))
+                _logger.error("%s did not stop cleanly: %s", finalizer.name, _reason(failure.error))
         return failures
 
     def adopt(self, late: LifecycleRunner) -> None:

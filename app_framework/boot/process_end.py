@@ -67,8 +67,8 @@ class ProcessEnd:
         self.left_behind = (*(f"task {task.get_name()!r}" for task in tasks if not task.done()), *threads)
         for each in self.left_behind:
             _logger.warning(
-                "%s was still working %g s after everything was closed (app.lifecycle.exit-timeout); it ends with the "
-                "process",
+                "%s was still running %g s after shutdown (app.lifecycle.exit-timeout); it is terminated "
+                "with the process",
                 each,
                 grace_s,
             )
@@ -91,7 +91,7 @@ class ProcessEnd:
         place = _place(sys._current_frames()[main])
 
         def report() -> None:
-            _logger.error("the stop took longer than %g s, so the process ends now%s", seconds, place)
+            _logger.error("the stop took longer than %g s, so the process is exiting now%s", seconds, place)
             _flush()
 
         reporting = threading.Thread(target=report, daemon=True)  # it hangs if the stop hangs in the log

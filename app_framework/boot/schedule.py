@@ -42,7 +42,7 @@ class Schedule:
         if every is not None:
             interval = read_duration("every", every)
             if interval <= timedelta(0):
-                raise ValueError(f"`every` must be longer than nothing, not {every!r}")
+                raise ValueError(f"`every` must be greater than zero, not {every!r}")
             return cls(interval)
         try:
             ZoneInfo(zone)
@@ -77,7 +77,7 @@ class Schedule:
                 if instant > moment:
                     return instant
         except CronSimError as error:
-            raise ValueError(f"{self.cron!r} is not a schedule of cron: {error}") from None
+            raise ValueError(f"{self.cron!r} is not a valid cron expression: {error}") from None
         raise ValueError(f"{self.cron!r} is never due")
 
     def __str__(self) -> str:

@@ -277,13 +277,13 @@ def _bean_candidate(
         parameters = (Parameter(signature[0].name, receiver, made_by=cls), *parameters)
     provided = provided_type(hints.get("return"), kind)
     if mark.provides is None and not problem and (provided is None or provided is NONE):
-        raise InvalidSourceError(function, "a @bean must say what it makes: give it a return annotation")
+        raise InvalidSourceError(function, "a @bean needs a return annotation")
     if mark.background and kind not in (FactoryKind.COROUTINE, FactoryKind.ASYNC_GENERATOR):
-        raise InvalidSourceError(function, "only an `async def` can be made in the background")
+        raise InvalidSourceError(function, "only an `async def` can be created in the background")
     if mark.each and not problem and "name" not in [each.name for each in parameters]:
         raise InvalidSourceError(function, "a @bean with `each` needs a parameter `name: str` for the entry's name")
     if mark.background and mark.scope != "application":
-        raise InvalidSourceError(function, "what lives as long as one request is not made in the background")
+        raise InvalidSourceError(function, "a request-scoped component cannot be created in the background")
     definition = Definition(
         name=mark.name or function.__name__,
         provides=mark.provides or provided or object,

@@ -164,7 +164,7 @@ def _incompatible(starters: Iterable[Starter]) -> list[StarterProblem]:
         StarterProblem(
             starter.distribution,
             starter.version,
-            f"it was made for app-framework {starter.requires}, but {installed} is installed",
+            f"it was built for app-framework {starter.requires}, but {installed} is installed",
             f"Install a version of {starter.distribution} for app-framework {installed}: "
             f"{install_command(starter.distribution, '--upgrade')}",
         )

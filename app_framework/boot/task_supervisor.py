@@ -111,7 +111,7 @@ class TaskSupervisor(Lifecycle):
         self._failures = None
         if metrics is not None:
             self._failures = metrics.counter("background.task.failures", "Failed background tasks.", labels=("task",))
-            metrics.gauge("background.task.running", self._running, "Background tasks that run now.")
+            metrics.gauge("background.task.running", self._running, "Running background tasks.")
         events.listen(Ready, lambda _: self._begin())
 
     async def start(self) -> None:

@@ -157,7 +157,7 @@ def _open_cycle(cycle: Cycle, selections: Mapping[str, Sequence[ComponentChoice]
         links = [each for each in selections[asker.name] if needed in each.found and not each.parameter.is_deferred]
         if all(each.is_dispensable(needed) for each in links):
             for each in links:
-                each.leave_out(needed, f"because they need each other. Use Lazy[{type_name(each.parameter.type)}]")
+                each.leave_out(needed, f"because they depend on each other. Use Lazy[{type_name(each.parameter.type)}]")
             return True
     return False
 

@@ -114,9 +114,9 @@ def describe_problem(problem: WiringProblem) -> str:
             return _draw_cycle(problem)
         case WiderScope():
             return (
-                f"component {problem.asker.name!r} ({problem.asker.origin}) lives as long as the application, but its "
-                f"parameter {problem.parameter!r} requires {problem.needed.name!r} ({problem.needed.origin}), "
-                "which lives as long as one request."
+                f"component {problem.asker.name!r} ({problem.asker.origin}) is application-scoped, but its "
+                f"parameter {problem.parameter!r} requires {problem.needed.name!r} ({problem.needed.origin}), which "
+                "is request-scoped."
             )
         case DuplicateName():
             return (
@@ -164,11 +164,11 @@ def advise(problem: WiringProblem) -> str:
                 f'Receive Lazy[{type_name(problem.needed.provides)}], or give {problem.asker.name!r} scope="request".'
             )
         case DuplicateName():
-            return f'Give one of them a name of its own: name="{problem.first.name}_2".'
+            return f'Rename one of them: name="{problem.first.name}_2".'
         case UnresolvableHintError():
             return f"Import {problem.name!r} in {problem.module} outside of `if TYPE_CHECKING:`."
         case InvalidSourceError():
-            return "Change what is given in Application(sources=[…])."
+            return "Change the sources in Application(sources=[…])."
 
 
 def _describe_missing(problem: Missing) -> str:
@@ -222,7 +222,7 @@ def _offered_by(owner: str | None) -> str:
 
 def _draw_cycle(problem: Cycle) -> str:
     names: Sequence[str] = [f"{each.name}  {each.origin}" for each in problem.definitions]
-    lines = ["these components need each other:", "", "  ┌─────┐"]
+    lines = ["these components form a dependency cycle:", "", "  ┌─────┐"]
     for index, name in enumerate(names):
         if index:
             lines.append("  ↑     ↓")

@@ -40,7 +40,7 @@ _ACTIONS = {
     "UNKNOWN_MEASURE": "Describe a cube: af cubes CUBE",
     "OVERLOADED": "Try again in a few seconds.",
     "SERVICE_UNAVAILABLE": "Try again in a few seconds.",
-    "TIMEOUT": "Request less, or allow more time.",
+    "TIMEOUT": "Narrow the query, or allow more time.",
     "TOO_LARGE": "Request less.",
 }
 

@@ -77,7 +77,7 @@ def _import(name: str, attribute: str, folder: Path) -> ModuleType:
         raise CommandError(
             f"Module '{name}' cannot be imported: {type(error).__name__}: {error}\n"
             f"It was raised at {_raised_at(error, folder)}.",
-            "Correct the cause above. The whole traceback is shown with --debug.",
+            "Fix the error above. Run with --debug for the full traceback.",
         ) from error
 
 

@@ -126,7 +126,7 @@ class Client:
         if auth is None and address.user is not None:
             auth = address.user, address.password or ""
         if auth is not None and token is not None:
-            raise ValueError("give auth or token, not both")
+            raise ValueError("pass either auth or token, not both")
         if auth is None and token is None:
             token = saved_token(address.url)
         self.tls = ca if ca is None or isinstance(ca, ssl.SSLContext) else ssl.create_default_context(cafile=ca)

@@ -23,7 +23,7 @@ class AddressError(UserError):
         cure = "write its URL or host and port: http://localhost:8080"
         if "/" in self.address.partition("://")[2].rstrip("/"):
             cure += ". End the path prefix of a proxy with a slash: https://example.org/shop/"
-        return f"{self.address!r} is no address of a node; {cure}"
+        return f"{self.address!r} is not a valid node address; {cure}"
 
 
 class MissingLibraryError(UserError):

@@ -495,7 +495,7 @@ def reason_of(error: httpx.HTTPError) -> str:
         if "CERTIFICATE_VERIFY_FAILED" in text:
             return f"its certificate is not trusted: {text.partition('verify failed: ')[2].partition(' (_ssl')[0]}"
         is_refused = "refused" in text.lower() or "all connection attempts failed" in text.lower()
-        return "nothing listens there" if is_refused else text or "no connection"
+        return "nothing is listening there" if is_refused else text or "no connection"
     if isinstance(error, httpx.RemoteProtocolError) and str(error.request.url).startswith("http:"):
         return "it closed the connection; if it speaks https, write https:// before its name"
     return text or "the connection was closed"

@@ -146,7 +146,7 @@ def missing_text(missing: Sequence[Mapping[str, Any]]) -> str:
     for part in missing:
         held = [f"{level} {', '.join(map(cell_text, members))}" for level, members in part.get("members", {}).items()]
         nodes.append(f"node {part['node']} does not answer" + (f" for {' and '.join(held)}" if held else ""))
-    return one_line(f"This is a part: {'; '.join(nodes)}.")
+    return one_line(f"Partial result: {'; '.join(nodes)}.")
 
 
 def left_out_text(left_out: Mapping[str, int]) -> str:

@@ -142,7 +142,7 @@ def write_private(path: Path, document: Mapping[str, Any]) -> None:
 def _nodes(document: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     nodes = document.get("nodes") if isinstance(document, Mapping) else None
     if not isinstance(nodes, list):
-        raise ValueError("this is no answer of a node")
+        raise ValueError("this is not a response from a node")
     return [node for node in nodes[:NODES_MAX] if isinstance(node, Mapping)]
 
 

@@ -364,7 +364,7 @@ class ClusterAutoConfiguration:
         """Explain which node refuses this one and why, and where the settings of this node were written."""
         said, _, advice = str(error).rpartition(". ")
         if not said:
-            said, advice = advice, "Correct it and start again"
+            said, advice = advice, "Fix it and restart"
         facts = [f"answered by {error.node}"] if "://" in error.node else []
         keys = [key for key in ("cluster.id", "cluster.node.name", "cluster.secret") if key in advice]
         facts += [f"{key}: {environment.origin(key)}" for key in keys if environment.contains(key)]
@@ -418,12 +418,15 @@ class ClusterMeters:
     def __init__(self, node: ClusterNode, metrics: Metrics) -> None:
         gauges: Mapping[str, tuple[str, Callable[[ClusterView], float]]] = {
             "cluster.term": ("The term of the leader.", lambda view: view.term),
-            "cluster.leader": ("1 on the node that leads.", lambda view: view.state == "LEADER"),
+            "cluster.leader": ("1 on the leader.", lambda view: view.state == "LEADER"),
             "cluster.has.leader": ("1 while this node knows a leader.", lambda view: view.has_quorum),
             "cluster.epoch": ("The routing epoch.", lambda view: view.epoch),
-            "cluster.lag": ("Writes that this node is behind the leader.", lambda view: view.lag),
+            "cluster.lag": ("Number of writes that this node is behind the leader.", lambda view: view.lag),
             "cluster.elections": ("Changes of the leader that this node has seen.", lambda view: view.elections),
-            "cluster.tolerates": ("Voting nodes that may still die.", lambda view: view.tolerates),
+            "cluster.tolerates": (
+                "Number of voting node failures that the cluster tolerates.",
+                lambda view: view.tolerates,
+            ),
             "cluster.nodes": ("Members of the cluster.", lambda view: len(view.nodes)),
             "cluster.nodes.active": (
                 "Members that are ACTIVE.",

@@ -160,7 +160,7 @@ class CopiedFolderError(NodeRefusedError):
         self.url = url
         super().__init__(
             node,
-            f"it runs at {url} already, and this data folder is a copy of its own. "
+            f"it is already running at {url}, and this data folder is a copy of its own. "
             "Choose another cluster.node.name and an empty folder (app.data-dir), or stop the other process",
         )
 
@@ -263,7 +263,7 @@ class NoQuorumError(ServiceUnavailableError):
 
     code = "NO_QUORUM"
     reason: str = "no majority of the voting nodes can be reached"  # the observed reason
-    outlook: str = "It continues by itself when enough of them are back"  # when the cluster will work again
+    outlook: str = "It recovers automatically when enough of them are back"  # when the cluster will work again
 
     def __str__(self) -> str:
         return f"the cluster cannot decide: {self.reason}. {self.outlook}"
@@ -279,7 +279,7 @@ class UnknownOutcomeError(ServiceUnavailableError):
     def __str__(self) -> str:
         return (
             f"the voting nodes stopped answering while {self.key!r} was written, so the change may have been made or "
-            "not. Look whether it is there when the cluster decides again, before you repeat it"
+            "not. Once the cluster has recovered, check whether it was applied before you retry"
         )
 
 
@@ -301,8 +301,8 @@ class NotLeaderError(ServiceUnavailableError):
 
     def __str__(self) -> str:
         if self.leader is None:
-            return "no node leads the cluster now; try again"
-        return f"this node does not lead; the leader is {self.leader}"
+            return "the cluster has no leader; try again"
+        return f"this node is not the leader; the leader is {self.leader}"
 
 
 @dataclass(eq=False)
@@ -360,7 +360,10 @@ class StoreWriteError(ServiceUnavailableError):
     reason: str  # the error of the disk
 
     def __str__(self) -> str:
-        return f"the decisions in {self.path} cannot be written: {self.reason}. Make room; nothing was acknowledged"
+        return (
+            f"the decisions in {self.path} cannot be written: {self.reason}. Free up disk space; nothing was "
+            "acknowledged"
+        )
 
 
 class PeerUnavailableError(ServiceUnavailableError):

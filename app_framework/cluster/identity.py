@@ -208,7 +208,7 @@ def _locked(path: Path) -> IO[str]:
         lock.close()
         raise ClusterDataError(
             str(path.parent),
-            f"another node uses it (process {pid})" if pid else "another node uses it",
+            f"it is in use by another node (process {pid})" if pid else "it is in use by another node",
             "Stop that node, or give this one a folder of its own (app.data-dir, --data-dir)",
         )
     lock.truncate(0)

@@ -84,7 +84,7 @@ class ClusterTimings(ConfigProperties):
         default="10s", description="Time without a renewal of the leader's lease after which another node takes over."
     )
     command: Duration = Field(
-        default="5s", description="Time limit of an operation that needs the leader and a majority."
+        default="5s", description="Timeout for an operation that needs the leader and a majority."
     )
 
 
@@ -110,19 +110,19 @@ class ClusterProperties(ConfigProperties, prefix="cluster"):
     )
     bootstrap: bool = Field(
         default=True,
-        description="Whether a new node without peers founds a cluster. If false, it waits to be registered.",
+        description="Whether a new node without peers creates a cluster. If false, it waits to be registered.",
     )
     bootstrap_expect: int = Field(
         default=0,
         ge=0,
         le=100,
         description="Number of new nodes that form a cluster together. All have the same `peers`, which include "
-        "themselves. As soon as all of them answer, the one with the smallest name founds the "
-        "cluster. With 0, nodes only join a running cluster.",
+        "themselves. As soon as all of them answer, the one whose name sorts first creates the cluster. With 0, "
+        "nodes only join a running cluster.",
     )
     join_timeout: Duration = Field(
         default="10s",
-        description="Time for which the start waits until the node is ACTIVE. Then the node serves what it can "
+        description="How long startup waits until the node is ACTIVE. Then the node serves what it can "
         "without the cluster.",
     )
     voters_max: Literal[3, 5] = Field(default=5, description="Maximum number of voting nodes.")

@@ -53,7 +53,7 @@ ABOUT_DATA = frozenset({"source-unreadable", "not-unique", "null-key"})
 COPIES = "outgoing"
 """The folder below the data folder for copies of the database on their way to a backup."""
 
-CORRECT_DATA = "Correct the data, or what the model says of them, and start again."
+CORRECT_DATA = "Fix the data or the model and restart."
 
 
 def has_rows(context: ConditionContext) -> Outcome:
@@ -188,7 +188,7 @@ class DatabaseAutoConfiguration:
         if isinstance(error, EngineError):
             return FailureAnalysis(
                 f"The database {error.path}{where} could not execute a statement: {reason}.",
-                "Correct the cause above. The data are as they were. The whole traceback is shown with --debug.",
+                "Fix the error above. The data is unchanged. Run with --debug for the full traceback.",
             )
         return FailureAnalysis(
             f"The database {error.path}{where} cannot be used: {reason}.", _cure(error, configured=configured)
@@ -238,7 +238,7 @@ def _cure(error: DatabaseError, *, configured: bool) -> str:
     if isinstance(error, NewerFormatError):
         return "Start it with the version of app-framework that wrote it, or a newer one. The file was not changed."
     if isinstance(error, DiskFullError):
-        return f"Make room on the disk of {error.folder} and start again; the data are as they were."
+        return f"Free up space on the disk of {error.folder} and restart; the data is unchanged."
     if any(word in error.reason for word in ("Corrupt", "corrupt", "replaying")):
         return "Keep the file and the .wal file beside it, and start with a copy of your last backup."
     if not configured:
@@ -268,7 +268,7 @@ def explain_model(error: ModelError, environment: Environment) -> FailureAnalysi
     problems = located(error, environment)
     advised = [problem for problem in problems if problem.action]
     # The messages of the other problems contain their cures.
-    more = "Correct the rest of the model and start again." if advised else "Correct the model and start again."
+    more = "Fix the rest of the model and restart." if advised else "Fix the model and restart."
     others = [
         replace(problem, action=CORRECT_DATA if problem.code in ABOUT_DATA else more)
         for problem in problems

@@ -141,7 +141,7 @@ class QueryTimeoutError(UserError):
     timeout_s: float  # the allowed seconds, including waiting
 
     def __str__(self) -> str:
-        return f"The query was stopped after {self.timeout_s:g} s. Request less, or allow more time with `timeout`."
+        return f"The query was stopped after {self.timeout_s:g} s. Narrow the query, or allow more time with `timeout`."
 
 
 @dataclass(eq=False)
@@ -288,7 +288,7 @@ class BranchExistsError(BranchConflictError):
     code = "ALREADY_EXISTS"
 
     def __init__(self, name: str) -> None:
-        super().__init__(name, "there is one of that name already")
+        super().__init__(name, "one with that name already exists")
 
 
 @dataclass(eq=False)
@@ -313,7 +313,7 @@ class ResultTooLargeError(UserError):
 
     def __str__(self) -> str:
         if self.limit is None:
-            return "The query needs more memory than `database.memory-limit` allows. Request less."
+            return "The query needs more memory than `database.memory-limit` allows. Narrow the query."
         return f"The answer holds more than {self.limit:,} rows. Filter it, or set `limit`."
 
 
@@ -371,7 +371,7 @@ class DiskFullError(DatabaseError):
         self.folder = folder
 
     def __str__(self) -> str:
-        return f"{super().__str__()}. Make room there; nothing was changed."
+        return f"{super().__str__()}. Free up disk space; nothing was changed."
 
 
 EngineErrorKind = Literal["binding", "value", "interrupted", "other"]

@@ -35,13 +35,15 @@ class FileProperties(ConfigProperties):
         default="", pattern="^(.|none)?$", description="Single character that quotes values in CSV, or `none`."
     )
     escape: str = Field(
-        default="", max_length=1, description="Sign before a quotation mark inside a value, if it is not written twice."
+        default="",
+        max_length=1,
+        description="Character that escapes a quote inside a value, if quotes are not doubled.",
     )
     comment: str = Field(
-        default="", description="Beginning of lines in CSV that are comments, such as `#`; `none` if there are none."
+        default="", description="Prefix of comment lines in CSV, such as `#`; `none` if there are none."
     )
-    decimal: Literal["", ".", ","] = Field(default="", description="Decimal sign of numbers.")
-    thousands: str = Field(default="", max_length=1, description="Sign between groups of three digits.")
+    decimal: Literal["", ".", ","] = Field(default="", description="Decimal separator.")
+    thousands: str = Field(default="", max_length=1, description="Thousands separator.")
     header: bool | tuple[str, ...] | None = Field(
         default=None,
         description="Whether the first row of CSV contains the column names. Otherwise, the list of names.",
@@ -54,7 +56,7 @@ class FileProperties(ConfigProperties):
         description="Number of rows below the table, without blank lines. With `0`, a sum in the last row is data.",
     )
     date_format: str = Field(default="", description="Format of dates, such as `%d.%m.%y`.")
-    null_values: tuple[str, ...] = Field(default=(), description="Texts that mean a missing value, such as `N/A`.")
+    null_values: tuple[str, ...] = Field(default=(), description="Strings that mean a missing value, such as `N/A`.")
     null_words: bool | None = Field(
         default=None,
         description="Whether words such as `NA`, `n/a` and `null` are missing values among numbers and dates, in CSV "
@@ -116,14 +118,14 @@ class SourceProperties(_FilesByFormat):
 
     reload: Literal["never", "on-start", "if-changed"] = Field(
         default="never",
-        description="Effect of a later start: keep the rows in the database file, load again, or load only if "
+        description="What to do on later startups: keep the rows in the database file, load again, or load only if "
         "files have changed.",
     )
     where: str = Field(default="", description="Condition on the columns. Only rows that meet it are loaded.")
     documents: str = Field(
         default="",
         pattern="^([^/]+/[^/]+)?$",
-        description="Collection of documents that the table mirrors: `Spade/Orders`. The column `id` contains the "
+        description="Collection of documents that the table mirrors: `Shop/Orders`. The column `id` contains the "
         "ids of the documents.",
     )
     table: str = Field(
@@ -149,7 +151,7 @@ class SourceProperties(_FilesByFormat):
     )
     every: Duration | None = Field(
         default=None,
-        description="Time between two looks at the database for `sql`. Default: 1s with `follows`, otherwise 5m.",
+        description="Polling interval for `sql`. Default: 1s with `follows`, otherwise 5m.",
     )
     follows: str = Field(
         default="",
@@ -286,26 +288,26 @@ class DatabaseProperties(ConfigProperties, prefix="database"):
         "tables, because queries mostly wait for them.",
     )
     queue_size: int = Field(
-        default=64, ge=0, description="Maximum number of waiting queries. Further ones are refused with 429 OVERLOADED."
+        default=64,
+        ge=0,
+        description="Maximum number of waiting queries. Additional ones are rejected with 429 OVERLOADED.",
     )
     query_timeout: Duration = Field(
-        default="30s", description="Time limit of a query without a limit of its own, including the time in the queue."
+        default="30s", description="Default timeout for queries, including the time in the queue."
     )
     max_streams: int = Field(
         default=16,
         ge=1,
-        description="Maximum number of streamed answers at the same time. Further ones are refused with 429 "
+        description="Maximum number of streamed answers at the same time. Additional ones are rejected with 429 "
         "OVERLOADED.",
     )
     commit_queue_size: int = Field(
-        default=16, ge=0, description="Maximum number of waiting commits. Further ones are refused with 429."
+        default=16, ge=0, description="Maximum number of waiting commits. Additional ones are rejected with 429."
     )
-    commit_timeout: Duration = Field(
-        default="2m", description="Time limit of a commit, including the time in the queue."
-    )
+    commit_timeout: Duration = Field(default="2m", description="Timeout for a commit, including the time in the queue.")
     max_branches: int = Field(default=16, ge=0, le=1_000, description="Maximum number of branches besides `master`.")
     versions: VersionsProperties = Field(default=VersionsProperties(), description="Data versions.")
-    rejects: RejectsProperties = Field(default=RejectsProperties(), description="Rows that commits have left out.")
+    rejects: RejectsProperties = Field(default=RejectsProperties(), description="Rows rejected by commits.")
 
     def limits(self) -> DatabaseLimits:
         """Return the limits of the database."""

@@ -279,7 +279,7 @@ class ContributionValidator:
             return self._refuse(newcomer, "UNKNOWN_LEVEL", reason, "Write its full name.")
         if outline.conceals_level(name):
             reason = f"it conceals {name!r}, the level that distributes the rows of application {application!r}."
-            action = f"Take its hierarchy out of `concealed-hierarchies` on node {newcomer.id.node!r}."
+            action = f"Remove its hierarchy from `concealed-hierarchies` on node {newcomer.id.node!r}."
             return self._refuse(newcomer, "CONCEALED_LEVEL", reason, action)
         near = did_you_mean(near_matches(name, [*outline.levels, *(level.name for level in outline.levels.values())]))
         reason = f"it has no level {name!r}, which distributes the rows of application {application!r}."

@@ -237,7 +237,7 @@ class DataCubeClient:
             try:
                 await asyncio.wait((task, lost), return_when=asyncio.FIRST_COMPLETED)
                 if not task.done():
-                    raise DataCubeFailedError(contribution.id.node, "it sends no heartbeat any more")
+                    raise DataCubeFailedError(contribution.id.node, "it has stopped sending heartbeats")
                 return task.result()
             except RemoteError as error:
                 raise self._meaning(contribution, error, timeout_s) from error

@@ -53,7 +53,7 @@ class InvalidContributionError(FrameworkError):
 
     def __str__(self) -> str:
         reason = self.reason.removesuffix(".")
-        return f"This is not a contribution of a data cube: {reason}. Do all nodes run the same version?"
+        return f"This is not a contribution of a data cube: {reason}. Check that all nodes run the same version."
 
 
 class StaleDeltaError(InvalidContributionError):
@@ -140,7 +140,7 @@ class OtherIncarnationError(ServiceUnavailableError):
     data_cube: str  # ``node/cube``
 
     def __str__(self) -> str:
-        return f"Data cube {self.data_cube!r} was started again; fetch its contribution first."
+        return f"Data cube {self.data_cube!r} was restarted; fetch its contribution first."
 
 
 @dataclass(eq=False)
@@ -155,7 +155,7 @@ class DistributionStoppedError(ServiceUnavailableError):
 
     def __str__(self) -> str:
         if self.stopped:
-            return f"Query cube {self.cube!r} is stopped. Start it by `start_distribution()`."
+            return f"Query cube {self.cube!r} is stopped. Start it with `start_distribution()`."
         return f"Query cube {self.cube!r} does not answer yet: the required data cubes could not be read so far."
 
 
@@ -203,6 +203,6 @@ class RulesUnfitError(ServiceUnavailableError):
 
     def __str__(self) -> str:
         return (
-            f"The rules of cube {self.cube!r} do not fit its data cubes, so it cannot be said what you may read."
-            " Administrators find the reason in the log and in the health of this node."
+            f"The rules of cube {self.cube!r} do not fit its data cubes, so your access cannot be determined."
+            " Administrators can find the reason in this node's log and health details."
         )

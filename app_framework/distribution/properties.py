@@ -114,19 +114,15 @@ class DistributionLimitsProperties(ConfigProperties):
         default="2s", description="Time without a heartbeat after which a data cube gets no queries."
     )
     discovery_timeout: Duration = Field(
-        default="60s", description="Time limit for fetching the model and the members of a data cube."
+        default="60s", description="Timeout for fetching the model and the members of a data cube."
     )
     discovery_concurrency: int = Field(
         default=_LIMITS.discovery_concurrency,
         ge=1,
         description="Number of data cubes whose members are fetched at the same time.",
     )
-    announcement: Duration = Field(
-        default="5s", description="Time for which a query waits for the members of a new commit."
-    )
-    mask: Duration = Field(
-        default="10s", description="Time for which masking waits until all query cubes have confirmed it."
-    )
+    announcement: Duration = Field(default="5s", description="How long a query waits for the members of a new commit.")
+    mask: Duration = Field(default="10s", description="How long masking waits until all query cubes have confirmed it.")
     deltas: int = Field(
         default=_LIMITS.deltas_kept,
         ge=0,
@@ -174,7 +170,7 @@ class DistributionProperties(ConfigProperties, prefix="distribution"):
     )
     join_timeout: Duration = Field(
         default="5s",
-        description="Time for which the start waits for the data cubes that the query cubes of this node need.",
+        description="How long startup waits for the data cubes that the query cubes of this node need.",
     )
     limits: DistributionLimitsProperties = Field(
         default=DistributionLimitsProperties(), description="Limits of distributed cubes."

@@ -139,6 +139,6 @@ class _ReadableClient:
             if level.full_name not in contribution.outline.levels:
                 raise ServiceUnavailableError(
                     f"The rules of this cube filter by {level.name!r}, which application {contribution.application!r}"
-                    " does not have. So it cannot be said which of its rows you may read."
+                    " does not have. Your access to its rows therefore cannot be determined."
                 )
         return restrictions([condition])

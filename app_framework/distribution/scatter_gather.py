@@ -508,6 +508,6 @@ def _routed_by(
     }
     if computed and (table.overlap or any(holder.masked for holder in table.holders.values())):
         name = min(computed)
-        text = f"the members of distributing level {name} may differ between time zones. Leave out `time-zone`."
+        text = f"the members of distributing level {name} may differ between time zones. Remove `time-zone`."
         raise QueryError.of([QueryProblem(INVALID_QUERY, "time-zone", text)])
     return [] if computed else where

@@ -166,7 +166,7 @@ class DatabaseWriteError(ServiceUnavailableError):
     reason: str  # the error of the disk
 
     def __str__(self) -> str:
-        return f"the database file {self.path} cannot be written: {self.reason}. Make room; nothing was stored"
+        return f"the database file {self.path} cannot be written: {self.reason}. Free up disk space; nothing was stored"
 
 
 @dataclass(eq=False)
@@ -236,7 +236,7 @@ class DatabaseNameError(DatabaseChangeError):
 
 def explain_name(name: str, kind: str) -> str:
     """Return why `record.NAME` refuses the name of a database, or of something that belongs to it."""
-    return f"{name!r} is not a name for a {kind}: it has 1 to 63 letters, digits, '-' and '_'"
+    return f"{name!r} is not a valid {kind} name: use 1 to 63 letters, digits, '-' and '_'"
 
 
 class UnknownSubscriptionError(NoSuchNameError):
@@ -295,7 +295,7 @@ class SubscriptionWorkerError(UserError):
 
     def __str__(self) -> str:
         now = f"worker {self.worker!r} has it now" if self.worker else "it has no worker now"
-        return f"subscription {self.name!r} does not belong to this worker any more: {now}"
+        return f"subscription {self.name!r} no longer belongs to this worker: {now}"
 
 
 @dataclass(eq=False)
@@ -387,4 +387,4 @@ class OutdatedReplicaError(ServiceUnavailableError):
     code = "OUTDATED_REPLICA"
 
     def __str__(self) -> str:
-        return "the replica has missed deletions that nobody remembers any more, so it copies the database again"
+        return "the replica has missed deletions that are no longer retained, so it is copying the database again"

@@ -65,12 +65,12 @@ class DocumentDatabaseProperties(ConfigProperties):
 class DocumentLimitProperties(ConfigProperties):
     """Limits of each document database."""
 
-    document_size: DataSize = Field(_LIMITS.document_bytes_max, description="The largest document.")
+    document_size: DataSize = Field(_LIMITS.document_bytes_max, description="Maximum size of a document.")
     batch: int = Field(_LIMITS.batch_max, ge=1, description="The largest number of changes in one transaction.")
     waiting_writes: int = Field(
         _LIMITS.waiting_writes_max, ge=1, description="The number of transactions that may wait for the disk."
     )
-    attachment_size: DataSize = Field(_LIMITS.attachment_bytes_max, description="The largest attachment of a document.")
+    attachment_size: DataSize = Field(_LIMITS.attachment_bytes_max, description="Maximum size of an attachment.")
     databases: int = Field(
         _LIMITS.databases_max, ge=1, description="The largest number of databases that a node has copies of."
     )
@@ -79,15 +79,16 @@ class DocumentLimitProperties(ConfigProperties):
 class SupervisorProperties(ConfigProperties):
     """Times after which the cluster changes the copies of a database."""
 
-    report_interval: Duration = Field("1s", description="Between two reports of a node to the supervisor.")
+    report_interval: Duration = Field("1s", description="Interval at which a node reports to the supervisor.")
     preferred_after: Duration = Field(
-        "5s", description="Without an answer for this long, the preferred node of a database is another one."
+        "5s", description="How long a database's preferred node may be unresponsive before another node is preferred."
     )
     rehab_after: Duration = Field(
-        "60s", description="Without an answer for this long, a copy has to catch up before it serves clients again."
+        "60s", description="How long a copy may be unresponsive before it has to catch up to serve clients again."
     )
     replace_after: Duration = Field(
-        "15m", description="Without an answer for this long, another node gets a copy, with `dynamic-distribution`."
+        "15m",
+        description="How long a node may be unresponsive before another node gets a copy, with `dynamic-distribution`.",
     )
 
     @property
@@ -105,9 +106,7 @@ class DocumentsProperties(ConfigProperties, prefix="documents"):
     databases: Mapping[str, DocumentDatabaseProperties] = Field(
         default_factory=dict, description="Databases that are created if they do not exist."
     )
-    supervisor: SupervisorProperties = Field(
-        default_factory=SupervisorProperties, description="Times after which copies move."
-    )
+    supervisor: SupervisorProperties = Field(default_factory=SupervisorProperties, description="Failover timeouts.")
     limits: DocumentLimitProperties = Field(default_factory=DocumentLimitProperties, description="Limits.")
 
     @field_validator("databases")

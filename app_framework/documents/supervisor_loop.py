@@ -68,7 +68,7 @@ class DatabaseSupervisor:
                 except (FrameworkError, UserError) as error:
                     _logger.warning("the databases cannot be supervised now: %s", error)
                 except Exception:
-                    _logger.exception("the supervisor of the databases failed and tries again")
+                    _logger.exception("the supervisor of the databases failed, retrying")
 
     async def _look(self, term: int, since_s: float) -> None:
         nodes = self._nodes()

@@ -29,10 +29,12 @@ class EngineProperties(ConfigProperties):
     refresh: Duration = Field(
         default="1m",
         gt=timedelta(0),
-        description="Time for which answers are kept. Changes in the engine are seen after it.",
+        description="How long results are cached. Changes in the engine become visible after this time.",
     )
     max_rows_read: int | None = Field(
-        default=None, ge=1, description="Most rows that one query may read in the engine. Further ones are refused."
+        default=None,
+        ge=1,
+        description="Maximum number of rows that one query may read in the engine. Larger queries are rejected.",
     )
 
     @field_validator("url")

@@ -194,7 +194,7 @@ def _measure(metrics: Metrics, feed: Feed) -> None:
     metrics.gauge(
         "feed.lag",
         lambda: state.lag_s,
-        "Time for which the oldest file or message has been waiting.",
+        "How long the oldest file or message has been waiting.",
         labels={"feed": feed.name},
         unit="seconds",
     )

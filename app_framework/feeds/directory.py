@@ -108,7 +108,7 @@ class DirectoryFeed:
         problem = plain_words(error)
         if problem != self.state.problem:
             unexpected = None if isinstance(error, OSError | UserError | FrameworkError) else error
-            _logger.warning("feed %s: %s; it is tried again", self.name, problem, exc_info=unexpected)
+            _logger.warning("feed %s: %s; retrying", self.name, problem, exc_info=unexpected)
         self.state.problem = problem
 
     async def _scan(self) -> None:

@@ -34,11 +34,11 @@ class FeedProperties(FileProperties):
     )
     on_error: Literal["refuse", "reject"] = Field(
         default="refuse",
-        description="Effect of an invalid row: the whole file or message is refused, or only the row is left out "
-        "and stored with the rejected rows.",
+        description="How to handle an invalid row: reject the whole file or message, or skip only that row and store "
+        "it with the rejected rows.",
     )
     commit_timeout: Duration = Field(
-        default="10m", description="Time limit of one commit, including the time in the queue."
+        default="10m", description="Timeout for one commit, including the time in the queue."
     )
     pattern: str = Field(
         default="*", pattern=r"^[^/]+$", description="Pattern for file names, as in a shell: `*.csv`. It has no `/`."
@@ -65,10 +65,10 @@ class FeedProperties(FileProperties):
     )
     max_rows: int = Field(default=10_000, ge=1, description="Approximate maximum number of rows in one commit.")
     max_delay: Duration = Field(
-        default="50ms", description="Time for which a message waits for others, to be committed together."
+        default="50ms", description="How long a message waits for others, to be committed together."
     )
     max_messages: int = Field(
-        default=10_000, ge=1, description="Maximum number of waiting messages. Further ones are refused or dropped."
+        default=10_000, ge=1, description="Maximum number of waiting messages. Additional ones are rejected or dropped."
     )
     max_bytes: DataSize = Field(default="64MB", description="Maximum size of all waiting messages.")
 

@@ -95,7 +95,9 @@ def _format(file: str) -> FileFormat:
     """Return the format of a file. Without a known suffix, it is read as CSV."""
     found = format_of(file.partition("?")[0] if is_remote(file) else file) or "csv"
     if not FORMATS[found].source:
-        raise FileRefusedError(f"{FORMATS[found].title} files are no sources of tables", file=file, advice=_READABLE)
+        raise FileRefusedError(
+            f"{FORMATS[found].title} files cannot be used as table sources", file=file, advice=_READABLE
+        )
     return SOURCES[FORMATS[found].source]
 
 

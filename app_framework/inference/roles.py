@@ -75,7 +75,7 @@ def find_roles(reader: Reader, table: TableProfile) -> dict[str, ColumnRole]:
 def _role(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> ColumnRole:
     missing = 1 - column.filled / column.rows if column.rows else 1.0
     if column.kind == "other":
-        return ColumnRole(column, Use.OMITTED, "lists and structures are no members")
+        return ColumnRole(column, Use.OMITTED, "lists and structs cannot be members")
     if missing > 0.95:
         return ColumnRole(column, Use.OMITTED, "it has no values" if not column.filled else f"{missing:.0%} missing")
     if column.kind == "date":
@@ -114,22 +114,22 @@ def _text(column: ColumnProfile) -> ColumnRole:
         return ColumnRole(column, Use.OMITTED, "free text")
     most = 0.7 * column.rows if "name" in column.words else max(60, 0.7 * column.rows)
     if column.distinct > min(most, LEVEL_MEMBERS_MAX):
-        return ColumnRole(column, Use.ID, f"{column.distinct:,} different values name single things")
-    return ColumnRole(column, Use.LEVEL, f"{column.distinct:,} different values")
+        return ColumnRole(column, Use.ID, f"{column.distinct:,} distinct values, like an identifier")
+    return ColumnRole(column, Use.LEVEL, f"{column.distinct:,} distinct values")
 
 
 def _number(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> ColumnRole:
     if column.kind == "integer" and (code := _code(column, table, is_first=is_first)):
         return code
     if set(column.words) & w.PLACES:
-        return ColumnRole(column, Use.OMITTED, "a mean of coordinates is no place")
+        return ColumnRole(column, Use.OMITTED, "coordinates cannot be averaged")
     low, high = column.range
     if set(column.words) & w.COUNTS or any(word.startswith("total") for word in column.words):
-        return ColumnRole(column, Use.SUM, "its name says that it can be added up")
+        return ColumnRole(column, Use.SUM, "its name suggests that it can be summed")
     if has_word(column.words, w.RATES):
-        return ColumnRole(column, Use.MEAN, "a rate, price or size, whose sum means nothing")
+        return ColumnRole(column, Use.MEAN, "a rate, price or size, which cannot be summed")
     if has_word(column.words, w.TOTALS):
-        return ColumnRole(column, Use.SUM, "its name says that it can be added up")
+        return ColumnRole(column, Use.SUM, "its name suggests that it can be summed")
     if column.kind == "decimal" and low >= 0 and high <= 1:
         return ColumnRole(column, Use.MEAN, "between 0 and 1, like a share")
     # Amounts are whole or have cents, and differ by orders of magnitude or are often zero. A wrong sum misleads more
@@ -138,7 +138,7 @@ def _number(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> Co
     is_amount = column.kind == "integer" or column.digits == 2
     if low >= 0 and is_amount and (column.zeros > 0.3 or large > 12 * max(small, 1e-9)):
         return ColumnRole(column, Use.SUM, "differs by orders of magnitude, like an amount")
-    return ColumnRole(column, Use.MEAN, "nothing says that it can be added up")
+    return ColumnRole(column, Use.MEAN, "nothing suggests that it can be summed")
 
 
 def _code(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> ColumnRole | None:
@@ -146,7 +146,7 @@ def _code(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> Colu
     last = column.words[-1] if column.words else ""
     is_count = len(column.words) > 1 and column.words[0] in ("n", "num", "number")
     if not is_count and (last in w.CODES or _CODE.fullmatch(last)):
-        return ColumnRole(column, Use.ID, "its name says that it identifies something")
+        return ColumnRole(column, Use.ID, "its name suggests an identifier")
     low, high = column.range
     if is_first and column.is_unique and high - low + 1 == column.rows:
         return ColumnRole(column, Use.OMITTED, "numbers the rows")
@@ -155,7 +155,7 @@ def _code(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> Colu
     if last and w.singular(last) == w.singular(table.name.lower()):
         return ColumnRole(column, Use.ID, f"named like the table, it identifies a {last}")
     if column.distinct <= NUMBERED_MEMBERS_MAX and column.rows >= 8 * column.distinct:
-        return ColumnRole(column, Use.LEVEL, f"only {column.distinct} different whole numbers")
+        return ColumnRole(column, Use.LEVEL, f"only {column.distinct} distinct integers")
     _, middle, large = column.quantiles
     is_complete = low in (0, 1) and column.distinct == high - low + 1 and column.rows >= 3 * column.distinct
     if is_complete and 0.35 < middle / high < 0.65 and large > 0.85 * high:

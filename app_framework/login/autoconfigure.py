@@ -65,7 +65,7 @@ class CompanyLoginAutoConfiguration:
         if open_roles and not properties.oidc.allowed_domains:
             _logger.warning(
                 'security.roles gives the role %s to "*", which is every account at %s. At a public provider such as '
-                "Google, that is anybody on earth. Set security.oidc.allowed-domains to the domains of your company, "
+                "Google, that means anyone. Set security.oidc.allowed-domains to the domains of your company, "
                 'or to "*" if the provider knows only your own people',
                 ", ".join(open_roles),
                 properties.oidc.issuer,

@@ -18,14 +18,14 @@ class LoginRefusedError(UnauthenticatedError):
     """Raised when a login in the browser fails. The message is for a person, who cannot send other credentials."""
 
     def __str__(self) -> str:
-        return f"The login failed: {self.reason}. Try again, or ask the administrators of this application."
+        return f"The login failed: {self.reason}. Try again, or contact an administrator."
 
 
 class ProviderAwayError(ServiceUnavailableError):
     """Raised when the identity provider does not answer. The log has the reason."""
 
     def __init__(self, issuer: str, reason: Exception) -> None:
-        super().__init__("The company login does not answer. Try again later.")
+        super().__init__("The identity provider is not responding. Try again later.")
         _logger.warning("the identity provider %s does not answer: %r", issuer, reason)
 
 

@@ -38,7 +38,7 @@ LOCATION_CHARS_MAX = 3_000
 """The longest redirect that leaves room for the other headers behind nginx."""
 REASONS = {
     "ended": "Your session has ended. Log in again to continue.",
-    "wrong": "The name or the password is wrong.",
+    "wrong": "Invalid username or password.",
     "done": "You are logged out.",
     "here": "You are logged out on this node, and on the others as soon as the cluster can decide again.",
 }

@@ -128,7 +128,7 @@ class NatsServerError(MessengerError):
     reason: str  # the last error message of the server, if there is one
 
     def __str__(self) -> str:
-        return f"the nats-server {self.name!r} does not run: {self.reason}"
+        return f"the nats-server {self.name!r} is not running: {self.reason}"
 
 
 class NatsServerTooOldError(NatsServerError):

@@ -82,7 +82,7 @@ class EmbeddedNats:
         """The reason why the server does not run. It is empty if it runs."""
         if self._server is None or self._server.running:
             return ""
-        return f"the nats-server has ended and is restarted: {self._server.reason}"
+        return f"the nats-server exited and is restarting: {self._server.reason}"
 
     def __repr__(self) -> str:
         return f"<EmbeddedNats {self._server!r}>" if self._server else f"<EmbeddedNats {self.name!r} not started>"

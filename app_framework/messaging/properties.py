@@ -63,7 +63,7 @@ class MessagingProperties(ConfigProperties, prefix="messaging"):
         description="Default messenger of the node. `in-memory` reaches only nodes of the same process. `nats`, "
         "also called `netty`, reaches all nodes, and is the default in a cluster. Starters can add others.",
     )
-    request_timeout: Duration = Field(default="30s", description="Time limit of a request without a limit of its own.")
+    request_timeout: Duration = Field(default="30s", description="Default timeout for requests.")
     max_requests: int = Field(default=100_000, ge=1, description="Maximum number of requests that wait for answers.")
     max_streams: int = Field(
         default=1024, ge=1, description="Maximum number of streamed answers that are read at the same time."
@@ -72,12 +72,12 @@ class MessagingProperties(ConfigProperties, prefix="messaging"):
     queue_size: int = Field(
         default=1024,
         ge=0,
-        description="Maximum number of waiting calls of one service. Further ones are refused with OVERLOADED.",
+        description="Maximum number of waiting calls of one service. Additional ones are rejected with OVERLOADED.",
     )
     max_pending: int = Field(
         default=65_536,
         ge=1,
-        description="Maximum number of waiting messages of one subscription. Further ones are dropped.",
+        description="Maximum number of waiting messages of one subscription. Additional ones are dropped.",
     )
     stream_window: DataSize = Field(
         default="2MiB", ge=1, description="Amount of data that may be sent ahead of the reader of a streamed answer."
@@ -87,7 +87,7 @@ class MessagingProperties(ConfigProperties, prefix="messaging"):
         description="Time without a message of the sender after which a streamed answer fails. Without data, a sender "
         "reports every second that it is alive.",
     )
-    drain_timeout: Duration = Field(default="5s", description="Time limit for running calls when the node stops.")
+    drain_timeout: Duration = Field(default="5s", description="How long to wait for running calls at shutdown.")
     direct: DirectProperties = Field(default=DirectProperties(), description="Direct connections for large payloads.")
 
 
@@ -125,16 +125,16 @@ class NatsProperties(ConfigProperties, prefix="nats"):
         default="1MiB", gt=1024, le=8 << 20, description="Maximum size of a message on the node's own server."
     )
     connect_timeout: Duration = Field(
-        default="10s", description="Time limit for the first connection to a server. Beyond it, the start fails."
+        default="10s", description="Timeout for the first connection to a server, after which startup fails."
     )
-    start_timeout: Duration = Field(default="20s", description="Time limit for the start of the node's own server.")
+    start_timeout: Duration = Field(default="20s", description="Startup timeout for the embedded server.")
 
     @model_validator(mode="after")
     def _one_source(self) -> NatsProperties:
         if self.embedded and self.servers:
             raise ValueError(
                 "must have either embedded: true or servers, not both: a node runs a server of its own, "
-                "or uses servers that run already"
+                "or uses existing servers"
             )
         if self.embedded is False and not self.servers:
             raise ValueError("must name servers where embedded is false, such as servers: [nats://host:4222]")

@@ -187,8 +187,8 @@ class NatsServer:
         """The last error message of the server, or another reason why it does not run. It is empty without either."""
         code = self._process.poll() if self._process is not None else None
         if code is not None and code < 0:
-            return f"it was ended by signal {-code}"
-        return self._folder.complaint() or (f"it ended with exit code {code}" if code is not None else "")
+            return f"it was killed by signal {-code}"
+        return self._folder.complaint() or (f"it exited with code {code}" if code is not None else "")
 
     def connection(self) -> NatsConnection:
         """Return address and credentials for sending and receiving messages."""
@@ -237,7 +237,7 @@ async def keep_running(server: NatsServer, start_timeout_s: float = 20.0) -> Non
         if stayed or server.reason != said:
             said = server.reason
             _logger.warning(
-                "nats-server %r has ended and is started again until it runs: %s", server.settings.name, said
+                "nats-server %r exited and will be restarted until it is running: %s", server.settings.name, said
             )
         await asyncio.sleep(pause_s)
         with contextlib.suppress(NatsServerError):  # it has ended, and this is the next round

@@ -100,6 +100,7 @@ class SecurityAutoConfiguration:
         origin = environment.origin(error.what)
         place = f"{origin}: " if origin else ""
         return FailureAnalysis(
-            f"{place}{error.what} has {error.length} bytes, at least {error.minimum} are needed, or it can be guessed.",
-            "Make one with: af security secret. Give the same to every node, through an environment variable.",
+            f"{place}{error.what} has {error.length} bytes, at least {error.minimum} are needed, otherwise it "
+            "can be guessed.",
+            "Generate one with: af security secret. Give the same to every node, through an environment variable.",
         )

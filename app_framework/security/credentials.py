@@ -44,7 +44,7 @@ AUTHORIZATION_BYTES_MAX = 4 * PASSWORD_BYTES_MAX
 _TOKEN_HASH = re.compile(r"sha256:[0-9a-f]{64}\Z")
 
 NO_CREDENTIALS = "no credentials"
-WRONG = "wrong name or password"
+WRONG = "invalid username or password"
 WRONG_TOKEN = "unknown token"  # noqa: S105
 UNREADABLE = "credentials that cannot be read"
 

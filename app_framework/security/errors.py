@@ -23,7 +23,7 @@ from pathlib import Path
 
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 
-ROLELESS = "none of the groups of this user has a role here. Ask the administrators of this application"
+ROLELESS = "none of the groups of this user has a role here. Contact an administrator"
 
 
 class UnauthenticatedError(UserError):
@@ -112,7 +112,7 @@ class InvalidHashError(UserError):
     reason: str  # the mistake, without the hash itself
 
     def __str__(self) -> str:
-        return f"the password hash cannot be read: {self.reason}. Make a new one with: af security hash"
+        return f"the password hash cannot be read: {self.reason}. Generate a new one with: af security hash"
 
 
 @dataclass(eq=False)
@@ -136,7 +136,7 @@ class SecretTooShortError(UserError):
     def __str__(self) -> str:
         return (
             f"{self.what} has {self.length} bytes, at least {self.minimum} are needed; "
-            "make one with `af security secret` and give it to every node through the environment"
+            "generate one with `af security secret` and give it to every node through the environment"
         )
 
 

@@ -105,7 +105,7 @@ class NodeCertificate:
         try:
             self._write()
         except TlsFileError as error:
-            _logger.warning("the new certificate for other nodes is not used, the one before stays: %s", error)
+            _logger.warning("the new certificate for other nodes is not used, keeping the previous one: %s", error)
             return
         _logger.info("other nodes get a new certificate")
         for listener in self._renewed:

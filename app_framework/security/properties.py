@@ -48,7 +48,7 @@ def _known_password(secret: SecretStr) -> SecretStr:
         else:
             check_password(text)
     except InvalidHashError as error:
-        raise ValueError(f"must be a whole hash: {error.reason}; make a new one with: af security hash") from None
+        raise ValueError(f"must be a whole hash: {error.reason}; generate a new one with: af security hash") from None
     except InvalidPasswordError as error:
         raise ValueError(f"must be a password: {error.reason}") from None
     return secret
@@ -63,7 +63,7 @@ def _good_token(secret: SecretStr) -> SecretStr:
     if not TOKEN_CHARS_MIN <= len(text) <= TOKEN_CHARS_MAX or not _TOKEN.match(text):
         raise ValueError(
             f"must have {TOKEN_CHARS_MIN} to {TOKEN_CHARS_MAX} letters, digits or any of . _ ~ + / = : -; "
-            "make one with: af security secret"
+            "generate one with: af security secret"
         )
     return secret
 
@@ -300,7 +300,7 @@ class AuditProperties(ConfigProperties, prefix="management.audit"):
     )
     keep: Annotated[Duration | None, AfterValidator(_whole_days)] = Field(
         default=None,
-        description="Time for which the audit log is also kept in files, such as `400d`. There is one for each day "
+        description="How long the audit log is also kept in files, such as `400d`. There is one for each day "
         "(UTC), in the folder `audit` of the data folder. Without a time, there are none.",
     )
 

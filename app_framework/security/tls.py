@@ -142,7 +142,7 @@ class RenewedCertificate:
                 _logger.info("uses the new certificate in %s", self._files.certificate)
             except TlsFileError as error:
                 self._retry_at_s = time.monotonic() + RETRY_S
-                _logger.warning("the new certificate is not used, the one before stays: %s", error)
+                _logger.warning("the new certificate is not used, keeping the previous one: %s", error)
         connection.context = self._newest
 
 
@@ -163,7 +163,7 @@ def check_validity(file: Path) -> datetime:
     begins, ends = (_time(each.decode()) for each in times.groups())
     now = datetime.now(UTC)
     if now > ends:
-        raise TlsFileError("certificate", file, f"expired on {ends:%Y-%m-%d %H:%M} UTC", "Renew it, then start again.")
+        raise TlsFileError("certificate", file, f"expired on {ends:%Y-%m-%d %H:%M} UTC", "Renew it, then restart.")
     if now < begins:
         advice = "Check the clock of this machine, or wait."
         raise TlsFileError("certificate", file, f"is not valid before {begins:%Y-%m-%d %H:%M} UTC", advice)
@@ -183,7 +183,7 @@ def _read(setting: str, file: Path) -> bytes:
     except OSError as error:
         advice = "Correct the path. A relative one starts at the folder of the file in which it is written."
         if isinstance(error, PermissionError):
-            advice = "Let the user of this process read it."
+            advice = "Make it readable by the user that runs this process."
         raise TlsFileError(setting, file, f"cannot be read: {error.strerror}", advice) from None
 
 

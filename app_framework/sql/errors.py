@@ -21,7 +21,7 @@ from sqlalchemy.exc import OperationalError
 from app_framework.errors import FrameworkError, RolledBackError, ServiceUnavailableError
 
 SAVEPOINT_ADVICE = (
-    "To go on after an error, put the statement in a savepoint, and catch the error outside of it: "
+    "To continue after an error, put the statement in a savepoint, and catch the error outside of it: "
     "`async with transaction():` or `async with session.begin_nested():`"
 )
 
@@ -56,7 +56,7 @@ class MissingMigrationsError(FrameworkError):
 
     def __str__(self) -> str:
         number = len(self.missing)
-        return f"the database lacks {number} migration{'s' if number > 1 else ''}: {', '.join(self.missing)}"
+        return f"the database is missing {number} migration{'s' if number > 1 else ''}: {', '.join(self.missing)}"
 
 
 @dataclass(eq=False)

@@ -34,19 +34,19 @@ class ConnectionProperties(ConfigProperties):
     pool_size: int = Field(
         default=10,
         ge=1,
-        description="Most connections of a node: as many for functions with `async`, and as many for those without.",
+        description="Maximum number of connections per node, counted separately for sync and async functions.",
     )
     pool_timeout: Duration = Field(
         default="10s",
-        description="Time to wait for a free connection, after which a request answers 503, and for a new one.",
+        description="Time to wait for a free connection, after which a request gets 503, and for a new one.",
     )
     migrate: Literal["on-start", "check", "never"] = Field(
         default="on-start",
-        description="Whether a start runs missing migrations, or refuses to start without them.",
+        description="Whether pending migrations are applied at startup, or make startup fail.",
     )
     migrations: ConfigPath | None = Field(
         default=None,
-        description="Folder of the migrations. Unless set, `migrations` beside the module of the application, and "
+        description="Folder of the migrations. Default: `migrations` next to the application's module, and "
         "`migrations/crm` for the database `crm`.",
     )
     slow_statement: Duration = Field(
@@ -59,12 +59,12 @@ class SqlProperties(ConnectionProperties, prefix=SECTION):
 
     databases: dict[str, ConnectionProperties] = Field(
         default_factory=dict,
-        description="Further databases by name. `crm: AsyncSession` receives the session of the database `crm`.",
+        description="Additional databases by name. `crm: AsyncSession` receives the session of the database `crm`.",
     )
 
     keep_changes: Duration = Field(
         default="1d",
-        description="Time for which the records of changed rows are kept, for tables with `follows`. A node that was "
+        description="How long the records of changed rows are kept, for tables with `follows`. A node that was "
         "away for longer compares all rows.",
     )
 

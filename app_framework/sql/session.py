@@ -38,7 +38,7 @@ class SharedSession:
         if name in ENDS_WITH_TRANSACTION:
             raise TransactionError(
                 f"the transaction ends with the request or the block, and not with `{name}`. Remove the call. Work "
-                "that must be committed at once can have a transaction of its own: `async with transaction(new=True):`"
+                "that must be committed at once can have its own transaction: `async with transaction(new=True):`"
             )
         return getattr(session, name)
 

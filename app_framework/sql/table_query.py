@@ -184,7 +184,7 @@ class PostgresQuery(TableQuery):
     ) -> None:
         sent = self.columns(connection)
         if gone := [name for name in table.columns if name not in sent]:
-            raise SourceUnavailableError(f"the query has no column {gone[0]!r} any more")
+            raise SourceUnavailableError(f"the query no longer has column {gone[0]!r}")
         listed = ", ".join(
             f"to_json({quote(name)})" if (kind := sent[name].type) and kind.family == "array" else quote(name)
             for name in table.columns

@@ -115,7 +115,7 @@ class Transaction:
         if self.whole._innermost is not self._outer:
             raise TransactionError(
                 "two parts of one transaction run at the same time, and a database can only undo the later one. Wait "
-                "for the first part, or give each a transaction of its own: @transactional(new=True)"
+                "for the first part, or give each its own transaction: @transactional(new=True)"
             )
         self.whole._innermost = self
         try:
@@ -145,7 +145,7 @@ class Transaction:
         if error is None and self._innermost is not self:
             failure = TransactionError(
                 "a part of the transaction is still running, so nothing was committed. Wait for the task that runs "
-                "it, or give it a transaction of its own: @transactional(new=True)"
+                "it, or give it its own transaction: @transactional(new=True)"
             )
         if failure is None:
             try:

@@ -145,7 +145,8 @@ class UnstableTableError(ServiceUnavailableError):
 
     def __str__(self) -> str:
         return (
-            f"table {self.table!r} is not stable, because a node is away or partitions move; nothing was removed. "
+            f"table {self.table!r} is not stable, because a node is down or partitions are moving; nothing "
+            "was removed. "
             "Purge it when the state of its partitions is stable"
         )
 
@@ -158,7 +159,7 @@ class UnfinishedPurgeError(ServiceUnavailableError):
     table: str  # the name of the table
 
     def __str__(self) -> str:
-        return f"a node does not answer any more, so table {self.table!r} may still have entries; purge it again"
+        return f"a node has stopped responding, so table {self.table!r} may still have entries; purge it again"
 
 
 @dataclass(eq=False)

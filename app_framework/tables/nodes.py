@@ -154,7 +154,7 @@ class TableNodes:
         missing = tuple(sorted(node for node in {*active} - {self.name} if not self.was_heard((node, ""))))
         if missing != self.missing:
             self.missing = missing
-            _logger.warning("%s", self.waiting_reason or "keyed tables: no node is missing any more")
+            _logger.warning("%s", self.waiting_reason or "keyed tables: all nodes are back")
 
     @property
     def waiting_reason(self) -> str:

@@ -24,7 +24,8 @@ class KeyedTableProperties(ConfigProperties):
     )
     on_split: Literal["consistent", "available"] = Field(
         "consistent",
-        description="The side of a split network that goes on: the one with a majority of the cluster, or both. "
+        description="Which side of a network partition stays available: the one with a majority of the "
+        "cluster, or both. "
         "Then, entries that both have changed are in conflict.",
     )
     policy: Literal["partitioned", "consensus"] = Field(

@@ -147,7 +147,7 @@ class TableRegistry:
         try:
             newest = await self.edit(record.name, deleted)
         except ConflictError:
-            raise DatabaseChangeError(f"table {record.name!r} is changed by others all the time; try again") from None
+            raise DatabaseChangeError(f"table {record.name!r} is being modified concurrently; try again") from None
         if newest is not None:
             await self.receive(newest)
         async with self.changing:

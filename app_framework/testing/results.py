@@ -113,7 +113,7 @@ class CubeResult:
             ResultMismatchError: if the answer has more or no numbers.
         """
         if len(self.cells) != 1 or len(self.measures) != 1:
-            raise ResultMismatchError("An answer of one row and one measure has a `value`; this is another.", self)
+            raise ResultMismatchError("Only an answer with one row and one measure has a `value`.", self)
         return self.rows[0][-1]
 
     @property

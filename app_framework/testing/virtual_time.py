@@ -44,7 +44,7 @@ class StalledError(Exception):
     waiting: tuple[str, ...]  # the names of the waiting tasks
 
     def __str__(self) -> str:
-        return f"nothing can happen any more; these tasks wait: {', '.join(self.waiting) or 'none'}"
+        return f"deadlock; these tasks are waiting: {', '.join(self.waiting) or 'none'}"
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):

@@ -452,8 +452,8 @@ class WebAutoConfiguration(RequestComponents, BackupComponents):
         origin = environment.origin(key) if environment.contains(key) else None
         where = f" ({key}, {origin})" if origin else ""
         advice = {
-            "port": "Choose a port from 1024 on, or let a proxy listen on this one.",
-            "address": "Write an address of this machine; 0.0.0.0 stands for all of them.",
+            "port": "Choose a port of 1024 or higher, or let a proxy listen on this one.",
+            "address": "Use an address of this machine, or 0.0.0.0 for all interfaces.",
         }
         reason = f"{error.reason[:1].lower()}{error.reason[1:]}"
         return FailureAnalysis(

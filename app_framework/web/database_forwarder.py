@@ -258,7 +258,7 @@ class _ForwardedBody:
         while not is_complete:
             message = await self._outgoing.request.receive()
             if message["type"] == "http.disconnect":
-                raise httpx.WriteError("the client went away")
+                raise httpx.WriteError("the client disconnected")
             context.extend()
             yield message.get("body", b"")
             is_complete = not message.get("more_body", False)

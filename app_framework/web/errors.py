@@ -189,7 +189,7 @@ class OverloadedError(FrameworkError):
     limit: int
 
     def __str__(self) -> str:
-        return f"{self.limit} requests are being served already (server.max-requests)"
+        return f"{self.limit} requests are already in progress (server.max-requests)"
 
 
 class NoThreadError(OverloadedError):

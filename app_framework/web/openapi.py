@@ -64,7 +64,7 @@ def header(name: str, description: str, example: str) -> dict[str, Any]:
 class Mistake(TypedDict):
     """One mistake in a request."""
 
-    code: Annotated[str, about("The kind of mistake.", json_schema_extra={"enum": sorted(CODES)})]
+    code: Annotated[str, about("The kind of error.", json_schema_extra={"enum": sorted(CODES)})]
     field: Annotated[str | None, about("The place in the request.")]
     detail: Annotated[str, about("What is wrong, and what to do.")]
     near: Annotated[list[str], about("Similar names that may be meant.")]
@@ -74,17 +74,17 @@ class Problem(Facts):
     """The reason why a request failed (RFC 9457)."""
 
     type: Annotated[str, about("The code as a URI.", examples=["urn:app-framework:problem:unknown-level"])]
-    title: Annotated[str, about("A phrase for this kind of problem, for people.")]
+    title: Annotated[str, about("A human-readable summary of this kind of problem.")]
     status: Annotated[int, about("The HTTP status.")]
     detail: Annotated[str, about("What is wrong with this request, in a sentence.")]
     code: Annotated[
         str,
         about(
-            "The code of all mistakes, or `INVALID_QUERY` if their codes differ.",
+            "The code shared by all errors, or `INVALID_QUERY` if their codes differ.",
             json_schema_extra={"enum": sorted(CODES)},
         ),
     ]
-    errors: Annotated[list[Mistake], about("Every mistake that was found.", min_length=1)]
+    errors: Annotated[list[Mistake], about("All errors that were found.", min_length=1)]
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,35 +35,35 @@ Text = TypeVar("Text", str, str | None)
 PROBLEM_JSON = "application/problem+json"
 
 CODES: Mapping[str, tuple[int, str]] = {
-    "INVALID_REQUEST": (400, "The request is not understood"),
-    "INVALID_QUERY": (400, "The query has mistakes"),
+    "INVALID_REQUEST": (400, "Bad request"),
+    "INVALID_QUERY": (400, "Invalid query"),
     "UNKNOWN_MEASURE": (400, "There is no such measure"),
     "UNKNOWN_LEVEL": (400, "There is no such level"),
     "UNKNOWN_BRANCH": (400, "There is no such branch"),
-    "INVALID_ROWS": (400, "Some rows cannot be taken"),
-    "INVALID_MODEL": (400, "The model has mistakes"),
-    "UNAUTHENTICATED": (401, "Credentials are needed"),
-    "FORBIDDEN": (403, "This is not allowed"),
-    "NOT_FOUND": (404, "There is nothing here"),
+    "INVALID_ROWS": (400, "Invalid rows"),
+    "INVALID_MODEL": (400, "Invalid model"),
+    "UNAUTHENTICATED": (401, "Authentication required"),
+    "FORBIDDEN": (403, "Forbidden"),
+    "NOT_FOUND": (404, "Not found"),
     "UNKNOWN_CUBE": (404, "There is no such cube"),
     "UNKNOWN_TABLE": (404, "There is no such table"),
-    "METHOD_NOT_ALLOWED": (405, "The method is not allowed here"),
-    "NOT_ACCEPTABLE": (406, "No acceptable answer"),
+    "METHOD_NOT_ALLOWED": (405, "Method not allowed"),
+    "NOT_ACCEPTABLE": (406, "Not acceptable"),
     "CONFLICT": (409, "The state has changed"),
     "CONCURRENCY": (409, "Someone else changed it first"),
-    "ALREADY_EXISTS": (409, "It exists already"),
+    "ALREADY_EXISTS": (409, "Already exists"),
     "UNKNOWN_VERSION": (410, "That version is gone"),
     "TOO_LARGE": (413, "Too large"),
-    "UNSUPPORTED_MEDIA_TYPE": (415, "The body's media type is not supported"),
+    "UNSUPPORTED_MEDIA_TYPE": (415, "Unsupported media type"),
     "WRONG_NODE": (421, "Another node answers this"),
-    "OVERLOADED": (429, "Too much at once"),
-    "INTERNAL": (500, "The node failed"),
-    "SERVICE_UNAVAILABLE": (503, "Not available now"),
+    "OVERLOADED": (429, "Too many requests"),
+    "INTERNAL": (500, "Internal server error"),
+    "SERVICE_UNAVAILABLE": (503, "Service unavailable"),
     "NO_QUORUM": (503, "No majority"),
-    "NOT_LEADER": (503, "This node does not lead"),
+    "NOT_LEADER": (503, "This node is not the leader"),
     "UNSTABLE": (503, "The cluster is changing"),
-    "UNAVAILABLE": (503, "Not available now"),
-    "TIMEOUT": (504, "Out of time"),
+    "UNAVAILABLE": (503, "Service unavailable"),
+    "TIMEOUT": (504, "Timeout"),
 }
 """Status and title by code. Codes never change their meaning. Titles are texts for people."""
 
@@ -216,7 +216,7 @@ def problem_of(error: BaseException) -> Problem:
     code = getattr(error, "code", "INTERNAL")
     if isinstance(error, UserError) or (isinstance(error, FrameworkError) and code != "INTERNAL"):
         return _of_own(error, code)
-    return Problem("INTERNAL", "The node failed to answer; its log has the reason under this request id.")
+    return Problem("INTERNAL", "Internal error. Search the node's log for this request id.")
 
 
 def code_of_status(status: int) -> str:

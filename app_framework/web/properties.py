@@ -18,13 +18,15 @@ class StreamsProperties(ConfigProperties):
     """Continuous queries over WebSocket."""
 
     max_connections: int = Field(
-        default=100, ge=1, description="Most connections at a time; a further one answers 429 OVERLOADED."
+        default=100, ge=1, description="Maximum number of concurrent connections. Additional ones get 429 OVERLOADED."
     )
     max_queries: int = Field(
-        default=32, ge=1, description="Most queries that one connection follows; a further one is OVERLOADED."
+        default=32,
+        ge=1,
+        description="Maximum number of queries that one connection follows. Additional ones get OVERLOADED.",
     )
     max_message_size: DataSize = Field(
-        default="256KB", description="Largest message of a client; a larger one is TOO_LARGE and not read."
+        default="256KB", description="Maximum size of a client message. Larger ones get TOO_LARGE and are not read."
     )
     patience: Duration = Field(
         default="30s", description="Time for a client to receive a message; the connection is closed after it."
@@ -65,7 +67,7 @@ class CorsProperties(ConfigProperties):
         default=False,
         description="Whether browsers may add cookies and stored passwords to their requests. Needs named origins.",
     )
-    max_age: Duration = Field(default="30m", description="Time for which browsers remember these rules.")
+    max_age: Duration = Field(default="30m", description="How long browsers may cache these rules.")
 
     @model_validator(mode="after")
     def _named_if_trusted(self) -> CorsProperties:
@@ -96,9 +98,11 @@ class ForwardedHeadersProperties(ConfigProperties):
 class ThreadsProperties(ConfigProperties):
     """The threads in which request handlers without `async` run."""
 
-    max: int = Field(default=40, ge=1, description="Most threads, and so most of these handlers at a time.")
+    max: int = Field(default=40, ge=1, description="Maximum number of threads, and so of concurrent sync handlers.")
     max_queue_capacity: int = Field(
-        default=200, ge=0, description="Most requests that wait for a thread; a further one answers 429 OVERLOADED."
+        default=200,
+        ge=0,
+        description="Maximum number of requests waiting for a thread. Additional ones get 429 OVERLOADED.",
     )
 
 
@@ -110,10 +114,10 @@ class ManagementServerProperties(ConfigProperties, prefix="management.server"):
         ge=0,
         le=65535,
         description="Port for the actuator, the Studio, cubes, databases and other nodes; 0 takes any free one. "
-        "`server.port` then serves only the application and the probes. Unless set, both share `server.port`.",
+        "`server.port` then serves only the application and the probes. By default, both share `server.port`.",
     )
     address: HostAddress | None = Field(
-        default=None, description="Address on which this port listens. Unless set, `server.address`."
+        default=None, description="Address on which this port listens. Default: `server.address`."
     )
 
     @model_validator(mode="after")
@@ -155,7 +159,8 @@ class ServerProperties(ConfigProperties, prefix="server"):
     port: int = Field(default=8080, ge=0, le=65535, description="Port to listen on; 0 takes any free one.")
     allowed_hosts: tuple[str, ...] = Field(
         default=(),
-        description="Further names or addresses of this node, with or without a port, such as the `Host` that a proxy "
+        description="Additional names or addresses of this node, with or without a port, such as the `Host` "
+        "that a proxy "
         "passes on. Loopback names and its own name are always allowed. Requests that change something answer 403 "
         "under other names and from pages of other origins. Without users or tokens, reads under other names answer "
         "403 too, except health.",
@@ -168,39 +173,40 @@ class ServerProperties(ConfigProperties, prefix="server"):
         default_factory=ForwardedHeadersProperties, description="Proxies in front of this node."
     )
     max_body_size: DataSize = Field(
-        default="16MB", description="Largest request body; a larger one answers 413 TOO_LARGE."
+        default="16MB", description="Maximum size of a request body. Larger ones get 413 TOO_LARGE."
     )
     max_unpacked_size: DataSize | None = Field(
         default=None,
-        description="Largest size of the rows in a body with a compression of its own, such as Parquet, once they are "
-        "unpacked; larger ones are refused. Unless set, 16 times `server.max-body-size`.",
+        description="Maximum uncompressed size of a body in a compressed format such as Parquet. Larger ones are "
+        "rejected. Default: 16 times `server.max-body-size`.",
     )
     max_header_size: DataSize = Field(
         default="64KB",
-        description="Largest head of a request, its address and headers together; a larger one answers 431.",
+        description="Maximum size of the request line and headers. Larger requests get 431.",
     )
     header_timeout: Duration = Field(
-        default="30s", description="Time in which the headers of a request must be complete; 408 after it."
+        default="30s", description="Timeout for receiving the request headers. Slower requests get 408."
     )
     request_timeout: Duration = Field(
-        default="2m", description="Time in which an answer must have begun; 504 TIMEOUT after it."
+        default="2m", description="Timeout for starting a response. Slower requests get 504 TIMEOUT."
     )
-    keep_alive: Duration = Field(default="75s", description="Time an idle connection is kept open.")
+    keep_alive: Duration = Field(default="75s", description="How long an idle connection is kept open.")
     max_requests: int = Field(
-        default=1000, ge=1, description="Most requests served at a time; a further one answers 429 OVERLOADED."
+        default=1000, ge=1, description="Maximum number of concurrent requests. Additional ones get 429 OVERLOADED."
     )
     threads: ThreadsProperties = Field(
         default_factory=ThreadsProperties, description="Threads for request handlers without `async`."
     )
     shutdown: Literal["graceful", "immediate"] = Field(
         default="graceful",
-        description="Whether requests in flight may finish at stop, as long as app.lifecycle.timeout-per-phase allows.",
+        description="Whether in-flight requests may finish at shutdown, as long as "
+        "app.lifecycle.timeout-per-phase allows.",
     )
     answer_cache: DataSize = Field(
         default="64MB",
-        description="Size of the cache of encoded answers to queries. With 0, only queries at the same time share one.",
+        description="Size of the query response cache. With 0, only concurrent identical queries share a response.",
     )
-    access_log: bool = Field(default=True, description="Whether to write one line for each request.")
+    access_log: bool = Field(default=True, description="Whether to log one line per request.")
     telemetry: bool = Field(
         default=False,
         description="Whether FastAPI reports spans and metrics of requests to the OpenTelemetry providers that the "

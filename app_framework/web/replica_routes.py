@@ -135,7 +135,7 @@ async def _answer_elsewhere(
                 return await handle(outgoing.replay())
             reason = "its copy is not complete yet"
         elif url is None:
-            reason = "it is not a node of the cluster any more"
+            reason = "it is no longer a node of the cluster"
         elif forwarder.lacks_documents(member.node):
             reason = "it cannot have databases: upgrade it, or install the starter `documents` there"
         else:

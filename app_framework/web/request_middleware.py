@@ -444,7 +444,7 @@ class RequestMiddleware:
                     if context.scoped is not None:
                         await context.scoped.finish(context._send_now, is_outermost=True)
         except ClientDisconnect:
-            _logger.debug("%s %s: the client went away", scope["method"], _shown_path(scope))
+            _logger.debug("%s %s: the client disconnected", scope["method"], _shown_path(scope))
         except Exception as error:
             context.stop_watching()
             if error is not context.error or not context.is_complete:  # unless it was answered behind middleware
@@ -475,7 +475,7 @@ class RequestMiddleware:
         except (WebSocketDisconnect, ExceptionGroup) as error:  # tasks of a handler end with a group
             if isinstance(error, ExceptionGroup) and error.split(WebSocketDisconnect)[1] is not None:
                 raise
-            _logger.debug("%s: the client went away", _shown_path(scope))
+            _logger.debug("%s: the client disconnected", _shown_path(scope))
         except TimeoutError:
             if context.deadline is None or not context.deadline.expired():
                 raise

@@ -130,7 +130,7 @@ def test_a_folder_belongs_to_one_process_one_node_and_one_cluster(founder: Clust
     folder = f"The node's folder {founder.folder / 'data/cluster'} (app.data-dir, command line) cannot be used: "
     assert founder.process is not None
     refusal = refusal_of(in_folder_of(founder, tmp_path, "node1").start())
-    assert refusal.description == f"{folder}another node uses it (process {founder.process.pid})."
+    assert refusal.description == f"{folder}it is in use by another node (process {founder.process.pid})."
     assert refusal.action == "Stop that node, or give this one a folder of its own (app.data-dir, --data-dir)."
     with cluster(tmp_path) as nodes:
         other = nodes.start("other", "--cluster.id=Risk").ready()
@@ -163,7 +163,7 @@ def test_a_folder_with_members_of_another_cluster_is_not_taken_to_a_new_peer(tmp
     ("file", "description", "action"),
     [
         ("node.json", "node.json", "Move the folder away and let the node join again as a new one."),
-        ("store.db", "SQLite says: file is not a database", "is brought back with 'af cluster recover'."),
+        ("store.db", "SQLite says: file is not a database", "can be recovered with 'af cluster recover'."),
     ],
 )
 @acceptance
@@ -215,7 +215,7 @@ def test_taken_ports_are_replaced_where_nobody_chose_them_and_named_where_somebo
             first.port = 0
             first.start().ready()
             assert not set(remembered_ports(first).values()) & set(ports.values())
-            assert "is taken by now, it gets others" in first.log()
+            assert "is now in use, choosing other ports" in first.log()
             nodes.until_agreed(2, members=2)
 
 
@@ -231,15 +231,16 @@ def test_a_peer_that_is_unreachable_for_ever_does_not_hold_up_the_start(tmp_path
         node = nodes.start("node1", *peers, HEALTH).ready()
         assert (node.view()["state"], node.get("/actuator/health/readiness").status_code) == ("PASSIVE", 200)
         reason = (
-            f"no member could be reached to join: no node answers at http://127.0.0.1:{later}: nothing listens there"
+            f"no member could be reached to join: no node answers at http://127.0.0.1:{later}: nothing is "
+            "listening there"
         )
-        assert f"the node serves what it can alone: {reason}; further attempts follow" in node.log()
+        assert f"the node serves what it can alone: {reason}; retrying" in node.log()
         assert (health_of(node)["status"], reason in str(health_of(node))) == ("UNKNOWN", True)
         status = af(tmp_path, "cluster", "status", "--url", node.url)
         assert (status.code, reason in status.out) == (1, True), status.out
         gone = af(tmp_path, "cluster", "status", "--url", f"http://127.0.0.1:{later}")
         assert gone.code == 3
-        assert f"no node answers at http://127.0.0.1:{later}: nothing listens there." in gone.err
+        assert f"no node answers at http://127.0.0.1:{later}: nothing is listening there." in gone.err
         founder = nodes.nodes["founder"] = ClusterNode(tmp_path, "founder")
         founder.port = later
         founder.start().ready()
@@ -367,7 +368,7 @@ def test_losing_the_majority_stops_writes_quickly_and_reads_never(tmp_path: Path
             began = time.monotonic()
             assert third.get(path).status_code == 200
             assert time.monotonic() - began < 1
-        reason = "no node leads the cluster, because no majority of its voting nodes can be reached"
+        reason = "the cluster has no leader, because no majority of its voting nodes can be reached"
         health = third.get("/actuator/health")
         assert (health.status_code, health.json()["status"]) == (503, "DOWN")
         assert health.json()["components"]["cluster"]["details"]["reason"] == reason

@@ -56,7 +56,7 @@ def test_a_lone_node_with_a_full_disk_refuses_says_why_and_goes_on_with_room(tmp
         later = node.post("/api/cluster/register", {"url": waiting.url}).json()
         assert (later["code"], "cannot be written" in later["detail"]) == ("NO_QUORUM", True), later
         status = af(tmp_path, "cluster", "status", "--url", node.url)
-        assert (status.code, "Make room" in status.out) == (2, True), status.out
+        assert (status.code, "Free up disk space" in status.out) == (2, True), status.out
         assert "cannot be written" in node.log()
         disk.clear()
         until(lambda: node.view()["state"] == "LEADER", "it leads again", node.log)
@@ -141,10 +141,10 @@ def test_a_node_starts_on_a_full_disk_again_and_again(tmp_path: Path) -> None:
                     refused = node.put(place, {"value": "x" * 50_000})
                     assert refused.status_code == 503, refused.text
                     assert f"{node.folder}/data/" in refused.json()["detail"]
-                    assert "0.0 MB are free. Make room" in refused.json()["detail"]
+                    assert "0.0 MB are free. Free up disk space" in refused.json()["detail"]
                 full = node.get("/actuator/health").json()["components"]["diskSpace"]
-                assert "is full; make room there" in full["details"]["reason"]
-            assert node.log().count("Until then, the node answers reads and may refuse writes") == 3
+                assert "is full; free up some space" in full["details"]["reason"]
+            assert node.log().count("Until then, the node serves reads and may reject writes") == 3
             disk.clear()
             until(lambda: all(node.put(place, {"value": 2}).is_success for place in places), "it goes on", node.log)
             node.kill()

@@ -64,11 +64,11 @@ def test_a_url_that_is_no_node_is_refused_with_what_is_there_instead(node: Clust
         assert detail.startswith(f"no node answers at {url}: ")
         return detail.removeprefix(f"no node answers at {url}: ")
 
-    assert refused("http://127.0.0.1:1") == "nothing listens there. Start it first, then register its URL"
+    assert refused("http://127.0.0.1:1") == "nothing is listening there. Start it first, then register its URL"
     assert refused("http://no-such-host.invalid:80").startswith("its host is unknown. Correct the URL")
     assert refused(node.url.replace("http", "https")).startswith("it does not speak https. Correct the URL")
     nats = remembered_ports(node)["messenger.client"]
-    assert refused(f"http://127.0.0.1:{nats}").startswith("what listens there is no node. Correct the URL")
+    assert refused(f"http://127.0.0.1:{nats}").startswith("the server there is not a node. Correct the URL")
     with web_server() as url:
         assert refused(url).startswith("something else answers there (200). Correct the URL")
     with taken(0) as (silent,):
@@ -84,7 +84,7 @@ def test_through_a_follower_the_words_are_the_same(tmp_path: Path) -> None:
         first = nodes.start("a").ready()
         second = nodes.start("b", "--peer", first.url).ready()
         nodes.until_agreed(2)
-        for port, words in ((1, "nothing listens there"), (silent, "it does not answer in time")):
+        for port, words in ((1, "nothing is listening there"), (silent, "it does not answer in time")):
             answer = problem(
                 second.post("/api/cluster/register", {"url": f"http://127.0.0.1:{port}"}), 400, "INVALID_REQUEST"
             )
@@ -172,7 +172,7 @@ def test_a_body_that_is_too_large_is_refused_with_the_bound(door: str, node: Clu
         ("register", {"ulr": "http://localhost:8081"}, "ulr", "Missing URL"),
         ("register", {"url": 5}, "url", "url is a text, and not 5"),
         ("stop", {"node": ["a"]}, "node", 'node is a text, and not ["a"]'),
-        ("register", {"url": "ftp://localhost"}, "url", "'ftp://localhost' is no URL of a node"),
+        ("register", {"url": "ftp://localhost"}, "url", "'ftp://localhost' is not a valid node URL"),
         (
             "register",
             {"url": "http://localhost:8081/studio"},

@@ -272,7 +272,7 @@ def test_fa6_after_its_last_request_a_node_closes_everything_and_exits_with_0(tm
         ended = node.end()
     assert ended.code == 0
     assert "work closed" in ended.out
-    assert "work did not stop well: RuntimeError: and it did not close well" in ended.err
+    assert "work did not stop cleanly: RuntimeError: and it did not close well" in ended.err
 
 
 @pytest.mark.acceptance

@@ -44,7 +44,8 @@ def test_a_copy_of_a_data_folder_does_not_run_as_a_second_node(tmp_path: Path) -
             copy = others.start("b")
             refusal = refusal_of(copy)
             assert refusal.description == (
-                f"Node 'b' cannot join: it runs at {second.url} already, and this data folder is a copy of its own "
+                f"Node 'b' cannot join: it is already running at {second.url}, and this data folder is a "
+                "copy of its own "
                 "(cluster.node.name: command line)."
             )
             assert refusal.action == (

@@ -72,7 +72,7 @@ def test_ja2_ja4_three_processes_a_dead_leader_and_its_return(tmp_path: Path) ->
 
 def assert_plain(events: list[str]) -> None:
     """Log lines are short sentences: one for each event, and no object of Python in any."""
-    assert len([each for each in events if "leads cluster 'Cluster' in term 1" in each]) == 1
+    assert len([each for each in events if "leader of cluster 'Cluster' in term 1" in each]) == 1
     assert "node2 is ACTIVE: it sends heartbeats" in events
     strange = [each for each in events if len(each) > 300 or re.search(r"\w\(|\w=|<\w+ |cluster_\w+", each)]
     assert strange == []

@@ -260,7 +260,7 @@ def test_a_full_volume_refuses_writes_and_loses_none(pods: Pods) -> None:
         wait(pods, "writes go on", lambda: len(found.written) > enough)
         settle(pods)
     refused = [text for _, _, took_s, text in found.repeated if took_s < WAITING_S]
-    others = [text for text in refused if "Make room" not in text and not text.startswith("504")]
+    others = [text for text in refused if "Free up disk space" not in text and not text.startswith("504")]
     assert others == [], "its refusals name the volume, or say that a change may have been made"
 
 

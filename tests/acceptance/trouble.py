@@ -43,7 +43,7 @@ def refusal_of(node: ClusterNode) -> Refusal:
     said = re.search(r"\nDescription:\n\n(.*)\n\nAction:\n\n(.*)\n", log, re.DOTALL)
     assert said is not None, log
     description, action = (" ".join(part.split()) for part in said.groups())
-    assert action != "Correct the cause above. The whole traceback is shown with --debug.", log
+    assert action != "Fix the error above. Run with --debug for the full traceback.", log
     return Refusal(description, action)
 
 

@@ -201,7 +201,7 @@ def test_mistakes_in_names_and_addresses_are_explained(nodes: DocumentCluster, t
         ("restore", str(tmp_path / "backups"), "--database", "Claer"): "Did you mean: Clear",
         ("restore", str(tmp_path / "backups"), "--at", "yesterday"): "'yesterday' is not a time",
         ("restore", str(tmp_path / "backups"), "--at", "2020-01-01"): "no complete backup of that time",
-        ("restore", str(tmp_path / "backups"), "--database", "Clear", "--as", "a/b"): "is not a name for a database",
+        ("restore", str(tmp_path / "backups"), "--database", "Clear", "--as", "a/b"): "is not a valid database name",
     }.items():
         refused = af(a, *arguments)
         assert refused.exit_code != 0, arguments

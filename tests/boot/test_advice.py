@@ -149,10 +149,10 @@ def test_advice_about_the_configuration_helps(tmp_path: Path, advice: str, mista
 FILES: list[tuple[str, str, bytes | None, bytes]] = [
     ("Shorten it.", "dev.env", b"A=" + b"a" * 1_000_000, b"A=a"),
     ("Save the file as UTF-8.", "dev.env", "A=ä".encode("latin-1"), "A=ä".encode()),
-    ("Name a file that the process may read.", "dev.env", None, b"A=a"),
+    ("Specify a file that the process can read.", "dev.env", None, b"A=a"),
     ("Save the file as UTF-8.", "application.yml", "mail: {host: ä}".encode("latin-1"), "mail: {host: ä}".encode()),
     ("Split the file.", "application.yml", b"#" * 10_000_001, b"#"),
-    ("Join some of the files.", "application.yml", b"---\nserver: {port: 1}\n" * 1001, b"server: {port: 1}"),
+    ("Merge some of the files.", "application.yml", b"---\nserver: {port: 1}\n" * 1001, b"server: {port: 1}"),
 ]
 
 
@@ -340,7 +340,7 @@ COMPONENTS: list[tuple[str, Callable[[], ContextRunner], list[Callable[[], Conte
         [run(Shop, auto=(PriceAutoConfiguration,), **{"prices.enabled": True})],
     ),
     (
-        "Activate profiles that fit 'shop'",
+        "Activate profiles that match 'shop'",
         run(Shop, auto=(ShopPriceAutoConfiguration,)),
         [lambda: ContextRunner((ShopPriceAutoConfiguration,), (Shop,)).profiles("shop")],
     ),
@@ -367,9 +367,9 @@ COMPONENTS: list[tuple[str, Callable[[], ContextRunner], list[Callable[[], Conte
         run(Counter, Basket),
         [run(LazyCounter, Basket), run(RequestCounter, Basket)],
     ),
-    ('Give one of them a name of its own: name="fixed_2".', run(Fixed, SecondFixed), [run(Fixed, RenamedFixed)]),
-    ("Change what is given in Application(sources=[…]).", run(3), [run(Fixed)]),
-    ("Correct the id, or take it out of the list", lambda: ContextRunner().exclude("olpa"), [run()]),
+    ('Rename one of them: name="fixed_2".', run(Fixed, SecondFixed), [run(Fixed, RenamedFixed)]),
+    ("Change the sources in Application(sources=[…]).", run(3), [run(Fixed)]),
+    ("Correct the id, or remove it from the list", lambda: ContextRunner().exclude("olpa"), [run()]),
 ]
 
 

@@ -97,8 +97,8 @@ def test_fa6_sigterm_closes_everything_in_reverse_and_exits_with_0(tmp_path: Pat
     code, out, err = running.end()
     assert code == 0
     assert out.splitlines() == ["closing third", "closing second", "closed first"]
-    assert "third did not stop well: it took longer than 0.3 s" in err
-    assert "second did not stop well: RuntimeError: second will not close" in err
+    assert "third did not stop cleanly: it took longer than 0.3 s" in err
+    assert "second did not stop cleanly: RuntimeError: second will not close" in err
     assert not tmp_path.joinpath("ready.json").exists()
     assert "Traceback" not in err
     check_summary(err)
@@ -187,9 +187,9 @@ def test_who_says_that_it_has_stopped_has_exited(tmp_path: Path) -> None:
     code, _, err = running.end()
     *_, task, thread, call, last = err.splitlines()
     assert code == 0
-    assert "task 'watcher' was still working 0.1 s after everything was closed" in task
-    assert "thread 'import' was still working" in thread
-    assert "thread 'asyncio_0' was still working" in call
+    assert "task 'watcher' was still running 0.1 s after shutdown" in task
+    assert "thread 'import' was still running" in thread
+    assert "thread 'asyncio_0' was still running" in call
     assert last.endswith("busy has stopped")
 
 
@@ -223,7 +223,7 @@ def test_a_stop_ends_in_time_although_a_component_ignores_its_cancellation(tmp_p
     running.process.send_signal(signal.SIGTERM)
     code, _, err = running.end()
     assert code == 0
-    assert "the stop took longer than 0.3 s, so the process ends now" in err.splitlines()[-1]
+    assert "the stop took longer than 0.3 s, so the process is exiting now" in err.splitlines()[-1]
 
 
 @pytest.mark.processes

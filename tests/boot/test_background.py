@@ -172,5 +172,5 @@ def test_only_what_gives_the_loop_back_can_be_made_in_the_background() -> None:
         return Disk()
 
     failure = ContextRunner(sources=[disk, cup]).fails()
-    assert "only an `async def` can be made in the background" in failure.description
-    assert "what lives as long as one request is not made in the background" in failure.description
+    assert "only an `async def` can be created in the background" in failure.description
+    assert "a request-scoped component cannot be created in the background" in failure.description

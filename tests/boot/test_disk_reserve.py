@@ -152,4 +152,4 @@ def test_a_start_without_any_space_says_where_to_make_room(tmp_path: Path) -> No
         told = ContextRunner(sources=[source]).properties({"app.data-dir": str(tmp_path)}).fails()
         assert f"There is no space {place}" in told.description
         assert "MB are free" in told.description
-        assert told.action == f"Make room on this disk and start again. What is stored in {tmp_path} is as it was."
+        assert told.action == f"Free up space on this disk and restart. The data in {tmp_path} is unchanged."

@@ -78,7 +78,7 @@ def test_a_damaged_file_is_not_blamed_on_the_model(tmp_path: Path) -> None:
     (tmp_path / "rates.parquet").write_text("no Parquet")
     model = "database: {tables: {rates: {source: {parquet: rates.parquet}}}}"
     failure = ContextRunner([DatabaseAutoConfiguration]).directory(tmp_path).yaml(model).fails()
-    assert failure.action == "Correct the data, or what the model says of them, and start again."
+    assert failure.action == "Fix the data or the model and restart."
 
 
 def test_an_address_of_another_machine_names_its_setting() -> None:

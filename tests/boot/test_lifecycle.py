@@ -156,7 +156,7 @@ def test_fa6_components_start_in_the_order_of_needs_and_all_stop_in_reverse_even
         "open database", "open repository", "open service", "close service", "close repository", "close database",
     ]  # fmt: skip
     assert [failure.name for failure in context.stop_failures] == ["repository"]
-    assert "repository did not stop well: RuntimeError: the repository is stuck" in caplog.text
+    assert "repository did not stop cleanly: RuntimeError: the repository is stuck" in caplog.text
 
 
 def story_bean(story: Story) -> object:
@@ -342,7 +342,7 @@ def test_a_finalizer_that_hangs_is_left_after_its_timeout_and_the_next_one_runs(
     with ContextRunner(sources=[Hanging]).properties({"app.lifecycle.stop-timeout": "50ms"}).run():
         pass
     assert story == ["close database"]
-    assert "service did not stop well: it took longer than 0.05 s" in caplog.text
+    assert "service did not stop cleanly: it took longer than 0.05 s" in caplog.text
 
 
 class Stuck(Lifecycle):

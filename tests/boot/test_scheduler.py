@@ -50,10 +50,10 @@ def test_cron_follows_the_clock_of_its_zone(cron: str, zone: str, after: str, du
     [
         ({}, "either `every` or `cron`"),
         ({"every": "1s", "cron": "* * * * *"}, "either `every` or `cron`"),
-        ({"every": "0s"}, "longer than nothing"),
+        ({"every": "0s"}, "greater than zero"),
         ({"every": "soon"}, "`every` is 'soon', which is not a duration"),
         ({"every": "1s", "initial_delay": "late"}, "`initial_delay` is 'late', which is not a duration"),
-        ({"cron": "6 o'clock"}, "not a schedule of cron"),
+        ({"cron": "6 o'clock"}, "not a valid cron expression"),
         ({"cron": "0 0 30 2 *"}, "0 0 30 2"),
         ({"cron": "* * * * *", "zone": "Vienna"}, "no time zone 'Vienna'"),
         ({"cron": "* * * * *", "zone": "Europe"}, "no time zone 'Europe'"),
@@ -259,7 +259,7 @@ def tasks_of(context: ApplicationContext) -> list[ScheduledTask]:
     [
         ("copies: {every: soon}", "<inline>:1:17: the schedule of copies.copy (tests/boot/test_scheduler.py:"),
         ("copies: {every: soon}", "`every` is 'soon', which is not a duration"),
-        ("copies: {every: 1s, clean-up.cron: daily}", "'daily' is not a schedule of cron"),
+        ("copies: {every: 1s, clean-up.cron: daily}", "'daily' is not a valid cron expression"),
         ("copies: {delay: 1s}", "copies.copy().every: nothing sets 'copies.every' for the placeholder"),
         ("copies: {evry: 1s}", "Did you mean: every"),
     ],

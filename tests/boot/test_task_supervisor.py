@@ -167,7 +167,7 @@ if __name__ == "__main__":
     ("arguments", "told"),
     [
         ({"max_restarts": -1}, "0 or more, or None"),
-        ({"delay": 0}, "longer than nothing"),
+        ({"delay": 0}, "greater than zero"),
         ({"delay": "soon"}, "duration"),
     ],
 )

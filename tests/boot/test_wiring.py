@@ -337,7 +337,7 @@ def test_a_request_scoped_component_is_made_once_a_request() -> None:
 def test_an_application_component_may_not_keep_a_request_scoped_one() -> None:
     """It would outlive the request; the report says so and what to do."""
     failure = _local(Basket, UtcClock, KeepsBasket).fails()
-    assert "lives as long as one request" in failure.description
+    assert "is request-scoped" in failure.description
     assert "Lazy[Basket]" in failure.action
 
 

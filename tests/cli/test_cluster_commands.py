@@ -73,7 +73,7 @@ def test_the_exit_code_says_how_the_cluster_is(af: Af, url: str, cluster: FakeCl
     assert af("cluster", "status", "--url", url).exit_code == 2
     unreachable = af("cluster", "status", "--url", NOBODY)
     assert unreachable.exit_code == 3
-    assert f"no node answers at {NOBODY}: nothing listens there." in unreachable.stderr
+    assert f"no node answers at {NOBODY}: nothing is listening there." in unreachable.stderr
     assert [health_code({"health": each}) for each in ("healthy", "degraded", "no-quorum", "none")] == [0, 1, 2, 1]
 
 
@@ -207,7 +207,7 @@ def test_the_shell_goes_on_with_another_node_and_says_so(af: Af, url: str, tmp_p
         ("get 'a", "The line cannot be read: No closing quotation."),
         ("get a", "has no tables."),
         ("cluster stop node9", "the cluster has no node 'node9'"),
-        ("connect ftp://x", "is no address of a node"),
+        ("connect ftp://x", "is not a valid node address"),
     ],
 )
 def test_a_line_that_fails_ends_the_script_with_1(af: Af, url: str, line: str, said: str) -> None:

@@ -89,7 +89,7 @@ def test_a_file_opens_with_a_first_view(
             "--set date-format=%d/%m/%Y or --set date-format=%m/%d/%Y",
         ),
         ("ragged.csv", b"a,b\n1,2\n1,2,3\n", "ragged.csv, line 3: it has 3 values, the header 2"),
-        ("old.arrow", b"ARROW1", "Arrow files are no sources of tables"),
+        ("old.arrow", b"ARROW1", "Arrow files cannot be used as table sources"),
     ],
 )
 def test_files_that_cannot_be_read_are_told_in_a_sentence(

@@ -197,7 +197,7 @@ def test_a_table_fits_the_terminal(af: Af, url: str, monkeypatch: pytest.MonkeyP
 
 def test_where_nobody_answers_the_exit_code_is_3(af: Af) -> None:
     done = af("query", "sales", "--measure", "lines", "--url", "http://127.0.0.1:1")
-    assert (done.exit_code, "nothing listens there" in done.stderr) == (3, True)
+    assert (done.exit_code, "nothing is listening there" in done.stderr) == (3, True)
 
 
 def test_who_asks_is_said_as_in_other_commands(af: Af, shop: Path) -> None:

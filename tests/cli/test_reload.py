@@ -172,7 +172,7 @@ def test_only_the_first_start_runs_migrations(folder: Path, reloading: Callable[
     add_migration("second", "first")
     run.edit("main.py", "return 1", "return 2")
     run.answers("/version", "2")
-    run.says("Read them and run `af migrate`: second")
+    run.says("Review them and run `af migrate`: second")
     assert [each.name for each in folder.glob("*.ran")] == ["first.ran"]
     run.interrupt()
 

@@ -60,7 +60,7 @@ def test_a_module_without_an_application_is_told_how_to_make_one(folder: Path) -
 @pytest.mark.parametrize(
     ("code", "description", "action"),
     [
-        ("x = 1\n1 / 0\n", "ZeroDivisionError: division by zero\nIt was raised at broken.py:2.", "Correct the cause"),
+        ("x = 1\n1 / 0\n", "ZeroDivisionError: division by zero\nIt was raised at broken.py:2.", "Fix the error"),
         ("def f(:\n", "broken.py:1:7: invalid syntax", "Fix the Python code"),
         ("import yamll\n", "it needs 'yamll', which is not installed.\nIt is imported at broken.py:1.", "Install"),
         ("import shp\n", "it needs 'shp'", "Install the package that has this module"),

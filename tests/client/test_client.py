@@ -192,7 +192,7 @@ def test_a_client_that_may_not_fail_over_asks_its_node_only(client_of: Connect, 
     network.dead.add(URLS[0])
     with pytest.raises(UnreachableError) as raised:
         client.get_federated_nodes()
-    assert raised.value.tried == ((URLS[0], "nothing listens there"),)
+    assert raised.value.tried == ((URLS[0], "nothing is listening there"),)
 
 
 def test_nobody_answers(client_of: Connect, network: Network) -> None:
@@ -200,7 +200,7 @@ def test_nobody_answers(client_of: Connect, network: Network) -> None:
     client = client_of()
     network.dead.update(URLS)
     with pytest.raises(
-        UnreachableError, match=r"none of 3 nodes answers: http://127\.0\.0\.1:8080: nothing listens there; "
+        UnreachableError, match=r"none of 3 nodes answers: http://127\.0\.0\.1:8080: nothing is listening there; "
     ):
         client.get_federated_nodes()
 

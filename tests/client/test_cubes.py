@@ -61,7 +61,7 @@ def test_a_cube_is_found_by_the_former_name_of_the_argument(client: Client) -> N
 def test_a_node_that_is_gone_completes_nothing(tmp_path: Path) -> None:
     with Client("http://127.0.0.1:1", cache=TopologyCache(tmp_path)) as client:
         assert client.cubes._ipython_key_completions_() == []
-        assert "nothing listens there" in repr(client)
+        assert "nothing is listening there" in repr(client)
         assert "&lt;Cube &#x27;a&#x27; of" in client.cubes["a"]._repr_html_()
         with pytest.raises(UnreachableError):
             list(client.cubes)

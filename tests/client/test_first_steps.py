@@ -316,7 +316,7 @@ def cells(rows: list[list[Any]], *types: str, **more: Any) -> Answer:
 def test_a_partial_answer_says_so_wherever_it_is_shown() -> None:
     missing = [{"node": "d2", "members": {"a": ["<i>", None]}}]
     answer = cells([["x", 1]], "int64", partial=True, missing=missing)
-    note = "This is a part: node d2 does not answer for a <i>, N/A."
+    note = "Partial result: node d2 does not answer for a <i>, N/A."
     assert answer.note == note
     assert repr(answer).splitlines()[-1] == note
     assert "d2 does not answer for a &lt;i&gt;, N/A." in answer._repr_html_()

@@ -149,7 +149,7 @@ def test_a_folder_that_another_node_uses_is_named_with_its_setting(tmp_path: Pat
     """Description and Action, no traceback."""
     with runner(tmp_path, IN_MEMORY).run():
         failure = runner(tmp_path, IN_MEMORY.replace("node-a", "node-b")).fails()
-    assert "another node uses it (process" in failure.description
+    assert "it is in use by another node (process" in failure.description
     assert "give this one a folder of its own" in failure.action
 
 

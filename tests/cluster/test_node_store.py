@@ -346,6 +346,6 @@ def test_a_change_without_a_majority_is_refused_with_what_helps(tmp_path: Path) 
         await nodes.until(lambda: not nodes.agents["c"].view().quorum.holds)
         refusal = str(await refused(store_of(nodes.agents["c"]).create("cubes.x", b"1")))
         a, b = (f"{node} ({nodes.url(node)})" for node in "ab")
-        assert f"Start {a} or {b}, or repair the network between them and c. It continues by itself" in refusal
+        assert f"Start {a} or {b}, or repair the network between them and c. It recovers automatically" in refusal
 
     run(tmp_path, scenario)

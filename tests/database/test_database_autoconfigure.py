@@ -99,7 +99,7 @@ def test_the_health_watches_the_disks_of_all_data(tmp_path: Path) -> None:
         health = context[DiskSpaceHealth].health()
     assert health.details["folders"].keys() == {str(tmp_path), str(tmp_path / "state"), str(tmp_path / "data")}
     full = DiskSpaceHealth(tmp_path / "missing", free_min=1 << 62).health()
-    said = f"the disk of {tmp_path / 'missing'} is full; make room there"
+    said = f"the disk of {tmp_path / 'missing'} is full; free up some space"
     assert (full.status, full.details["reason"]) == (Status.DOWN, said)
 
 
@@ -216,7 +216,7 @@ def test_a_statement_that_the_engine_refuses_is_no_problem_of_the_file(tmp_path:
     write(tmp_path / "application.yml", "database: {path: app.duckdb}\n")
     failure = RUNNER.directory(tmp_path).sources(total).fails()
     assert "could not execute a statement: Max expression depth limit" in failure.description
-    assert "The data are as they were" in failure.action
+    assert "The data is unchanged" in failure.action
 
 
 def test_a_missing_file_is_found_before_the_start(tmp_path: Path) -> None:

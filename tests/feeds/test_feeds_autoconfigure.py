@@ -48,7 +48,7 @@ def test_every_mistake_is_told_at_once_at_its_place(tmp_path: Path) -> None:
     )
     assert [line.strip() for line in description.splitlines() if "application.yml" in line] == [
         "application.yml:3:14: there is no table 'sale'. Did you mean: sales",
-        f"application.yml:4:32: there is no directory {tmp_path}/inn; make it first. Did you mean: in",
+        f"application.yml:4:32: there is no directory {tmp_path}/inn; create it first. Did you mean: in",
         f"application.yml:5:32: {tmp_path}/file is a file, not a directory",
         "application.yml:6:32: feeds 'a' and 'd' take the same files; give one of them another `pattern`",
         SUBJECT,

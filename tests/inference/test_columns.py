@@ -48,7 +48,7 @@ USES = {
     "nothing": ([""] * ROWS, "it has no values"),
     "comment": (["ok" if row % 2 else "good" for row in range(ROWS)], "free text"),
     "told": ([f"the parcel number {row} came late again" for row in range(ROWS)], "free text"),
-    "lat": ([round(DRAW.uniform(-60, 60), 4) for _ in range(ROWS)], "a mean of coordinates is no place"),
+    "lat": ([round(DRAW.uniform(-60, 60), 4) for _ in range(ROWS)], "coordinates cannot be averaged"),
 }
 """Columns with their values, and the use that a person would make of them."""
 
@@ -118,4 +118,4 @@ def test_formats_follow_the_size_of_the_numbers(infer: Infer) -> None:
 def test_lists_and_structures_are_left_out(tmp_path: Path) -> None:
     file = tmp_path / "data.json"
     file.write_text(json.dumps([{"colour": colour, "tags": [{"a": 1}]} for colour in COLOURS]))
-    assert open_files(file).cube.omitted == {"tags": "lists and structures are no members"}
+    assert open_files(file).cube.omitted == {"tags": "lists and structs cannot be members"}

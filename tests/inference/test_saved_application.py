@@ -92,7 +92,7 @@ schemas:
             levels: {city: {column: city, caption: City}}
         measures:
           sales: {count: "*", caption: Sales, format: "#,##0"}    # the rows
-          amount: {sum: amount, caption: Amount, format: "#,##0"}    # its name says that it can be added up
+          amount: {sum: amount, caption: Amount, format: "#,##0"}    # its name suggests that it can be summed
 # Left out: land (always DE)
 """
     )

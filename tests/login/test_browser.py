@@ -44,5 +44,5 @@ def test_a_page_keeps_its_layout_while_its_user_logs_in_again(tmp_path: Path) ->
         page.goto(f"{node.addresses['http']}/login/sessions")
         assert complaints(page) == {}
         page.goto(f"{node.addresses['http']}/actuator/loggers")
-        expect(page.get_by_role("heading", name="This is not allowed")).to_be_visible()
+        expect(page.get_by_role("heading", name="Forbidden")).to_be_visible()
         expect(page.get_by_role("link", name="Cubes")).to_be_visible()

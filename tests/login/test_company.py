@@ -147,7 +147,7 @@ def test_programs_send_tokens_of_the_provider(tmp_path: Path, monkeypatch: pytes
         assert status(token(second)) == 200
         assert client.get("/cubes", auth=("ana", "ana-pass-1234")).status_code == 200
         away = client.get("/login/company", headers=BROWSER)
-        assert (away.status_code, "The company login does not answer." in away.text) == (503, True)
+        assert (away.status_code, "The identity provider is not responding." in away.text) == (503, True)
     with runner(tmp_path, f"{issuer}{slash}").run() as node:  # an offline start
         assert httpx.get(f"{node.addresses['http']}/cubes", headers=token(second)).status_code == 200
 

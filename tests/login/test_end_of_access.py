@@ -261,7 +261,7 @@ def test_access_ends_with_a_change_in_the_directory_of_the_application(tmp_path:
             directory.failure, directory.groups = None, ("interns",)
         assert not is_logged_in(browser)
         with connections_that_end(node, "a token"):
-            directory.failure = UnauthenticatedError("wrong name or password")
+            directory.failure = UnauthenticatedError("invalid username or password")
 
 
 @pytest.mark.parametrize("change", [{"password": "a new password"}, {"groups": "interns"}], ids=["password", "groups"])

@@ -322,7 +322,7 @@ def test_a_role_for_everybody_needs_allowed_domains(
     """Else the start warns. An unverified address is never a name, and new domains end the sessions of strangers."""
     everybody = {"security.roles.reader": "*"}
     with runner(tmp_path, provider, name_claim="email").properties(everybody).run() as node:
-        assert "anybody on earth" in caplog.text
+        assert "that means anyone" in caplog.text
         with new_browser(node.addresses["http"]) as stranger:
             provider.says.claims |= {"email": "zoe@other.example"}
             provider.says.user_info |= {"email": "zoe@other.example", "email_verified": False}
@@ -331,7 +331,7 @@ def test_a_role_for_everybody_needs_allowed_domains(
             assert log_in(stranger).json()["name"] == "zoe@other.example"
     caplog.clear()
     with runner(tmp_path, provider, allowed_domains="example.com").properties(everybody).run() as node:
-        assert "anybody on earth" not in caplog.text
+        assert "that means anyone" not in caplog.text
         with new_browser(node.addresses["http"]) as browser:
             browser.cookies = stranger.cookies
             assert not is_logged_in(browser)

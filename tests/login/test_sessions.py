@@ -124,7 +124,7 @@ def test_a_wrong_password_is_said_without_details(node: ApplicationContext, brow
         answer = client.post("/login", data=fields)
         assert answer.headers["location"].startswith("/login?why=wrong")
         assert not client.cookies
-    assert "The name or the password is wrong." in client.get(answer.headers["location"]).text
+    assert "Invalid username or password." in client.get(answer.headers["location"]).text
 
 
 def test_a_logout_ends_the_session_everywhere(tmp_path: Path, browsers: Browsers) -> None:

@@ -388,7 +388,7 @@ def test_a_server_that_does_not_answer_is_named_with_its_line() -> None:
         closed.bind(("127.0.0.1", 0))  # nobody listens on it, and nobody else takes it
         url = f"nats://127.0.0.1:{closed.getsockname()[1]}"
         failure = RUNNER.yaml(f"messaging: {{type: nats}}\nnats:\n  servers: ['{url}']").fails()
-    assert failure.description.startswith(f"The nats-server '{url}' does not run: no server answers there: ")
+    assert failure.description.startswith(f"The nats-server '{url}' is not running: no server answers there: ")
     assert failure.description.endswith("(nats.servers, <inline>:3:12).")
     assert failure.action.startswith("Start that server, or correct nats.servers")
 

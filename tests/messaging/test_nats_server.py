@@ -97,7 +97,7 @@ def test_it_comes_back_on_the_port_it_had(tmp_path: Path) -> None:
         port = server.client_port
         assert port in PORTS
         server.kill()
-        assert (await server.exited(), server.reason) == (-9, "it was ended by signal 9")
+        assert (await server.exited(), server.reason) == (-9, "it was killed by signal 9")
         await server.start()
         assert server.client_port == port
         await server.stop()

@@ -96,7 +96,7 @@ def test_what_was_right_once_is_not_checked_again(monkeypatch: pytest.MonkeyPatc
         right, wrong = basic("ana", "x"), basic("ana", "y")
         found = ask(Credentials([user("ana", "x")]), right, right, right, wrong, wrong)
     ana = Principal.of("ana", ["reader"])
-    assert found == [ana, ana, ana, "wrong name or password", "wrong name or password"]
+    assert found == [ana, ana, ana, "invalid username or password", "invalid username or password"]
     assert len(checks) == 3
 
 
@@ -124,7 +124,9 @@ def test_an_unknown_name_costs_what_a_known_one_does(monkeypatch: pytest.MonkeyP
 def test_without_users_a_password_costs_something_too(monkeypatch: pytest.MonkeyPatch) -> None:
     """With tokens only, nobody learns that."""
     with counted(monkeypatch) as checks:
-        assert ask(Credentials(tokens=[Token("ci", TOKEN, ("reader",))]), basic("a", "b")) == ["wrong name or password"]
+        assert ask(Credentials(tokens=[Token("ci", TOKEN, ("reader",))]), basic("a", "b")) == [
+            "invalid username or password"
+        ]
     assert len(checks) == 1
 
 
@@ -140,10 +142,10 @@ def test_without_users_a_password_costs_something_too(monkeypatch: pytest.Monkey
         (b"Bearer", "unknown token"),
         (b"Bearer " + TOKEN.encode()[:-1], "unknown token"),
         (b"Bearer \xff\xff", "unknown token"),
-        (basic("ana", ""), "wrong name or password"),
-        (basic("", "x"), "wrong name or password"),
-        (basic("ANA", "x"), "wrong name or password"),
-        (basic("ana", "x\0"), "wrong name or password"),
+        (basic("ana", ""), "invalid username or password"),
+        (basic("", "x"), "invalid username or password"),
+        (basic("ANA", "x"), "invalid username or password"),
+        (basic("ana", "x\0"), "invalid username or password"),
     ],
 )
 def test_what_is_no_credential_of_ours_is_refused(header: bytes, reason: str) -> None:

@@ -132,7 +132,7 @@ def test_a_database_with_tables_is_taken_over(empty: str, tmp_path: Path) -> Non
         written = context.call(migrations.adopt())
         assert written is not None
         assert context.call(migrations.missing()) == []
-        with pytest.raises(MigrationError, match="nothing to take over"):
+        with pytest.raises(MigrationError, match="nothing to adopt"):
             context.call(migrations.adopt())
     with runner(f"sqlite:///{tmp_path}/new.db", folder, models()).run() as context:
         context.call(context[Migrations].check())
@@ -208,7 +208,7 @@ def test_an_earlier_version_starts_on_a_later_database(
         later.unlink()
     with runner(sqlite_address, folder).run() as context:
         assert "orders" in tables(context)
-    assert "It is that of a later version" in caplog.text
+    assert "It belongs to a later version" in caplog.text
 
 
 def test_each_database_has_its_models_and_its_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -107,7 +107,7 @@ class AnyLogin:
 
     async def reader(self, startup: Startup, client: PasswordExchange) -> DuckDBStatements:
         if self.needs_password and await client.ask_for_password() != "open sesame":
-            raise UnauthenticatedError("wrong name or password")
+            raise UnauthenticatedError("invalid username or password")
         self.readers.append(DuckDBStatements())
         return self.readers[-1]
 

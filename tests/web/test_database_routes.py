@@ -158,7 +158,7 @@ def test_bad_rows_refuse_the_batch_with_number_and_column(client: Client, contex
     answer = post(client, '[{"id": 1}, {"id": "2", "price": 1.234}, {"id": 3, "itm": 1}, 7, {"id": 1}]')
     assert problems(answer) == [
         "row 2, column 'id': '2' is not an int64.",
-        "row 2, column 'price': 1.234 has more than 2 digits after the point.",
+        "row 2, column 'price': 1.234 has more than 2 decimal places.",
         "row 3, column 'itm': table 'sales' has no such column. Did you mean: item?",
         "row 4: a row is an object with the table's columns.",
     ]
@@ -180,7 +180,7 @@ def test_bad_rows_refuse_the_batch_with_number_and_column(client: Client, contex
         (ARROW, arrow_bytes(pa.table({"id": ["1"], "x": [1]})), ["column 'x': table", "column 'id': string was sent"]),
         (ARROW, arrow_bytes(pa.table({"id": [1], "price": [1.005]})), ["row 1, column 'price': 1.005 cannot be kept"]),
         (ARROW, BODIES[ARROW][:-200], ["rows: the rows cannot be read"]),
-        (PARQUET, parquet_bytes(HUGE), ["row 1, column 'id': 9223372036854775808 cannot be kept as int64"]),
+        (PARQUET, parquet_bytes(HUGE), ["row 1, column 'id': 9223372036854775808 cannot be stored as int64"]),
     ],
 )  # fmt: skip
 def test_each_format_says_what_is_wrong_in_it(content_type: str, body: bytes, told: list[str], client: Client) -> None:

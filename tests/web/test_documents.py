@@ -226,7 +226,7 @@ def test_a_write_waits_for_other_copies(nodes: DocumentCluster) -> None:
 @pytest.mark.parametrize(
     ("body", "field", "words"),
     [
-        ({"name": "Sh op"}, "name", "'Sh op' is not a name for a database: it has 1 to 63 letters"),
+        ({"name": "Sh op"}, "name", "'Sh op' is not a valid database name: use 1 to 63 letters"),
         ({"name": "X", "settings": "latest"}, "settings", 'settings is an object, and not "latest"'),
         ({"name": "X", "replicationFactor": "2"}, "replicationFactor", 'replicationFactor is an integer, and not "2"'),
     ],

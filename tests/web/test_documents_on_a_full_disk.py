@@ -31,7 +31,11 @@ def test_a_full_disk_refuses_writes_with_a_sentence(tmp_path: Path) -> None:
             health = client.get("/actuator/health").json()["components"]["documents"]
             assert (health["status"], "Spade" in health["details"]["reason"]) == ("DOWN", True)
             problem = answer.json()
-            assert (answer.status_code, problem["code"], "Make room" in problem["detail"]) == (503, "UNAVAILABLE", True)
+            assert (answer.status_code, problem["code"], "Free up disk space" in problem["detail"]) == (
+                503,
+                "UNAVAILABLE",
+                True,
+            )
             assert client.put("/databases/Spade/attachments/a?id=notes/0", content=text.encode()).status_code == 503
             assert client.get("/databases/Spade/docs/notes/0").json()["Text"] == text
         assert client.put("/databases/Spade/docs/notes/100", json={}).status_code == 201

@@ -187,7 +187,7 @@ def test_no_body_is_left_out(client: Client) -> None:
         ("application/x-ndjson", '{"id": 1e999999999}', "is not an int64"),
         ("application/json", '[{"id": 1e999999999}]', "is not an int64"),
         ("application/json", '[{"price": 1e999999999}]', "is out of range"),
-        ("application/json", '[{"price": 1e-999999999}]', "digits after the point"),
+        ("application/json", '[{"price": 1e-999999999}]', "decimal places"),
         ("application/json", "[" * 100_000, "nested too deeply"),
     ],
     ids=lambda text: text[:40],

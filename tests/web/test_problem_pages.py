@@ -33,4 +33,4 @@ def test_a_login_is_still_asked_for(listening: ContextRunner) -> None:
         page = client.get("/studio", headers=BROWSER)
         assert page.status_code == 401
         assert "Basic" in page.headers["www-authenticate"]
-        assert "Credentials are needed" in page.text
+        assert "Authentication required" in page.text

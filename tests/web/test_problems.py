@@ -189,7 +189,7 @@ def test_exceptions_of_handlers_keep_their_status(client: Client) -> None:
     assert told == {
         "teapot": (418, "INVALID_REQUEST", "no coffee"),
         "own": (460, "INVALID_REQUEST", "a status of our own"),
-        "absent": (404, "NOT_FOUND", "There is nothing here."),
+        "absent": (404, "NOT_FOUND", "Not found."),
         "busy": (503, "SERVICE_UNAVAILABLE", "later"),
         "facts": (409, "CONFLICT", "The state has changed."),
     }

@@ -375,5 +375,5 @@ def test_a_component_of_the_application_looks_up_that_of_the_request(web: Contex
         assert client.get("/shelf").json() is True
         assert client.get("/shelf-alone").status_code == 200
         assert journal == ["commit", "commit"]
-        with pytest.raises(FrameworkError, match="lives as long as a request"):
+        with pytest.raises(FrameworkError, match="is request-scoped"):
             context[Prices].session.get()

@@ -166,7 +166,11 @@ def test_wrong_credentials_stay_outside(node: ApplicationContext, authorization:
     with Client(node) as client:
         answer = client.get("/whoami", headers={"Authorization": authorization})
         assert answer.status_code == 401
-        assert "wrong name or password" in answer.text or "unknown token" in answer.text or "cannot be" in answer.text
+        assert (
+            "invalid username or password" in answer.text
+            or "unknown token" in answer.text
+            or "cannot be" in answer.text
+        )
         assert "YW5h" not in answer.text
 
 

@@ -64,7 +64,7 @@ def idle_marks_of_component(definition: Definition) -> Iterator[str]:
     if definition.scope != "application" and any(_is_lifecycle(base) for base in cls.__mro__):
         yield (
             f"start() and stop() of component {definition.name!r} ({definition.origin}) are not called, because it "
-            "lives as long as one request. Create it in a @bean that is a generator"
+            "is request-scoped. Create it in a @bean that is a generator"
         )
     own = [base for base in reversed(cls.__mro__[:-1]) if not base.__module__.startswith("app_framework.")]
     for member in {name: value for base in own for name, value in vars(base).items()}.values():
@@ -89,7 +89,7 @@ def _idle_reason(mark: object, definition: Definition) -> str:
         return "" if mark_of(target, AutoConfigurationMark) else "its class is not an @auto_configuration"
     if isinstance(mark, MethodMark | FunctionMark) and not isinstance(mark, ListenerMark):
         is_short_lived = definition.scope != "application"
-        return "its component lives as long as one request. Move it into another component" if is_short_lived else ""
+        return "its component is request-scoped. Move it into another component" if is_short_lived else ""
     return ""
 
 
@@ -97,7 +97,7 @@ def _repeated(target: object) -> Iterator[str]:
     effective = effective_marks(target)
     for mark in marks_of(target):
         if mark not in effective and type(mark) in _DECORATORS:
-            yield _warning(target, mark, "another one stands above it. Remove one of them")
+            yield _warning(target, mark, "another one is applied above it. Remove one of them")
 
 
 def _hidden_function(member: object) -> types.FunctionType | None:

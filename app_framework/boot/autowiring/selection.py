@@ -62,7 +62,7 @@ def select(
     if not in_request and not selection.parameter.is_deferred:
         for each in [each for each in selection.found if each.scope != "application"]:
             if selection.is_dispensable(each):
-                selection.leave_out(each, f"which lives as long as one request. Use Lazy[{type_name(each.provides)}]")
+                selection.leave_out(each, f"which is request-scoped. Use Lazy[{type_name(each.provides)}]")
     if selection.is_ambiguous and parameter.has_default and all(map(selection.is_dispensable, selection.found)):
         reason = f"keeps its default, because several components fit: {_names(selection.found)}. Select one with Named"
         return ComponentChoice(selection.parameter, [], [*selection.warnings, reason])

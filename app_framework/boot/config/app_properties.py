@@ -32,12 +32,13 @@ class ConfigDataProperties(ConfigProperties):
     )
     additional_location: str | list[str] = Field(
         default=[],
-        description="Further files and folders, read after the others. Only for the command line and the environment.",
+        description="Additional files and folders, read after the others. Only for the command line and the "
+        "environment.",
     )
     activate: ActivateProperties = Field(
         default=ActivateProperties(), description="Conditions for using this document."
     )
-    unknown: Literal["fail", "warn"] = Field(default="fail", description="Effect of an unknown key or section.")
+    unknown: Literal["fail", "warn"] = Field(default="fail", description="How to handle an unknown key or section.")
 
 
 class ProfilesProperties(ConfigProperties):
@@ -47,7 +48,7 @@ class ProfilesProperties(ConfigProperties):
     include: str | list[str] = Field(default=[], description="Profiles to activate before the active ones.")
     default: str | list[str] = Field(default=["default"], description="Profiles to use if none is activated.")
     group: dict[str, str | list[str]] = Field(
-        default={}, description="Further profiles that a profile activates, by its name."
+        default={}, description="Additional profiles that a profile activates, by its name."
     )
 
 
@@ -62,14 +63,14 @@ class LifecycleProperties(ConfigProperties):
     """The time limits for starting and stopping."""
 
     start_timeout: Duration = Field(
-        default="60s", description="Time limit for starting all components. The time to load tables does not count."
+        default="60s", description="Timeout for starting all components. The time to load tables does not count."
     )
     timeout_per_phase: Duration = Field(
-        default="15s", description="Time limit for stopping one component, such as the web server."
+        default="15s", description="Timeout for stopping one component, such as the web server."
     )
     stop_timeout: Duration = Field(
         default="5s",
-        description="Time limit for closing one component. All components together have `timeout-per-phase` and this.",
+        description="Timeout for closing one component. The total for all components is `timeout-per-phase` plus this.",
     )
     drain_delay: Duration = Field(
         default="0s",
@@ -77,7 +78,8 @@ class LifecycleProperties(ConfigProperties):
     )
     exit_timeout: Duration = Field(
         default="2s",
-        description="Time limit for threads that still run when everything is closed. Then the process ends anyway.",
+        description="How long to wait for threads that are still running after shutdown, before the process "
+        "exits anyway.",
     )
 
     @property
@@ -110,7 +112,7 @@ class RootProperties(ConfigProperties, prefix=""):
     """Switches that belong to no section."""
 
     debug: bool = Field(
-        default=False, description="Whether a failed start shows its traceback and the conditions report."
+        default=False, description="Whether a startup failure shows its traceback and the conditions report."
     )
 
 

@@ -79,7 +79,7 @@ def advise(problems: Sequence[ConfigProblem]) -> str:
     """Return the *Action* part of a failure: each advice once."""
     actions = _joined(dict.fromkeys(problem.action for problem in problems if problem.action))
     if not actions:
-        return "Correct the configuration and start again."
+        return "Update the configuration and restart."
     if len(actions) == 1:
         return actions[0]
     return "\n".join(f"- {action}" for action in actions)

@@ -469,7 +469,7 @@ def _read(found: EnvFile, path: Path, named_at: Origin, environ: Mapping[str, st
         message = "the file is not UTF-8 text"
         found.problems.append(ConfigProblem("bad-file", message, origin, action="Save the file as UTF-8."))
     except OSError as error:
-        message, action = f"the file cannot be read: {error.strerror}", "Name a file that the process may read."
+        message, action = f"the file cannot be read: {error.strerror}", "Specify a file that the process can read."
         found.problems.append(ConfigProblem("bad-file", message, origin, action=action))
 
 
@@ -504,10 +504,10 @@ def _unreadable(line: str, origin: Origin) -> ConfigProblem:
         quote = value.strip()[0]
         message, action = (
             f"nothing but a comment may follow the closing {quote}",
-            "Close the quotation, or escape quotes in it.",
+            "Close the quote, or escape quotes in it.",
         )
         if value.count(quote) == 1:
-            message = f"the quotation that begins with {quote} does not end"
+            message = f"the quote opened with {quote} is not closed"
     else:
         message, action = "the line is not a variable", "Write it as NAME=value, or begin it with # as a comment."
     return ConfigProblem("bad-variable", message, origin, action=action)

@@ -334,7 +334,7 @@ def _named_secret(path: KeyPath) -> bool:
 
 
 def _bad_name(name: str, origin: Origin) -> ConfigProblem:
-    message = f"'{name}' cannot be the name of a profile"
+    message = f"'{name}' is not a valid profile name"
     return ConfigProblem("bad-profile", message, origin, action="Use letters, digits and - _ . + @.")
 
 
@@ -442,7 +442,7 @@ class ConfigFiles:
         except UnicodeDecodeError:
             reason, action = "the file is not UTF-8 text", "Save the file as UTF-8."
         except OSError as error:
-            reason, action = f"the file cannot be read: {error.strerror}", "Give the process the right to read it."
+            reason, action = f"the file cannot be read: {error.strerror}", "Give the process permission to read it."
         else:
             return read_yaml(text, name, path.absolute())
         return YamlText((), (ConfigProblem("bad-file", reason, Origin(name, path=path), action=action),))
@@ -459,7 +459,7 @@ class ConfigFiles:
         """Add a document if its profiles are active, then its imports, which override it."""
         if len(self.sources) >= _DOCUMENTS_MAX:
             self._problem(
-                "too-large", f"there are more than {_DOCUMENTS_MAX} documents", root.origin, "Join some of the files."
+                "too-large", f"there are more than {_DOCUMENTS_MAX} documents", root.origin, "Merge some of the files."
             )
             return
         own = Canonical(self._shape).root(root)
@@ -657,7 +657,7 @@ def _files(folder: Path, origin: Origin, problems: list[ConfigProblem]) -> Itera
         try:
             entries = sorted(waiting.pop(0).iterdir())
         except OSError as error:
-            action = "Give the process the right to read it."
+            action = "Give the process permission to read it."
             problems.append(ConfigProblem("bad-file", f"cannot be read: {plain_words(error)}", origin, action=action))
             continue
         for entry in entries:

@@ -153,7 +153,7 @@ class Placeholders:
             if isinstance(found, ConfigValue):
                 return replace(found, key_origin=value.key_origin)
             if len(found) > _TEXT_LENGTH_MAX:
-                raise _Unresolved("too-large", f"the text grows beyond {_TEXT_LENGTH_MAX:,} letters")
+                raise _Unresolved("too-large", f"the text exceeds {_TEXT_LENGTH_MAX:,} characters")
             return replace(value, value=found, text=None)
         except PlaceholderSyntaxError as error:
             action = r"Close the placeholder, or write '\${' where the text itself is meant."
@@ -174,14 +174,14 @@ class Placeholders:
             try:
                 return replace(text_value(found, shape, value.origin), key_origin=value.key_origin)
             except ValueError as error:
-                raise _Unresolved("bad-value", f"what the placeholder stands for is not YAML: {error}") from None
+                raise _Unresolved("bad-value", f"the placeholder's value is not valid YAML: {error}") from None
         return self._placed(found, value)
 
     def _placed(self, found: ConfigValue, at: ConfigValue) -> ConfigValue:
         """Return the value referred to, with the origin of the placeholder."""
         self._copied += 1
         if self._copied > _COPIED_MAX:
-            raise _Unresolved("too-large", f"the placeholders stand for more than {_COPIED_MAX:,} values")
+            raise _Unresolved("too-large", f"the placeholders expand to more than {_COPIED_MAX:,} values")
         inner = found.value
         if isinstance(inner, dict):
             inner = {key: self._placed(child, at) for key, child in inner.items()}

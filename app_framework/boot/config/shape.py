@@ -452,7 +452,7 @@ def unknown_section(
         )
     else:
         action = f"Remove the section '{key}', or install the starter that owns it."
-    message = f"unknown section '{key}': nothing that is installed claims it"
+    message = f"unknown section '{key}': no installed starter uses it"
     return ConfigProblem("unknown-section", message, origin, near or absent, action, key=key)
 
 

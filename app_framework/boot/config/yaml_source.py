@@ -439,7 +439,7 @@ _QUOTE = "Quote the text, or put the nested key on its own line, indented by two
 _INDENT = "Give the keys of one map the same indentation."
 
 _SAYINGS: tuple[tuple[str, str, str], ...] = (
-    ("mapping values are not allowed", "a ':' cannot stand here", _QUOTE),
+    ("mapping values are not allowed", "a ':' is not allowed here", _QUOTE),
     ("could not find expected ':'", "the line above is neither 'key: value' nor '- item'", _QUOTE),
     ("did not find expected key", "this line does not fit the map it is in", _INDENT),
     ("did not find expected '-' indicator", "this line does not fit the list it is in", _INDENT),
@@ -453,14 +453,14 @@ _SAYINGS: tuple[tuple[str, str, str], ...] = (
     ("found unexpected end of stream", "the quoted text that begins here is not closed", "Close the quote."),
     (
         "found unknown escape character",
-        "this escape is not known between double quotes",
+        "unknown escape sequence in double quotes",
         "Use single quotes for text with backslashes.",
     ),
     ("found unexpected document indicator", "the quoted text is not closed before '---'", "Close the quote."),
     ("did not find expected <document start>", "a second document must begin with '---'", _INDENT),
     (
         "block sequence entries are not allowed",
-        "a list item cannot stand here",
+        "a list item is not allowed here",
         "Put the list on the lines below its key.",
     ),
 )
@@ -483,7 +483,7 @@ def _explained(problem: str, text: str, index: int) -> tuple[str, str]:
     if "cannot start any token" in problem:
         found = text[index : index + 1]
         if found == "\t":
-            return "a tab cannot indent YAML", "Indent with spaces."
+            return "YAML cannot be indented with tabs", "Indent with spaces."
         return f"a value cannot begin with '{found}'", "Quote the text."
     for phrase, message, action in _SAYINGS:
         if phrase in problem:

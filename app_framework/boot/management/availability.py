@@ -148,7 +148,7 @@ class Availability:
             try:
                 listener(change)
             except Exception:
-                _log.exception("a listener to the availability failed on %s", change.state)
+                _log.exception("an availability listener failed on %s", change.state)
 
     def __repr__(self) -> str:
         return f"<Availability {self.liveness.state} {self.readiness.state}>"

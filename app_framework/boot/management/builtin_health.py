@@ -76,7 +76,7 @@ class DiskSpaceHealth(HealthIndicator):
         }
         if usage.free >= self._free_min:
             return Health.up(**details)
-        return Health.down(f"the disk of {path} is full; make room there", **details)
+        return Health.down(f"the disk of {path} is full; free up some space", **details)
 
 
 def _joined(reasons: dict[str, str]) -> str:

@@ -20,8 +20,10 @@ def add_process_metrics(metrics: Metrics) -> None:
     """Add gauges for CPU, memory, threads, open files, garbage collection and uptime."""
     started_s = time.time()
     began_s = time.monotonic()
-    metrics.gauge("process.start.time", lambda: started_s, "Start of the application since the epoch.", unit="seconds")
-    metrics.gauge("process.uptime", lambda: time.monotonic() - began_s, "Time since the start.", unit="seconds")
+    metrics.gauge(
+        "process.start.time", lambda: started_s, "Start time of the application, since the Unix epoch.", unit="seconds"
+    )
+    metrics.gauge("process.uptime", lambda: time.monotonic() - began_s, "Uptime of the application.", unit="seconds")
     for name in ("process.cpu", "process.cpu.time"):  # the first one of each pair is the usual name in dashboards
         metrics.gauge(name, time.process_time, "CPU time of the process.", unit="seconds")
     metrics.gauge("system.cpu.count", processors, "Processors that the process may use.")

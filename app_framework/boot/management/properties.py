@@ -94,13 +94,15 @@ class HealthGroupProperties(ConfigProperties):
     exclude: Names = Field(
         default=[], description="Indicators that are not in the group. Takes precedence over `include`."
     )
-    show_details: Show | None = Field(default=None, description="When details are shown. Default: as for the endpoint.")
+    show_details: Show | None = Field(
+        default=None, description="When details are shown. Defaults to the endpoint's setting."
+    )
     show_components: Show | None = Field(default=None, description="When components are shown. Default: like details.")
     roles: Names | None = Field(
-        default=None, description="Roles that count as authorized. Default: as for the endpoint."
+        default=None, description="Roles that count as authorized. Defaults to the endpoint's setting."
     )
     status: StatusProperties | None = Field(
-        default=None, description="How the statuses of the indicators are combined. Default: as for the endpoint."
+        default=None, description="How the statuses of the indicators are combined. Defaults to the endpoint's setting."
     )
 
 
@@ -132,12 +134,12 @@ class HealthEndpointProperties(EndpointProperties):
     group: dict[str, HealthGroupProperties] = Field(default={}, description="Groups of indicators, by name.")
     status: StatusProperties = StatusProperties()
     timeout: Duration = Field(
-        default=timedelta(seconds=10), description="Time limit of an indicator. Beyond it, the indicator is DOWN."
+        default=timedelta(seconds=10), description="Timeout for an indicator, after which it is DOWN."
     )
     logging: HealthLoggingProperties = HealthLoggingProperties()
     probes: HealthProbesProperties = HealthProbesProperties()
     validate_group_membership: bool = Field(
-        default=True, description="Whether the start fails if a group names an unknown indicator."
+        default=True, description="Whether startup fails if a group names an unknown indicator."
     )
 
 
@@ -169,7 +171,7 @@ class HealthIndicatorProperties(ConfigProperties):
 
     enabled: bool = Field(default=True, description="Whether the indicator is used.")
     timeout: Duration | None = Field(
-        default=None, description="Time limit of the indicator. Default: as for the endpoint."
+        default=None, description="Timeout for the indicator. Defaults to the endpoint's setting."
     )
 
 
@@ -204,7 +206,7 @@ class WatchdogProperties(ConfigProperties):
     enabled: bool = Field(default=True, description="Whether a blocked event loop is detected.")
     lag_limit: Duration = Field(
         default=timedelta(seconds=10),
-        description="Time for which the event loop may be blocked before liveness is BROKEN.",
+        description="How long the event loop may be blocked before liveness is BROKEN.",
     )
     interval: Duration = Field(
         default=timedelta(milliseconds=500), gt=timedelta(0), description="Interval between two checks."

@@ -160,7 +160,7 @@ class Watchdog:
             self._raise_alarm()
         else:
             self._availability.liveness.recover(owner=OWNER)
-            _log.warning("the event loop answers again, after %.1f s", self.lag_s)
+            _log.warning("the event loop is responsive again after %.1f s", self.lag_s)
 
     def _raise_alarm(self) -> None:
         stack = self._stack()  # Taken first, because the loop may continue while the log is written.
@@ -169,7 +169,7 @@ class Watchdog:
         with self._lock:  # the loop may have answered in the meantime, and would not withdraw a later reason
             if self._state.alarmed:
                 self._availability.liveness.fail(f"the event loop is blocked for {self.lag_s:.1f} s", owner=OWNER)
-        _log.log(level, "the event loop has not answered for %.1f s; it is at:\n%s", self.lag_s, stack)
+        _log.log(level, "the event loop has been blocked for %.1f s at:\n%s", self.lag_s, stack)
 
     def _send_request(self) -> None:
         assert self._loop is not None

@@ -91,7 +91,7 @@ class ConcurrencyError(UserError):
         return {"id": self.id, "expected": self.expected, "found": self.found}
 
     def __str__(self) -> str:
-        now = f"it is at {self.found} now" if self.found else "it does not exist any more"
+        now = f"it is at {self.found} now" if self.found else "it no longer exists"
         return f"document {self.id!r} was changed since it was read at {self.expected or 'no version'}: {now}"
 
 

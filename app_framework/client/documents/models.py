@@ -214,4 +214,4 @@ def _value(value: object) -> Any:
         return value.total_seconds()
     if is_model(type(value)):
         return {name: _value(each) for name, each in _fields(value).items()}
-    raise DocumentTypeError(f"{value!r} cannot be stored in a document; it has no JSON form")
+    raise DocumentTypeError(f"{value!r} cannot be stored in a document; it is not JSON serializable")

@@ -94,7 +94,7 @@ class DocumentStore:
         if not given:
             raise SessionError("urls is empty; give the URL of any node, such as http://localhost:8080")
         if auth is not None and token is not None:
-            raise SessionError("give auth or token, not both")
+            raise SessionError("pass either auth or token, not both")
         own_auth = next(((each.user, each.password or "") for each in given if each.user is not None), None)
         cache = TopologyCache(Path(cache_folder)) if cache_folder is not None else TopologyCache.of_user("databases")
 
@@ -249,7 +249,7 @@ class DocumentStore:
     def _name(self, database: str | None) -> str:
         name = database or self.database
         if not name:
-            raise SessionError('name a database: DocumentStore(urls, "Spade"), or store.session("Spade")')
+            raise SessionError('name a database: DocumentStore(urls, "Shop"), or store.session("Shop")')
         return name
 
     def _access(self, name: str) -> DatabaseAccess:

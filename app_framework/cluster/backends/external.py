@@ -109,7 +109,7 @@ class ExternalBackend(ClusterBackend):
                 return store
         infos = [await server_info(url) for url in self._connection.servers[:1]]
         if denied:
-            raise JetStreamMissingError(self._connection.servers, f"this user lacks rights there ({denied[0]})")
+            raise JetStreamMissingError(self._connection.servers, f"this user lacks permissions there ({denied[0]})")
         if any(info.jetstream for info in infos):
             raise JetStreamMissingError(self._connection.servers, f"their JetStream does not answer: {failure}")
         raise JetStreamMissingError(self._connection.servers) from failure

@@ -118,7 +118,7 @@ class ServerSet:
                 if last or _TAKEN not in error.reason:
                     raise
                 _logger.warning(
-                    "a port of NATS server %s is taken by now, it gets others: %s", name, brief(error.reason)
+                    "a port of NATS server %s is now in use, choosing other ports: %s", name, brief(error.reason)
                 )
                 for port in ("client", "route"):
                     self.ports.pop(f"{slot}.{port}", None)

@@ -101,7 +101,7 @@ class VoterRepair:
             return ""
         trouble = f"{DAMAGED_FILES} in {settings.directory / 'store'} ({brief(damage.reason)})"
         if damage.can_vote:
-            return f"{trouble}. It waits some seconds for the other voting nodes, and then continues by itself"
+            return f"{trouble}. It waits a few seconds for the other voting nodes, then recovers automatically"
         return (
             f"{trouble}. It fetches new ones when the other voting nodes have a majority, so start them. If they are "
             f"gone for good, stop the node and run 'af cluster recover --data-dir {settings.directory.parents[2]}'"

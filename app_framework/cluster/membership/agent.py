@@ -60,7 +60,7 @@ ACTIVE_POLL_S = 0.02
 
 CERTIFICATE_PAUSE_S = 10.0
 NATS_PURPOSE = "nats"
-NO_LEADER = "no node leads the cluster, because no majority of its voting nodes can be reached"
+NO_LEADER = "the cluster has no leader, because no majority of its voting nodes can be reached"
 
 
 class ClusterAgent:
@@ -181,7 +181,7 @@ class ClusterAgent:
             await self._active_within(self._rules.join_timeout_s)
             return
         if not self._seeds:
-            self._waiting_reason = "it waits to be registered at a member of a cluster"
+            self._waiting_reason = "it is waiting to be registered with a cluster"
             return
         self._joining = asyncio.create_task(self._join_forever(), name="cluster-join")
         await self._active_within(self._rules.join_timeout_s)
@@ -221,7 +221,7 @@ class ClusterAgent:
         else:
             await self._me.local.create(KEY, registry.as_bytes())
         await self._enter(identity, ())
-        _logger.info("node %r has founded cluster %r", identity.name, cluster_id)
+        _logger.info("node %r created cluster %r", identity.name, cluster_id)
 
     async def _resume(self) -> None:
         """Return to the cluster in `node.json`."""
@@ -328,7 +328,7 @@ class ClusterAgent:
         while self._session is None:
             for seed in self._seeds:
                 if not failures:
-                    self._waiting_reason = f"it has requested to join at {seed}, and waits for the answer"
+                    self._waiting_reason = f"it has asked to join at {seed} and is waiting for a response"
                 try:
                     await self._join_at(seed)
                     return
@@ -340,13 +340,13 @@ class ClusterAgent:
                         continue  # the others may be new as well; the reason for waiting is set below
                     failures[seed] = error.fact if isinstance(error, UnreachableNodeError) else str(error).rstrip(".")
                     shown = "; ".join([*failures.values()][:FAILURES_SHOWN_MAX])
-                    self._waiting_reason = f"no member could be reached to join: {shown}; further attempts follow"
+                    self._waiting_reason = f"no member could be reached to join: {shown}; retrying"
             try:
                 if self.expects and await self._founded_with_others():
                     return
             except Exception as error:
-                self._waiting_reason = f"it could not found the cluster: {brief(error)}; further attempts follow"
-                _logger.warning("the cluster could not be founded, and further attempts follow: %s", brief(error))
+                self._waiting_reason = f"it could not create the cluster: {brief(error)}; retrying"
+                _logger.warning("could not create the cluster, retrying: %s", brief(error))
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, JOIN_PAUSE_MAX_S)
 
@@ -355,7 +355,7 @@ class ClusterAgent:
         greetings = await self._discovery.greet(self._seeds)
         choice = bootstrap(self._me.identity, self.expects, self._seeds, greetings)
         if not choice.founds:
-            self._waiting_reason = f"it waits for the first start of a cluster of {self.expects} nodes: {choice.reason}"
+            self._waiting_reason = f"it is waiting to bootstrap a cluster of {self.expects} nodes: {choice.reason}"
             return False
         async with self._changing:
             if self._session is None:
@@ -456,7 +456,7 @@ class ClusterAgent:
             return None
         view = session.status.view()
         if view.is_electing:
-            return session.election.trouble or "the voting nodes are choosing a leader"
+            return session.election.trouble or "a leader election is in progress"
         if view.leader_id is None:
             return session.election.trouble or view.trouble or NO_LEADER
         return "the cluster has not seen this node yet"

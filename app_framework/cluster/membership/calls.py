@@ -25,7 +25,7 @@ Handler = Callable[[str, dict[str, Any]], Awaitable[Mapping[str, Any]]]
 
 ATTEMPT_PAUSE_S = 0.1
 ANSWER_MARGIN_S = 0.5
-NO_LEADER = "no node leads, because no majority of the voting nodes can be reached"
+NO_LEADER = "there is no leader, because no majority of the voting nodes can be reached"
 CALL_TIMEOUT_MIN_S = 0.5
 
 
@@ -90,15 +90,15 @@ class NodeCalls:
         if isinstance(error, NotLeaderError) and error.leader is not None:
             return error
         if trouble := self._election.trouble:
-            return NoQuorumError(trouble, "It continues by itself afterwards")
+            return NoQuorumError(trouble, "It recovers automatically after that")
         status = self._status
         if status.quorum().is_lost:
             return NoQuorumError("its majority is lost", status.view().advice.rstrip("."))
         if isinstance(error, NotLeaderError) and status.is_electing(status.quorum()):
-            return UnstableError("the voting nodes are choosing a leader")
+            return UnstableError("a leader election is in progress")
         if identity.place == "sqlite" and not identity.has_decisions:
             keeper = f"node {identity.founder!r}, which keeps the decisions of two nodes, does not answer"
-            return NoQuorumError(keeper, "It continues by itself when that node is back")
+            return NoQuorumError(keeper, "It recovers automatically when that node is back")
         if isinstance(error, NotLeaderError):
             trouble = status.view().trouble
             return NoQuorumError(trouble) if trouble else status.no_majority() or NoQuorumError(NO_LEADER)

@@ -173,11 +173,11 @@ def bootstrap(me: NodeIdentity, expects: int, seeds: Sequence[str], greetings: C
     member = next((each for each in greetings if each.cluster_uid), None)
     if member is not None:
         return Bootstrap(
-            reason=f"{member.url} is in cluster {member.cluster_id!r} already, and has not admitted this node yet "
+            reason=f"{member.url} is already in cluster {member.cluster_id!r}, and has not admitted this node yet "
             "('af cluster status' says there what it waits for)"
         )
     nodes = {each.uid: each.node for each in greetings if each.expects} | {me.uid: me.name}
     if len(nodes) < expects:
         return Bootstrap(reason=f"cluster.peers leads to {len(nodes)} of {expects} nodes that expect each other")
     uid = min(nodes, key=lambda uid: (nodes[uid], uid))
-    return Bootstrap(nodes[uid], uid == me.uid, "" if uid == me.uid else f"node {nodes[uid]!r} is about to found it")
+    return Bootstrap(nodes[uid], uid == me.uid, "" if uid == me.uid else f"node {nodes[uid]!r} is about to create it")

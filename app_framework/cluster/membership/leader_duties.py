@@ -65,11 +65,11 @@ class LeaderDuties:
                 try:
                     await self._once()
                 except (ServiceUnavailableError, MessengerError, TimeoutError) as error:
-                    _logger.debug("the leader's work is tried again: %s", error)
+                    _logger.debug("retrying leader duties: %s", error)
                 except (FrameworkError, UserError) as error:
-                    _logger.warning("the leader's work is tried again: %s", brief(error))
+                    _logger.warning("retrying leader duties: %s", brief(error))
                 except Exception:  # a leader must not stop working because of one fault
-                    _logger.exception("the leader's work failed and is tried again")
+                    _logger.exception("leader duties failed, retrying")
                     await asyncio.sleep(SETTLED_S)
             pause_s = UNSETTLED_S if self._session.leads and not self._settled else CHECK_S
             await wait_briefly(self._session.leader_event, pause_s)
@@ -235,4 +235,4 @@ class LeaderDuties:
 
 
 def _reached(step: str) -> None:
-    _logger.debug("the move of the decisions has come to: %s", step)
+    _logger.debug("migration of the decisions reached step: %s", step)

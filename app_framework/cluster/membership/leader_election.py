@@ -92,19 +92,22 @@ class LeaderElection:
             case ProbeLeader(node=node):
                 self._run(self._probe(node), "probe")
             case TakeLease(reason=reason):
-                _logger.debug("taking the leadership of cluster %r: %s", me.identity.cluster_id, reason)
+                _logger.debug("becoming the leader of cluster %r: %s", me.identity.cluster_id, reason)
                 taken = self._write_lease(lambda registry: registry.led_by(me.identity.name, me.nonce), reason)
                 self._run(taken, "take")
             case RenewLease():
                 self._run(self._write_lease(Registry.renewed, ""), "renew")
             case StartLeading(term=term):
                 _logger.info(
-                    "this node leads cluster %r in term %d: %s", me.identity.cluster_id, term, self._taken_because
+                    "this node is now the leader of cluster %r in term %d: %s",
+                    me.identity.cluster_id,
+                    term,
+                    self._taken_because,
                 )
                 self.since_s = self.registry.clock.monotonic_s()
             case StopLeading(reason=reason):
                 level = logging.WARNING if self.state.holder is not None else logging.INFO
-                _logger.log(level, "this node does not lead any more: %s", reason)
+                _logger.log(level, "this node is no longer the leader: %s", reason)
                 self.tolerates = 0
 
     async def _write_lease(self, change: Callable[[Registry], Registry], reason: str) -> None:

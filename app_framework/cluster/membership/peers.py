@@ -215,9 +215,9 @@ def _failure_of(error: Exception) -> tuple[str, str]:
             return "it does not speak https", _CORRECT
         if "Name or service" in text or "getaddrinfo" in text or "resolution" in text:
             return "its host is unknown", _CORRECT
-        return "nothing listens there", "Start it first, then register its URL"
+        return "nothing is listening there", "Start it first, then register its URL"
     if isinstance(error, httpx.NetworkError | httpx.RemoteProtocolError):
-        return "what listens there is no node", f"{_CORRECT}, or https:// if the node has a certificate"
+        return "the server there is not a node", f"{_CORRECT}, or https:// if the node has a certificate"
     return text or type(error).__name__, _CORRECT
 
 

@@ -67,7 +67,7 @@ def _recover(folder: NodeFolder, identity: NodeIdentity, cluster_id: str) -> Rec
     me = before.member(identity.name)
     if me is None:
         raise ClusterDataError(
-            str(folder.path), f"node {identity.name!r} was no member when the copy was made", "Recover on a member"
+            str(folder.path), f"node {identity.name!r} was not a member when the copy was made", "Recover on a member"
         )
     after = _alone(before, me)
     _replace_store(folder, [(key, value) for key, value in entries if key != KEY], after, revision)

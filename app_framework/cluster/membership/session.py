@@ -402,7 +402,7 @@ class ClusterSession:
             names = [each.name for each in servers if each.node == self.me.identity.name]
             trouble = await self.backend.mend_servers(names)
             if trouble and not self.status.disk_trouble:
-                advice = "" if trouble.startswith(DAMAGED_FILES) else ". Make room; it continues by itself"
+                advice = "" if trouble.startswith(DAMAGED_FILES) else ". Free up disk space; it recovers automatically"
                 _logger.error("this node cannot store decisions: %s%s", trouble, advice)
             self.status.disk_trouble = trouble
             await asyncio.sleep(MEND_EVERY_S)
@@ -436,7 +436,7 @@ class ClusterSession:
             await asyncio.to_thread(write_snapshot, self.me.folder.snapshot_path, *known)
         except (ClusterDataError, OSError) as error:
             if not self._snapshot_failed:
-                _logger.error("the copy of the decisions cannot be written, the one before is kept: %s", brief(error))
+                _logger.error("the copy of the decisions cannot be written, keeping the previous one: %s", brief(error))
             self._snapshot_failed = True
             self._snapshot_due.set()
         else:

@@ -172,7 +172,9 @@ class ClusterStatus:
         view = self.view()
         if not view.advice:
             return None
-        outlook = view.advice.rstrip(".") if view.quorum.is_lost else f"{view.advice} It continues by itself afterwards"
+        outlook = (
+            view.advice.rstrip(".") if view.quorum.is_lost else f"{view.advice} It recovers automatically after that"
+        )
         return NoQuorumError(outlook=outlook)
 
     def troubles(self) -> Mapping[str, str]:

@@ -139,4 +139,4 @@ class StoreMigration:
             await copy(KEY)
 
     def _reached(self, step: str) -> None:
-        _logger.debug("the move of the decisions has come to: %s", step)
+        _logger.debug("migration of the decisions reached step: %s", step)

@@ -38,7 +38,7 @@ def open_store(folder: NodeFolder, identity: NodeIdentity) -> LocalConsensusStor
         copy = f"This node has a copy of the decisions (--data-dir {folder.path.parent})"
         if known is None:
             copy = "This node has no copy of the decisions, but the other nodes of its cluster have one"
-        raise ClusterDataError(str(path), damage, f"{copy}. A damaged file is brought back with 'af cluster recover'")
+        raise ClusterDataError(str(path), damage, f"{copy}. A damaged file can be recovered with 'af cluster recover'")
     if damage:
         _rebuild(folder, known, damage)
     return LocalConsensusStore(path)

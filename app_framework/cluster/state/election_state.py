@@ -208,7 +208,7 @@ def step(state: ElectionState, event: Event, now_s: float) -> tuple[ElectionStat
             silent_s = now_s - state.received_s
             if silent_s < state.rules.suspect_s or now_s - state.changed_s < state.rules.overdue_s:
                 return state, ()  # a leader that renews its lease lives, and only the link to it is broken
-            return _take(state, now_s, f"no heartbeat of {node} for {silent_s:.1f} s, and it cannot be reached")
+            return _take(state, now_s, f"no heartbeat from {node} for {silent_s:.1f} s, and it cannot be reached")
         case LeaseConfirmed():
             return _confirm(state, event, now_s)
         case LeaseFailed(conflict=conflict):
@@ -242,7 +242,9 @@ def _observe(state: ElectionState, seen: RegistryRead, now_s: float) -> tuple[El
     effects: list[Effect] = []
     if before.leads and not mine:
         effects.append(
-            StopLeading(f"{seen.holder} leads in term {seen.term}" if seen.holder else "the leadership was given back")
+            StopLeading(
+                f"{seen.holder} leads in term {seen.term}" if seen.holder else "the previous leader stepped down"
+            )
         )
     if not seen.member:
         return replace(state, state="PASSIVE", busy=False), tuple(effects)
@@ -300,7 +302,7 @@ def _candidate(state: ElectionState, rank: int, now_s: float) -> tuple[ElectionS
     if state.holder is None:
         first = state.successor in (state.me, None)
         if now_s - state.changed_s >= (0 if first else rules.suspect_s + stagger_s):
-            given_back = "the leadership was given back"
+            given_back = "the previous leader stepped down"
             recovered = given_back if state.successor else "the cluster was recovered from the copy of this node"
             return _take(state, now_s, recovered if state.term else "the cluster is new")
         return state, ()
@@ -316,9 +318,9 @@ def _candidate(state: ElectionState, rank: int, now_s: float) -> tuple[ElectionS
 def _why_again(state: ElectionState) -> str:
     """Return why a node takes a leadership that the registry says it has."""
     if state.holder_nonce != state.nonce:
-        return "this node led before it was started again"
+        return "this node was the leader before it restarted"
     if state.term == state.led_term:
-        return "this node led before, and could not renew its lease in time"
+        return "this node was the leader and could not renew its lease in time"
     return state.reason  # an earlier attempt has taken it, and the answer was lost
 
 

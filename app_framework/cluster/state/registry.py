@@ -234,7 +234,7 @@ def _register(
             node, f"its URL {url} is that of the member {same_url.id!r}; give each node its own port"
         )
     if there is None and len(registry.members) >= MEMBERS_MAX:
-        raise NodeRefusedError(node, f"the cluster has {MEMBERS_MAX} members, which is the most it may have")
+        raise NodeRefusedError(node, f"the cluster has {MEMBERS_MAX} members, which is the maximum")
     status: NodeStatus = "ACTIVE" if active else (there.status if there else "INACTIVE")
     base = there or Member(node, uid, url, route)
     member = replace(base, url=url, route=route, wants=wants, status=status, stopped=False)

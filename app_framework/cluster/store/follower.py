@@ -131,7 +131,7 @@ class StoreFollower:
             except StoreMovedError:
                 self._moved()
             except (FrameworkError, UserError) as error:
-                _logger.debug("following the store failed, it is tried again: %s", error)
+                _logger.debug("watching the store failed, retrying: %s", error)
             except Exception:  # a node that stops following would show outdated members for ever
-                _logger.exception("following the store failed and is tried again")
+                _logger.exception("watching the store failed, retrying")
             await asyncio.sleep(RETRY_S)

@@ -234,7 +234,7 @@ class RemoteConsensusStore(ConsensusStore):
             except StoreMovedError as error:
                 return watch.close(error)
             except (NotSentError, NoAnswerError, NoQuorumError) as error:
-                logger.debug("watching the store of node %s begins again: %s", self.node_id, error)
+                logger.debug("resubscribing to the store of node %s: %s", self.node_id, error)
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, PAUSE_S[1])
 

@@ -70,7 +70,7 @@ def write_snapshot(
         replace_file(path, json.dumps(document).encode())
     except OSError as error:
         raise ClusterDataError(
-            str(path), error.strerror or str(error), "Make room on the disk, or correct the permissions of the folder"
+            str(path), error.strerror or str(error), "Free up disk space, or correct the permissions of the folder"
         ) from error
 
 
@@ -122,7 +122,7 @@ def _read(path: Path) -> Snapshot:
             str(path), f"it has format {number!r}, this version reads {FORMAT}", "Use the version that wrote it"
         )
     if _checksum(content) != checksum:
-        raise ClusterDataError(str(path), "it is damaged: its checksum does not agree with its content", _ACTION)
+        raise ClusterDataError(str(path), "it is damaged: its checksum does not match its content", _ACTION)
     try:
         entries = tuple(Entry(key, base64.b64decode(value), revision) for key, value, revision in content["entries"])
         return Snapshot(entries, content["revision"], content.get("deleted", {}), content.get("followed", 0))

@@ -303,7 +303,7 @@ def _opened(path: Path | None, first_revision: int) -> sqlite3.Connection:
         raise ClusterDataError(
             str(path),
             f"SQLite says: {error}",
-            "Check the folder's rights and free space; a damaged file is brought back with 'af cluster recover'",
+            "Check the folder's permissions and free space; a damaged file can be recovered with 'af cluster recover'",
         ) from error
     return db
 

@@ -110,7 +110,7 @@ class StreamFollower:
                         yield delivered
                     yield None
             except (NoQuorumError, NoAnswerError, RefusedError, MessengerError, _BrokenError) as error:
-                logger.debug("following stream %s begins again: %s", self._api.stream, error)
+                logger.debug("resubscribing to stream %s: %s", self._api.stream, error)
             finally:
                 await self._forget(name, subscription)
             await wait_briefly(self._closed, pause_s * (0.75 + secrets.randbelow(500) / 1000))

@@ -108,7 +108,7 @@ class ReferenceCheck:
             way = _way(targets, reference.target, reference.source)
             if way:
                 circle = " -> ".join([reference.source, *way])
-                self._add(path, "REFERENCE_CYCLE", f"the references form a circle: {circle}.")
+                self._add(path, "REFERENCE_CYCLE", f"the references form a cycle: {circle}.")
             else:
                 targets.setdefault(reference.source, []).append(reference.target)
 

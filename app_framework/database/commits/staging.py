@@ -200,7 +200,7 @@ class Staging:
                 f"SELECT {ROW}, CAST({quote(column.name)} AS VARCHAR) FROM {INCOMING} WHERE {condition}"
                 f" ORDER BY {ROW}{self._limit}"
             )
-            reason = f"cannot be kept as {column.type.name}"
+            reason = f"cannot be stored as {column.type.name}"
             self._reject_rows(
                 [(row, RowProblem(whole(row), column.name, f"{value} {reason}")) for row, value in found], INCOMING
             )

@@ -187,7 +187,7 @@ class Writer:
         def create(ledger: Ledger, _: set[str]) -> tuple[Branch, TransactionResult]:
             branches, kept = ledger.branches(), ledger.kept()
             if not is_branch_name(name):
-                raise BranchConflictError(name, "a name has up to 64 letters, digits and signs of _.-")
+                raise BranchConflictError(name, "a name has up to 64 letters, digits and characters from _.-")
             if name.casefold() in {MASTER, *(known.casefold() for known in branches)}:
                 raise BranchExistsError(name)
             if len(branches) >= self._branches_max:

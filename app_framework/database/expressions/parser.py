@@ -363,7 +363,8 @@ class _Walk:
     def _unknown_function(self, node: Node, name: str) -> ExpressionError:
         if name in AGGREGATES:
             return self._error(
-                node, f"{name} adds up rows; an expression is about one. Make it a measure: {{{name}: …}}"
+                node,
+                f"{name} is an aggregate, but an expression applies to a single row. Make it a measure: {{{name}: …}}",
             )
         if name == "row":  # the engine's name for `a, b`
             return self._error(node, "an expression gives one value, not several")

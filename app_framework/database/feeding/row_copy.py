@@ -163,7 +163,7 @@ class RowCopy:
             condition = _loses_digits(quote(name), kept) if sent is None else misfit(quote(name), sent, kept)
             found = self._cursor.rows(f"SELECT CAST({quote(name)} AS VARCHAR) FROM {rows} WHERE {condition} LIMIT 1")
             if found:
-                raise self._refused(name, f"{found[0][0]} cannot be kept as {kept.name}")
+                raise self._refused(name, f"{found[0][0]} cannot be stored as {kept.name}")
 
     def _refuse_keys(self) -> None:
         key = names(self._table.key)

@@ -114,7 +114,7 @@ def _lines(text: object, file: str) -> Iterator[str]:
     while line := read(VALUE_CHARS_MAX):
         number += 1
         if len(line) == VALUE_CHARS_MAX:
-            raise FileRefusedError(f"the line has more than {VALUE_CHARS_MAX:,} signs", file=file, line=number)
+            raise FileRefusedError(f"the line has more than {VALUE_CHARS_MAX:,} characters", file=file, line=number)
         yield line
 
 

@@ -92,7 +92,10 @@ def _not_utf_8(path: Path, at: int, file: str) -> FileRefusedError:
     byte = found[at - passed]
     if b"\0" in found:
         return FileRefusedError(
-            "it is not text, or it is UTF-16 without a mark", file=file, line=line, advice="Set `encoding: utf-16-le`"
+            "it is not text, or it is UTF-16 without a byte order mark",
+            file=file,
+            line=line,
+            advice="Set `encoding: utf-16-le`",
         )
     other = found[max(0, at - passed - 20) : at - passed + 20].decode("cp1252", "replace").strip()
     return FileRefusedError(

@@ -124,7 +124,10 @@ def check_format(path: Path, written: FileFormat, file: str) -> None:
     expected = FORMATS[written].title
     if found is None and start.lstrip()[:1] == b"<":
         saved = "Open it in a spreadsheet program and save it as a workbook"
-        text, advice = "a web page or XML", saved if written == "xlsx" else "Its download may have failed: get it again"
+        text, advice = (
+            "a web page or XML",
+            saved if written == "xlsx" else "The download may have failed: download it again",
+        )
     elif found is None:
         text, advice = "another file", "If it is text, read it as `csv`"
     else:

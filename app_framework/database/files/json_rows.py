@@ -110,7 +110,7 @@ def json_text(value: object) -> str:
 
 
 def _refuse_constant(name: str) -> object:
-    raise ValueError(f"{name} is not a number of JSON")
+    raise ValueError(f"{name} is not a valid JSON number")
 
 
 def _reason(error: Exception) -> str:
@@ -230,7 +230,7 @@ class JsonDocument:
             return False
         waiting = len(self._text) - self._at
         if waiting > ROW_CHARS_MAX:
-            raise self.error(f"No row ends within {ROW_CHARS_MAX:,} signs")
+            raise self.error(f"No row ends within {ROW_CHARS_MAX:,} characters")
         most = self._commas_max
         if most is not None and waiting > most and self._text.count(",", self._at) > most:
             raise self.error(f"No row ends within {most:,} commas")

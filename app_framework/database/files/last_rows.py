@@ -59,7 +59,7 @@ def check_last_rows(file: PreparedFile, table: FileTable, nulls: Sequence[str]) 
     if below:
         count = table.cursor.count(f"SELECT count(*) FROM ({file.text.rows(nulls)})")
         raise FileRefusedError(
-            f"`{', '.join(below[0])}` may be a row of the table, or stand below it",
+            f"`{', '.join(below[0])}` may be a row of the table, or a footer",
             file=file.source.name,
             line=file.line_of(count - len(below) + 1),
             advice=f"Set `skip-last-rows: {len(below)}`, or `skip-last-rows: 0`",

@@ -63,7 +63,7 @@ def parquet_query(cursor: Cursor, files: Sequence[SourceFile], types: Mapping[st
         condition = misfit(quote(column.name), column.type, kind)
         if bad := cursor.rows(f"SELECT CAST({quote(column.name)} AS VARCHAR) FROM ({rows}) WHERE {condition} LIMIT 1"):
             wanted = f"{kind.name}, because the column's ENUM does not have it" if kind.members else kind.name
-            raise FileRefusedError(f"{bad[0][0]} cannot be kept as {wanted}", column=column.name)
+            raise FileRefusedError(f"{bad[0][0]} cannot be stored as {wanted}", column=column.name)
         casts.append(f"CAST({quote(column.name)} AS {kind.sql}) AS {quote(column.name)}")
     sql = f"SELECT * REPLACE ({', '.join(casts)}) FROM ({rows})" if casts else rows
     return SourceQuery(sql, list(found))

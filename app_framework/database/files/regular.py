@@ -65,7 +65,7 @@ def write_objects(
             try:
                 target.write(",".join(cells) + "\n")
             except UnicodeEncodeError:
-                raise FileRefusedError(f"item {number:,} has a text with half of a character", file=file) from None
+                raise FileRefusedError(f"item {number:,} has a string with an unpaired surrogate", file=file) from None
     if number and not columns:
         raise FileRefusedError("the objects have no values", file=file)
     return {name: frozenset(kinds) for name, kinds in columns.items()}, is_ragged

@@ -112,8 +112,8 @@ def _in_bucket(address: str) -> list[RemoteFile]:
     try:
         from pyarrow import fs
     except ImportError:
-        text = "addresses of S3 need pyarrow"
-        raise FileRefusedError(text, advice="Install it with pip install pyarrow") from None
+        text = "S3 URLs require pyarrow"
+        raise FileRefusedError(text, advice="Install it with: pip install pyarrow") from None
     place, question, options = address.removeprefix("s3://").partition("?")
     names = place.split("/")
     fixed = next((number for number, name in enumerate(names) if "*" in name or "[" in name), len(names))

@@ -130,7 +130,7 @@ def _opened(path: Path, copy: Path, file: str) -> Iterator[CalamineWorkbook]:
         with book:
             yield book
     except calamine.PasswordError:
-        raise FileRefusedError("it is protected by a password", file=file) from None
+        raise FileRefusedError("it is password-protected", file=file) from None
     except (calamine.CalamineError, zipfile.BadZipFile, OSError) as error:
         raise FileRefusedError(f"the spreadsheet cannot be read: {str(error).rstrip('.')}", file=file) from None
 

@@ -46,7 +46,7 @@ def check_archive(path: Path, file: str) -> None:
         raise FileRefusedError(text, file=file, advice="Save the sheet as CSV")
     with zipfile.ZipFile(path) as archive:
         if damaged := archive.testzip():  # a part may also be larger than the directory of the archive says
-            raise FileRefusedError(f"the workbook is damaged: {damaged!r} has other contents than stored", file=file)
+            raise FileRefusedError(f"the workbook is damaged: {damaged!r} fails its checksum", file=file)
 
 
 def packed_again(path: Path, target: Path) -> Path:

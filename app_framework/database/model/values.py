@@ -130,7 +130,7 @@ def _decimal(kind: DataType) -> ValueReader:
         if number and number.adjusted() >= kind.width - kind.scale:
             raise ValueRefusedError(f"{shown(value)} is out of range for {kind.name}")
         if _has_digits_beyond(number, kind.scale):
-            raise ValueRefusedError(f"{shown(value)} has more than {kind.scale} digits after the point")
+            raise ValueRefusedError(f"{shown(value)} has more than {kind.scale} decimal places")
         return f"{number:.{kind.scale}f}"
 
     return read
@@ -188,7 +188,7 @@ def _text(kind: DataType) -> ValueReader:
         try:
             value.encode()
         except UnicodeEncodeError:
-            raise ValueRefusedError("the text holds half of a character") from None
+            raise ValueRefusedError("the text contains an unpaired surrogate") from None
         return value
 
     return read

@@ -265,7 +265,7 @@ def parse_path(text: object, place: str = "") -> FieldPath:
         DocumentQueryError: the text is not a path.
     """
     if not isinstance(text, str) or not text or len(text) > NAME_CHARS_MAX:
-        raise DocumentQueryError(place, f"the name of a field is a text with up to {NAME_CHARS_MAX} letters")
+        raise DocumentQueryError(place, f"the name of a field is a string of up to {NAME_CHARS_MAX} characters")
     steps: list[str] = []
     lists: set[int] = set()
     position = 0
@@ -390,7 +390,9 @@ def _scalar(place: str, value: object, field: FieldPath) -> Scalar:
         value = Decimal(repr(value))
     if isinstance(value, str):
         if not _is_unicode(value) or len(value) > TEXT_CHARS_MAX:
-            raise DocumentQueryError(place, f"a text has at most {TEXT_CHARS_MAX:,} letters, and all of them are valid")
+            raise DocumentQueryError(
+                place, f"a string must have at most {TEXT_CHARS_MAX:,} characters, all of them valid"
+            )
         return value
     if isinstance(value, Decimal) and value.is_finite() and len(value.as_tuple().digits) <= DIGITS_MAX:
         return value
@@ -443,7 +445,7 @@ def _list(place: str, value: object, most: int) -> Sequence[object]:
 def _text(place: str, value: object, most: int) -> str | None:
     if value is None or (isinstance(value, str) and len(value) <= most and _is_unicode(value)):
         return value or None
-    raise DocumentQueryError(place, f"`{place}` is a text with at most {most:,} letters")
+    raise DocumentQueryError(place, f"`{place}` is a string of at most {most:,} characters")
 
 
 def _count(place: str, value: object, default: int, most: int) -> int:

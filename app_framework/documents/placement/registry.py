@@ -239,7 +239,7 @@ class DatabaseRegistry:
         try:
             entry = await change_record(self.store, f"{PREFIX}.{name}", changed)
         except ConflictError:
-            raise DatabaseChangeError(f"database {name!r} is changed by others all the time; try again") from None
+            raise DatabaseChangeError(f"database {name!r} is being modified concurrently; try again") from None
         assert entry is not None, "the record was not deleted"
         self.receive(DatabaseRecord.from_bytes(entry.value, entry.revision))
         return self.records[name]

@@ -145,7 +145,7 @@ class _View:
 
     def _silence(self, member: DatabaseReplica) -> str:
         if not self._is_here(member):
-            return "it is not in the cluster any more"
+            return "it is no longer in the cluster"
         return f"it has not answered for {self._silent_s(member.node):.0f} s"
 
     # -- changes -------------------------------------------------------------------------------------------------------
@@ -177,7 +177,7 @@ class _View:
         if first in self._healthy or not self._is_gone(first, self._rules.preferred_s):
             return None
         changed = self._record.move_last(first.node)
-        return self._proposal(changed, first, "prefer", "is not the preferred node any more", self._silence(first))
+        return self._proposal(changed, first, "prefer", "is no longer the preferred node", self._silence(first))
 
     def _demote(self) -> ReplicaProposal | None:
         """Take a replica out of service when its node does not answer, or its disk is full."""
@@ -190,7 +190,7 @@ class _View:
             else:
                 continue
             changed = self._record.move_last(member.node, state="rehab", reason=reason)
-            return self._proposal(changed, member, "demote", "is not a member any more", reason)
+            return self._proposal(changed, member, "demote", "is no longer a member", reason)
         return None
 
     def _remove_surplus(self) -> ReplicaProposal | None:
@@ -205,7 +205,7 @@ class _View:
         member = (left or surplus)[-1]
         reason = self._silence(member) if left else "there are enough others"
         changed = replace(self._record, members=tuple(each for each in self._record.members if each != member))
-        return self._proposal(changed, member, "remove", "has no copy any more", reason)
+        return self._proposal(changed, member, "remove", "no longer has a copy", reason)
 
     def _promote(self) -> ReplicaProposal | None:
         """Make a replica a member when it has all changes that the members had at their last but one report."""

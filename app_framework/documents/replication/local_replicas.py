@@ -306,10 +306,10 @@ class LocalReplicas:
                 try:
                     await database.tidy()
                 except ServiceUnavailableError as error:  # the disk is full, which the next write reports
-                    _logger.debug("database %r is not tidied now: %s", name, error)
+                    _logger.debug("database %r cleanup is postponed: %s", name, error)
                 except Exception:
                     if self.all.get(name) is database:  # otherwise, it was closed meanwhile
-                        _logger.exception("database %r cannot be tidied, and it is tried again", name)
+                        _logger.exception("database %r cannot be cleaned up, and it is tried again", name)
             for record in [each for each in self._registry.records.values() if each.is_deleted]:
                 if record.name not in self.all:
                     with suppress(ServiceUnavailableError, ConflictError):  # the next time

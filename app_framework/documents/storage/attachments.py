@@ -96,7 +96,7 @@ def check_name(name: str) -> str:
     """
     if not name or len(name) > NAME_CHARS_MAX or not name.isprintable() or "/" in name or "\\" in name:
         raise InvalidDocumentError(
-            f"{name[:80]!r} is not a name for an attachment: it has 1 to {NAME_CHARS_MAX} letters and no slash"
+            f"{name[:80]!r} is not a valid attachment name: use 1 to {NAME_CHARS_MAX} characters and no slash"
         )
     return name
 

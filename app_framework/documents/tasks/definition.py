@@ -134,7 +134,7 @@ class TaskDefinition:
                 '"table", to fill a table',
             )
         if len(repr(document)) > CHARS_MAX:
-            raise TaskChangeError("where", f"the definition of a task has at most {CHARS_MAX:,} letters")
+            raise TaskChangeError("where", f"the definition of a task has at most {CHARS_MAX:,} characters")
         content, node = document[kinds[0]], document.get("node", "")
         if not isinstance(content, Mapping):
             raise TaskChangeError(kinds[0], f"{kinds[0]} is an object")
@@ -291,6 +291,6 @@ def _check_secret(where: str, text: object) -> None:
         or not text.isascii()
         or (text and not text.isprintable())
     ):
-        raise TaskChangeError(where, f"{where} has at most {URL_CHARS_MAX:,} ASCII letters")
+        raise TaskChangeError(where, f"{where} has at most {URL_CHARS_MAX:,} ASCII characters")
     if text == HIDDEN:
         raise TaskChangeError(where, f"{where} is {HIDDEN!r}, which only keeps the secret of the same destination")

@@ -87,5 +87,5 @@ class DatabaseRecords(Generic[R]):
         try:
             entry = await change_record(self._databases.store, self.key(database, name), edited, is_linearizable=True)
         except ConflictError:
-            raise DatabaseUnavailableError(database, f"{name!r} is changed all the time; try again") from None
+            raise DatabaseUnavailableError(database, f"{name!r} is being modified concurrently; try again") from None
         return cast("E", self._parse(entry.value, entry.revision) if entry is not None else None)

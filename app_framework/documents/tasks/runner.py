@@ -352,7 +352,7 @@ class DatabaseTasks(TaskSource):
                 except (UserError, FrameworkError) as error:
                     trouble, wait_s, pause_s = str(error), pause_s, min(2 * pause_s, RETRY_S[1])
                 except Exception as error:  # people see that the task has trouble, and not that it stands still
-                    _logger.exception("task %r of database %r failed and is tried again", run.name, run.database)
+                    _logger.exception("task %r of database %r failed, retrying", run.name, run.database)
                     trouble, wait_s = type(error).__name__, RETRY_S[1]
                 await self._report(run, trouble)
                 await wait_briefly(run.requested if trouble else run.changed, wait_s)
@@ -371,7 +371,7 @@ class DatabaseTasks(TaskSource):
         if record.fills_table or self._node_of(run.database, record)[0] != self._databases.node:
             return True  # `_assign` ends this run
         if record.owner != self._databases.node:
-            _logger.info("this node does task %r of database %r now", run.name, run.database)
+            _logger.info("this node is now running task %r of database %r", run.name, run.database)
             await self._write(key, replace(record, owner=self._databases.node))
             return False
         if run.sender is None or run.document != record.document:

@@ -269,7 +269,7 @@ class Subscriptions(TaskSource):
     ) -> SubscriptionState | None:
         """Return the record when the subscription belongs to a worker; None if another one works at the end."""
         if not worker or len(worker) > WORKER_CHARS_MAX or not worker.isprintable():
-            raise SubscriptionChangeError("worker", f"worker is a name with 1 to {WORKER_CHARS_MAX} letters")
+            raise SubscriptionChangeError("worker", f"worker is a name of 1 to {WORKER_CHARS_MAX} characters")
 
         def take(record: SubscriptionState) -> SubscriptionState:
             if acknowledge and record.worker != worker:
@@ -364,4 +364,6 @@ def _check_query(query: Mapping[str, Any]) -> None:
                 name, f"a subscription has no {name!r}; it selects documents by {', '.join(QUERY_KEYS)}"
             )
     if len(repr(query)) > QUERY_CHARS_MAX:
-        raise SubscriptionChangeError("where", f"the query of a subscription has at most {QUERY_CHARS_MAX:,} letters")
+        raise SubscriptionChangeError(
+            "where", f"the query of a subscription has at most {QUERY_CHARS_MAX:,} characters"
+        )

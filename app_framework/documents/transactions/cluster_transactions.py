@@ -165,7 +165,7 @@ class ClusterTransactions:
                 if committed is not None:
                     return committed
                 await asyncio.sleep(PAUSE_S * secrets.choice(range(1, 10)))
-        raise DatabaseUnavailableError(database, "other nodes write cluster transactions all the time; try again")
+        raise DatabaseUnavailableError(database, "too many concurrent cluster transactions from other nodes; try again")
 
     async def _attempt(
         self,

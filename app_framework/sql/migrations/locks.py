@@ -46,10 +46,10 @@ def lock_tables(connection: Connection, is_cancelled: threading.Event) -> Iterat
     while not connection.scalar(text(take)):
         connection.rollback()
         if not waits:
-            _logger.info("waiting for another node or command that changes the tables")
+            _logger.info("waiting for another node or command to finish migrating")
         waits = True
         if is_cancelled.wait(LOCK_AGAIN_S):
-            raise MigrationError("another node or command changes the tables. Try again when it has ended")
+            raise MigrationError("another node or command is migrating the database. Try again when it has finished")
     try:
         with ExitStack() as guard:
             with _guard_early_commits(connection, guard):

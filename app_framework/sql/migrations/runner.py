@@ -102,7 +102,7 @@ class Migrations:
             MigrationError: when there are no two heads.
         """
         if sum(each.is_head for each in self._scripts()) < 2:
-            raise MigrationError("the migrations have no two heads, so there is nothing to merge")
+            raise MigrationError("the migrations do not have multiple heads, so there is nothing to merge")
         return Path(self._generate(message).path)
 
     async def check(self) -> None:
@@ -153,7 +153,7 @@ class Migrations:
 
         def take_over(connection: Connection) -> Path | None:
             if MigrationContext.configure(connection).get_current_heads():
-                raise MigrationError("the database has migrations already, so there is nothing to take over")
+                raise MigrationError("the database already has migrations, so there is nothing to adopt")
             written = None
             if not self._scripts():
                 written = Path(self._write_first(connection, "tables that existed before").path)
@@ -174,7 +174,7 @@ class Migrations:
             await self.upgrade()
         elif migrate == "on-start" and (missing := await self.missing()):
             _logger.warning(
-                "--reload does not run new migrations. Read them and run `af migrate`: %s", ", ".join(missing)
+                "--reload does not run new migrations. Review them and run `af migrate`: %s", ", ".join(missing)
             )
         await self._map_schemas()
 
@@ -244,7 +244,7 @@ class Migrations:
         known = {each.revision for each in self._scripts()}
         if unknown := [each for each in heads if each not in known]:
             _logger.warning(
-                "the database of `%s` has the migration %s, which %s lacks. It is that of a later version",
+                "the database of `%s` has the migration %s, which %s lacks. It belongs to a later version",
                 self._database.settings.section,
                 ", ".join(unknown),
                 self.folder,

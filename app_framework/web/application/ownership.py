@@ -192,7 +192,7 @@ class Owners:
                 continue
             asked = ({"type": "http", "method": method, "path": _sample(own), "headers": []} for method in own.methods)
             if own.app is not None or any(self._node_match(each) is Match.FULL for each in asked):
-                _logger.info("%s of the application takes the place of the node's routes there", own.path)
+                _logger.info("%s of the application overrides the node's routes there", own.path)
 
     def _is_for_node(self, scope: Scope, path: str) -> bool:
         path = path.removesuffix("\n")  # a router ignores it

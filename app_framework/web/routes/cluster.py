@@ -316,7 +316,7 @@ def node_url(text: str, scheme: str = "http") -> str:
         usable = False
     if not usable or len(text) > CHARS_MAX or not text.isprintable() or " " in text:
         shown = text if len(text) <= 100 else f"{text[:100]}…"
-        raise InvalidBodyError(f"{shown!r} is no URL of a node; write one such as http://localhost:8081", field="url")
+        raise InvalidBodyError(f"{shown!r} is not a valid node URL; use one such as http://localhost:8081", field="url")
     if parts.username or parts.query or parts.fragment or parts.path.strip("/"):
         reason = "the URL of a node is a scheme, a host and a port, such as http://localhost:8081"
         raise InvalidBodyError(reason, field="url")

@@ -50,7 +50,7 @@ async def load_documents(
     database: Name,
     request: Request,
     databases: Databases,
-    batch: Annotated[int, Query(ge=1, le=10_000, description="The most changes in a transaction.")] = 1_000,
+    batch: Annotated[int, Query(ge=1, le=10_000, description="Maximum number of changes per transaction.")] = 1_000,
 ) -> Response:
     """Load many documents: NDJSON of any length is stored in many transactions.
 

@@ -178,7 +178,7 @@ async def list_revisions(
     databases: Databases,
     id: Annotated[str, Query(description="The id of the document.", max_length=512)],  # noqa: A002
     limit: Annotated[int, Query(ge=1, le=REVISIONS_MAX, description="The largest number of revisions.")] = 100,
-    offset: Annotated[int, Query(ge=0, le=1_000_000, description="The number that is left out at the beginning.")] = 0,
+    offset: Annotated[int, Query(ge=0, le=1_000_000, description="The number to skip.")] = 0,
 ) -> Response:
     """List the revisions of a document: older versions, and those that lost a conflict.
 

@@ -86,7 +86,7 @@ class WorkerState(_Worker):
 class BatchRequest(_Worker):
     """The request of a worker for documents."""
 
-    size: int = Field(BATCH, description="The most documents.")
+    size: int = Field(BATCH, description="Maximum number of documents.")
     wait: Seconds = Field(0.0, description=f"How long to wait for documents: up to {WAIT_MAX_S:g}s.")
 
     @field_validator("wait")

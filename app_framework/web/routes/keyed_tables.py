@@ -104,7 +104,8 @@ class Table(_TableBody):
     )
     on_split: Literal["consistent", "available"] = Field(
         "consistent",
-        description="Which sides of a split network go on: the one with a majority, or all. `available` has conflicts.",
+        description="Which sides of a network partition stay available: the one with a majority, or all. `available` "
+        "has conflicts.",
     )
     policy: Literal["partitioned", "consensus"] = Field(
         "partitioned", description="`consensus` for a small table that all voters have."

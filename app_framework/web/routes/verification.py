@@ -64,7 +64,7 @@ class VerificationReport(TypedDict):
     notChecked: Annotated[dict[str, str], about("What was not checked, with the reasons.")]
     advice: Annotated[list[str], about("What the rows show about the model.")]
     difference: Annotated[dict[str, object] | None, about("The smallest question that differs.")]
-    text: Annotated[str, about("The report for people.")]
+    text: Annotated[str, about("The human-readable report.")]
 
 
 @router.post("/cubes/{cube}/verify")

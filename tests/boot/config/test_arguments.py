@@ -45,8 +45,8 @@ def test_a_key_with_dots_is_found_where_a_file_wrote_it(folder: ConfigFolder) ->
     ("argument", "expected"),
     [
         ("--server.prot=1", "unknown key 'prot' in 'server'. Did you mean: port"),
-        ("--sever.port=1", "unknown section 'sever': nothing that is installed claims it. Did you mean: server"),
-        ("--port=1", "unknown section 'port': nothing that is installed claims it. Did you mean: server.port"),
+        ("--sever.port=1", "unknown section 'sever': no installed starter uses it. Did you mean: server"),
+        ("--port=1", "unknown section 'port': no installed starter uses it. Did you mean: server.port"),
         ("--server.port.x=1", "unknown key 'x' in 'server.port'"),
         ("--security.users.ana.pasword=1", "unknown key 'pasword' in 'security.users.ana'. Did you mean: password"),
         ("server.port=1", "argument 'server.port' is not a setting"),

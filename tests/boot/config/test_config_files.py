@@ -108,7 +108,7 @@ def test_bad_names_and_expressions_are_problems(folder: ConfigFolder) -> None:
     """A profile's name is part of a file's name."""
     folder.write("application.yml", "app: {profiles: {active: ../x}}\n---\napp.config.activate.on-profile: a &\n")
     assert folder.problems() == [
-        "application.yml:1:26: '../x' cannot be the name of a profile",
+        "application.yml:1:26: '../x' is not a valid profile name",
         "application.yml:3:33: profile expression 'a &' cannot be read: a profile was expected at the end",
     ]
 

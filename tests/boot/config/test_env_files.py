@@ -53,7 +53,7 @@ def test_the_process_wins_over_the_file_and_the_file_over_yaml(folder: ConfigFol
     ("text", "told"),
     [
         ("A=1\nPASSWORD hunter2", ".env:2: the line is not a variable"),
-        ("PASSWORD='hunter2", ".env:1: the quotation that begins with ' does not end"),
+        ("PASSWORD='hunter2", ".env:1: the quote opened with ' is not closed"),
         ("PASSWORD='hunter2' x", ".env:1: nothing but a comment may follow the closing '"),
         ("\nAPP_SERVER_PROT=1", ".env:2: no property has the name APP_SERVER_PROT. Did you mean: APP_SERVER_PORT"),
     ],

@@ -157,7 +157,7 @@ def test_expansion_is_bounded(folder: ConfigFolder, monkeypatch: pytest.MonkeyPa
     text = (
         "\n".join(f"k{n}: '${{k{n + 1}}}${{k{n + 1}}}${{k{n + 1}}}${{k{n + 1}}}'" for n in range(12)) + "\nk12: xxxx\n"
     )
-    assert any("grows beyond" in problem for problem in folder.problems(inline=text, models=[]))
+    assert any("the text exceeds" in problem for problem in folder.problems(inline=text, models=[]))
     text = "\n".join(f"k{n}: {[f'${{k{n + 1}}}'] * 4}" for n in range(12)) + "\nk12: [x, x]\n"
     assert any("more than 20,000 values" in problem for problem in folder.problems(inline=text, models=[]))
 

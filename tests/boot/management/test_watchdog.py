@@ -78,7 +78,7 @@ def test_a_blocked_loop_breaks_liveness_and_the_log_says_where_it_stands(caplog:
         asyncio.run(story())
     assert mended.is_set()
     assert "hold_the_loop" in caplog.text
-    assert "the event loop answers again" in caplog.text
+    assert "the event loop is responsive again" in caplog.text
 
 
 def test_it_stops_at_once_and_leaves_no_thread() -> None:

@@ -221,7 +221,7 @@ def test_when_all_nodes_are_down_one_error_has_the_reason_of_each(
             load(each)
         assert dict(caught.value.tried).keys() >= {nodes["a"].url}
         assert all(url in str(caught.value) for url, _ in caught.value.tried)
-        assert {reason for _, reason in caught.value.tried} == {"nothing listens there"}
+        assert {reason for _, reason in caught.value.tried} == {"nothing is listening there"}
     network.down = set()
     assert load(store) == {"n": 1}
 

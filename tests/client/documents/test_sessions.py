@@ -180,7 +180,7 @@ def test_mistakes_are_explained_before_anything_is_sent(store: DocumentStore) ->
     with store.session() as session:
         with pytest.raises(SessionError, match=r'needs an id or a collection: session.store\(user, collection="Users"'):
             session.store({"n": 1})
-        with pytest.raises(DocumentTypeError, match="has no JSON form"):
+        with pytest.raises(DocumentTypeError, match="is not JSON serializable"):
             session.store({"n": object()}, "x/1")
         with pytest.raises(SessionError, match="has not loaded or stored this dict"):
             session.metadata_of({})

@@ -263,7 +263,7 @@ def test_a_node_that_waits_to_be_registered_refuses_as_one(tmp_path: Path) -> No
             error = await refused(change)
             assert isinstance(error, NotMemberError)
             assert error.retryable is False
-        assert waiting.ready_reason() == "it waits to be registered at a member of a cluster"
+        assert waiting.ready_reason() == "it is waiting to be registered with a cluster"
 
     run(tmp_path, scenario)
 

@@ -82,7 +82,7 @@ def test_a_leader_that_could_not_renew_because_no_server_answered_leads_again(aw
         await asyncio.sleep(15)
         assert {node for _, node, _ in leads(nodes)} == {"a"}
         assert {reason for term, _, reason in leads(nodes) if term > 1} <= {
-            "this node led before, and could not renew its lease in time"
+            "this node was the leader and could not renew its lease in time"
         }
 
     run(tmp_path, scenario)

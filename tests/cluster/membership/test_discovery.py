@@ -141,7 +141,7 @@ def test_a_copy_of_a_running_nodes_folder_is_refused(tmp_path: Path, moved: bool
         nodes.agents["original"], nodes.urls["original"] = original, url
         nodes.urls["b"] = "http://b:7777"
         before = nodes.agents["a"].view().nodes
-        with pytest.raises(CopiedFolderError, match=f"it runs at {url} already"):
+        with pytest.raises(CopiedFolderError, match=f"it is already running at {url}"):
             await nodes.start("b", folder="copy")
         assert nodes.agents["a"].view().nodes == before
 

@@ -366,7 +366,7 @@ def test_a_folder_is_one_nodes_and_one_processes(tmp_path: Path) -> None:
 
     async def scenario(nodes: World) -> None:
         await nodes.start("a")
-        with pytest.raises(ClusterDataError, match="another node uses it"):
+        with pytest.raises(ClusterDataError, match="it is in use by another node"):
             await nodes.start("b", folder="a")
         await nodes.kill("a")
         with pytest.raises(ClusterDataError, match="it belongs to node 'a', not to 'b'"):

@@ -56,7 +56,7 @@ def test_silence_alone_is_a_suspicion_and_the_route_decides() -> None:
     state, told = run(following(), (102.6, Tick()), (102.7, ProbeFinished("a", reachable=True)), (103.0, Tick()))
     assert told == [ProbeLeader("a")]
     state, told = run(state, (103.6, Tick()), (103.7, ProbeFinished("a", reachable=False)))
-    assert told == [ProbeLeader("a"), TakeLease("no heartbeat of a for 3.7 s, and it cannot be reached")]
+    assert told == [ProbeLeader("a"), TakeLease("no heartbeat from a for 3.7 s, and it cannot be reached")]
     assert state.state == "CANDIDATE"
 
 
@@ -111,8 +111,8 @@ def test_a_node_says_why_it_takes_a_lead_that_is_its_own_already() -> None:
     deaf, told = run(following(), (112.0, Tick()), (113.0, LeaseFailed()), (113.1, RegistryRead(4, "b", "pb", 0, 0)))
     assert told == [TakeLease("a has not renewed its lease for 12.0 s")]
     assert [run(state, (126.0, Tick()))[1] for state in (started, late, deaf)] == [
-        [TakeLease("this node led before it was started again")],
-        [TakeLease("this node led before, and could not renew its lease in time")],
+        [TakeLease("this node was the leader before it restarted")],
+        [TakeLease("this node was the leader and could not renew its lease in time")],
         [TakeLease("a has not renewed its lease for 12.0 s")],
     ]
 

@@ -158,7 +158,7 @@ def test_every_bad_row_is_told_with_its_number_and_column(database: Database) ->
             ["no", "mapping"],
         ],
     ) == [
-        "row 1, column 'price': '12.345' has more than 2 digits after the point.",
+        "row 1, column 'price': '12.345' has more than 2 decimal places.",
         "row 2, column 'id': 2.5 is not an int64.",
         "row 3, column 'id': 9223372036854775808 is out of range for int64.",
         "row 3, column 'price': 1000000 is out of range for decimal(8,2).",

@@ -60,7 +60,7 @@ def fill(database: Database) -> int:
         commit_all()
     before, after = f"Database {database.path}: the disk of {Path(database.path).parent} is full", "MB are free"
     assert str(caught.value).startswith(f"{before} (File too large, ")
-    assert str(caught.value).endswith(f"{after}). Make room there; nothing was changed.")
+    assert str(caught.value).endswith(f"{after}). Free up disk space; nothing was changed.")
     return acknowledged
 
 

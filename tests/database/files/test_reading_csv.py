@@ -146,8 +146,8 @@ def test_the_decimal_sign_is_recognised_where_only_one_is_possible(
             (", line 1: `region, 2023, 2024` may name the columns or be a row of values."
             " Set `header: true` or `header: false`"),
         ),
-        ("id,price\n1,1.255\n", {"price": "decimal(8,2)"}, (", line 2, column 'price': '1.255' has more than 2 digits"
-         " after the point")),
+        ("id,price\n1,1.255\n", {"price": "decimal(8,2)"}, (
+            ", line 2, column 'price': '1.255' has more than 2 decimal places")),
         ("id,n\n\n1,2.0\n2,2.5\n", {"n": "int"}, ", line 4, column 'n': '2.5' is not an int32"),
         ("id,day\n1,soon\n2,NA\n", {"day": "date"}, (
             "table 'sales' cannot be loaded: column 'day': 'soon' is not written like a date that can be recognised."

@@ -129,9 +129,9 @@ def test_the_last_page_of_an_answer_may_be_empty(tmp_path: Path) -> None:
     ("content", "sentence"),
     [
         ('[{"id": 1},\n {"id": }]', ", line 2: it is not JSON: Expecting value"),
-        ('[{"id": NaN}]', ", line 1: it is not JSON: NaN is not a number of JSON"),
+        ('[{"id": NaN}]', ", line 1: it is not JSON: NaN is not a valid JSON number"),
         ("[1, 2]", ": item 1 is not an object with a value for each column"),
-        ('[{"city": "Graz"}, {"city": "\\ud800"}]', ": item 2 has a text with half of a character"),
+        ('[{"city": "Graz"}, {"city": "\\ud800"}]', ": item 2 has a string with an unpaired surrogate"),
         ("[]", ": the file has no rows"),
         (
             '{"data": [], "next": null}',

@@ -225,5 +225,5 @@ def test_a_file_under_the_name_of_another_format_is_refused_with_the_right_one(t
         Database.open(tables=[Table("t", Source.of(csv=tmp_path / "sales.csv"))])
     assert rows(tmp_path / "web.xls") == ["it is a web page or XML, not a spreadsheet"]
     assert rows(tmp_path / "text.xls") == ["it is another file, not a spreadsheet"]
-    with pytest.raises(ModelError, match=r"it is a web page or XML, not Parquet\. Its download may have failed"):
+    with pytest.raises(ModelError, match=r"it is a web page or XML, not Parquet\. The download may have failed"):
         Database.open(tables=[Table("t", Source.of(parquet=tmp_path / "web.xls"))])

@@ -141,14 +141,14 @@ def test_a_document_that_cannot_be_stored_fails_alone(file: DatabaseFile) -> Non
     ("text", "reason"),
     [
         ('{"Name": "\ud800"}', "is not JSON"),
-        (r'{"Name": "\ud800"}', "half of a character"),
+        (r'{"Name": "\ud800"}', "unpaired surrogate"),
         (f'{{"Name": {"[" * 101}{"]" * 101}}}', "nested more than 100 deep"),
     ],
 )
 def test_a_document_with_texts_or_lists_that_no_answer_can_have_is_refused(text: str, reason: str) -> None:
     with pytest.raises(InvalidDocumentError, match=reason):
         change_of("users/1", text)
-    with pytest.raises(InvalidDocumentError, match="half of a character"):
+    with pytest.raises(InvalidDocumentError, match="unpaired surrogate"):
         changes_of(rb'[{"id": "users/1", "document": {"Name": "\ud800"}}]')
 
 

@@ -131,7 +131,7 @@ def test_what_is_no_json_is_told_with_line_and_column(
         ("json", b"3", "it is a list of rows"),
         ("json", b'[{"a": NaN}]', "it is not JSON: NaN is not a JSON number"),
         ("json", b"[" + b"[" * 100_000, "it is nested too deeply"),
-        ("json", b'["' + b"x" * 99, "No row ends within 50 signs"),
+        ("json", b'["' + b"x" * 99, "No row ends within 50 characters"),
         ("ndjson", b"x" * 99, "it has a line of more than 50 bytes"),
         ("csv", b"", "it has no header"),
         ("arrow", b"ARROW1", "it is not Arrow: "),

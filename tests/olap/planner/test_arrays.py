@@ -453,9 +453,9 @@ def test_elements_that_would_change_are_refused_with_row_and_column(client: Clie
 
 def test_arrow_arrays_that_would_change_are_refused() -> None:
     with Database.open(tables=[Table("t", columns={"n": "bigint[]", "x": "float[]"})]) as database:
-        with pytest.raises(InvalidRowsError, match=r"\[1\.5\] cannot be kept as int64\[\]"):
+        with pytest.raises(InvalidRowsError, match=r"\[1\.5\] cannot be stored as int64\[\]"):
             database.commit([Insert("t", pa.table({"n": [[1.0], [1.5]]}))])
-        with pytest.raises(InvalidRowsError, match=r"cannot be kept as float\[\]"):
+        with pytest.raises(InvalidRowsError, match=r"cannot be stored as float\[\]"):
             database.commit([Insert("t", pa.table({"x": [[1e300]]}))])
         database.commit([Insert("t", pa.table({"x": [[0.1, None], None]}))])
         assert database.query("SELECT CAST(x AS DOUBLE[])[2], len(x) FROM t") == [(None, 2), (None, None)]

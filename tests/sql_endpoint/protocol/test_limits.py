@@ -161,7 +161,7 @@ def test_a_stop_interrupts_statements_that_take_too_long() -> None:
 
 def test_a_wrong_password_is_refused() -> None:
     with sql_server(AnyLogin(needs_password=True)) as server:
-        with pytest.raises(psycopg.OperationalError, match="wrong name or password"):
+        with pytest.raises(psycopg.OperationalError, match="invalid username or password"):
             psycopg.connect(url(server, password="wrong"))
         psycopg.connect(url(server, password="open%20sesame")).close()
 

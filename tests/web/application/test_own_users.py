@@ -36,7 +36,7 @@ class Users(Authenticator):
     async def authenticate(self, authorization: bytes) -> Principal:
         name = authorization.decode().removeprefix("Bearer ")
         if name in ("unknown", "guessed"):
-            raise UnauthenticatedError("wrong name or password", "root" if name == "guessed" else "")
+            raise UnauthenticatedError("invalid username or password", "root" if name == "guessed" else "")
         return Principal.of(name, ["admin"] if name == "root" else [], groups=name.split("+"))
 
 
@@ -143,7 +143,10 @@ def test_a_wrong_password_of_a_user_is_audited_on_an_open_path(caplog: pytest.Lo
             200
         ] * 2
     assert [each.getMessage() for each in caplog.records if each.name == "app_framework.audit"] == [
-        'refused user=root from=127.0.0.1 method=POST path=/api/articles status=200 reason="wrong name or password"'
+        (
+            "refused user=root from=127.0.0.1 method=POST path=/api/articles status=200 "
+            'reason="invalid username or password"'
+        )
     ]
 
 

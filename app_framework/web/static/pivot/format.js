@@ -16,7 +16,7 @@ const digitsOf = (value) => {
   return { negative: mantissa[0] === "-", digits: whole + fraction, scale: fraction.length - Number(exponent) };
 };
 
-// Round half away from zero; the result has `most` digits after the point.
+// Round half away from zero; the result has `most` decimal places.
 const rounded = ({ digits, scale }, most) => {
   if (scale <= most) return digits + "0".repeat(most - scale);
   const cut = digits.length - (scale - most);
@@ -45,7 +45,7 @@ const numberFormat = (pattern) => {
   return { before, after, grouped: digits.includes(","), percent, whole: digits.replace(/[^0]/g, "").length, least, most: fraction.length };
 };
 
-// Without a format, a double has two digits after the point, or three digits that count if it is small.
+// Without a format, a double has two decimal places, or three digits that count if it is small.
 const isNumber = (value) => value !== null && value !== "" && Number.isFinite(Number(value));
 const writeDouble = (value) => {
   const size = Math.abs(Number(value));
