@@ -225,7 +225,7 @@ def _load(connection: duckdb.DuckDBPyConnection, name: str, relation: Relation) 
 
 
 def _definition(connection: duckdb.DuckDBPyConnection, relation: Relation) -> str:
-    """Return the statement that creates a relation: a view if its rows depend on the connection, a table if not."""
+    """Return the statement that creates a relation: a view if its rows depend on the connection or the time."""
     name = f'{SCHEMAS[relation.schema]}."{relation.name}"'
     if not relation.rows:
         columns = ", ".join(f'"{each}" {_TYPES.get(kind, "VARCHAR")}' for each, kind in relation.columns.items())
@@ -237,7 +237,7 @@ def _definition(connection: duckdb.DuckDBPyConnection, relation: Relation) -> st
         f"{_cast(_quoted(each) if each in given else _DEFAULTS.get(kind, 'NULL'), kind)} AS {_quoted(each)}"
         for each, kind in relation.columns.items()
     )
-    form = "VIEW" if "getvariable" in relation.rows else "TABLE"
+    form = "VIEW" if "getvariable" in relation.rows or "now()" in relation.rows else "TABLE"
     return f"CREATE {form} {name} AS SELECT {values} FROM ({relation.rows})"  # noqa: S608
 
 

@@ -22,6 +22,10 @@ CREATE MACRO postgres.current_schemas(with_implicit) AS
     CASE WHEN with_implicit THEN ['pg_catalog', 'public'] ELSE ['public'] END;
 CREATE MACRO postgres.pg_backend_pid() AS current_connection_id()::INTEGER;
 CREATE MACRO postgres.pg_is_in_recovery() AS false;
+-- Nothing is written, so there is one transaction number. Tools that read only what has changed since then read all.
+CREATE MACRO postgres.txid_current() AS 3::BIGINT;
+CREATE TABLE rows.start AS SELECT now() AS moment;
+CREATE MACRO postgres.pg_postmaster_start_time() AS (SELECT any_value(moment) FROM rows.start);
 CREATE MACRO postgres.pg_encoding_to_char(encoding) AS 'UTF8';
 CREATE MACRO postgres.pg_char_to_encoding(encoding_name) AS 6;
 CREATE MACRO postgres.getdatabaseencoding() AS 'UTF8';
@@ -65,6 +69,23 @@ CREATE MACRO postgres.regnamespace_name(written) AS
 CREATE MACRO postgres.regrole(written) AS coalesce(try_cast(written AS INTEGER), 10::INTEGER);
 CREATE MACRO postgres.regrole_name(written) AS getvariable('user')::VARCHAR;
 CREATE MACRO postgres.pg_get_userbyid(role_oid) AS getvariable('user')::VARCHAR;
+
+-- The sizes of types, from their numbers and modifiers. Cubes have no domains, so the type of a column is its true one.
+CREATE MACRO postgres._pg_truetypid(attribute_row, type_row) AS struct_extract(attribute_row, 'atttypid');
+CREATE MACRO postgres._pg_truetypmod(attribute_row, type_row) AS struct_extract(attribute_row, 'atttypmod');
+CREATE MACRO postgres._pg_numeric_precision(type_oid, modifier) AS CASE type_oid WHEN 21 THEN 16 WHEN 23 THEN 32
+    WHEN 20 THEN 64 WHEN 700 THEN 24 WHEN 701 THEN 53 WHEN 1700 THEN (nullif(modifier::INTEGER, -1) - 4) >> 16 END::INTEGER;
+CREATE MACRO postgres._pg_numeric_precision_radix(type_oid, modifier) AS
+    CASE WHEN type_oid IN (20, 21, 23, 700, 701) THEN 2 WHEN type_oid = 1700 THEN 10 END::INTEGER;
+CREATE MACRO postgres._pg_numeric_scale(type_oid, modifier) AS CASE WHEN type_oid IN (20, 21, 23) THEN 0
+    WHEN type_oid = 1700 THEN (nullif(modifier::INTEGER, -1) - 4) & 65535 END::INTEGER;
+CREATE MACRO postgres._pg_datetime_precision(type_oid, modifier) AS CASE WHEN type_oid = 1082 THEN 0
+    WHEN type_oid IN (1083, 1114, 1184, 1186, 1266) THEN least(modifier::INTEGER & 65535, 6) END::INTEGER;
+CREATE MACRO postgres._pg_char_max_length(type_oid, modifier) AS nullif(modifier::INTEGER, -1)
+    - CASE WHEN type_oid IN (1042, 1043) THEN 4 WHEN type_oid IN (1560, 1562) THEN 0 END::INTEGER;
+CREATE MACRO postgres._pg_char_octet_length(type_oid, modifier) AS CASE WHEN type_oid IN (25, 1042, 1043)
+    THEN coalesce(4 * postgres._pg_char_max_length(type_oid, modifier), 1 << 30) END::INTEGER;
+CREATE MACRO postgres._pg_interval_type(type_oid, modifier) AS NULL::VARCHAR;
 
 -- Comments
 CREATE MACRO postgres.obj_description(object_oid) AS (SELECT any_value(found.description)
@@ -114,6 +135,7 @@ CREATE MACRO postgres.pg_get_viewdef(object_oid) AS NULL::VARCHAR, (object_oid, 
 CREATE MACRO postgres.pg_get_ruledef(object_oid) AS NULL::VARCHAR, (object_oid, is_pretty) AS NULL::VARCHAR;
 CREATE MACRO postgres.pg_get_triggerdef(object_oid) AS NULL::VARCHAR, (object_oid, is_pretty) AS NULL::VARCHAR;
 CREATE MACRO postgres.pg_get_functiondef(object_oid) AS NULL::VARCHAR;
+CREATE MACRO postgres.pg_get_function_sqlbody(object_oid) AS NULL::VARCHAR;
 CREATE MACRO postgres.pg_get_function_result(object_oid) AS NULL::VARCHAR;
 CREATE MACRO postgres.pg_get_function_arguments(object_oid) AS NULL::VARCHAR;
 CREATE MACRO postgres.pg_get_function_identity_arguments(object_oid) AS NULL::VARCHAR;
@@ -123,6 +145,11 @@ CREATE MACRO postgres.pg_get_statisticsobjdef_columns(object_oid) AS NULL::VARCH
 CREATE MACRO postgres.pg_partition_ancestors(object_oid) AS unnest([]::INTEGER[]);
 CREATE MACRO postgres.pg_available_extensions() AS TABLE
     SELECT ''::VARCHAR AS name, ''::VARCHAR AS default_version, ''::VARCHAR AS comment WHERE false;
+CREATE MACRO postgres.pg_available_extension_versions() AS TABLE
+    SELECT * EXCLUDE (installed) FROM postgres.pg_available_extension_versions;
+CREATE MACRO postgres.pg_indexam_has_property(method_oid, property) AS NULL::BOOLEAN;
+CREATE MACRO postgres.pg_relation_is_updatable(object_oid, with_triggers) AS 0::INTEGER;
+CREATE MACRO postgres.pg_column_is_updatable(object_oid, column_number, with_triggers) AS false;
 CREATE MACRO postgres.pg_get_serial_sequence(table_name, column_name) AS NULL::VARCHAR;
 CREATE MACRO postgres.pg_index_column_has_property(object_oid, column_number, property) AS NULL::BOOLEAN;
 CREATE MACRO postgres.pg_relation_is_publishable(object_oid) AS false;

@@ -74,6 +74,12 @@ FROM postgres.pg_class JOIN postgres.pg_namespace n ON n.oid = relnamespace WHER
 -- relation pg_catalog.pg_tablespace
 FROM (VALUES (1663, 'pg_default', 10), (1664, 'pg_global', 10)) found(oid, spcname, spcowner)
 
+-- relation pg_catalog.pg_timezone_abbrevs
+SELECT unnest(['GMT', 'UTC']) AS abbrev, INTERVAL 0 SECOND AS utc_offset
+
+-- relation pg_catalog.pg_timezone_names
+SELECT name, timezone(name, now()) - timezone('UTC', now()) AS utc_offset, is_dst FROM system.main.pg_timezone_names()
+
 -- relation pg_catalog.pg_type
 SELECT * EXCLUDE (sql_name), 10 AS typowner, true AS typisdefined FROM rows.types
 
@@ -114,6 +120,24 @@ SELECT getvariable('database')::VARCHAR AS catalog_name
 -- relation information_schema.schemata
 SELECT getvariable('database')::VARCHAR AS catalog_name, nspname AS schema_name,
     getvariable('user')::VARCHAR AS schema_owner FROM postgres.pg_namespace
+
+-- relation information_schema.sql_implementation_info
+FROM (VALUES ('2', 'DATA SOURCE NAME', NULL, ''), ('13', 'SERVER NAME', NULL, ''), ('17', 'DBMS NAME', NULL, 'PostgreSQL'),
+    ('18', 'DBMS VERSION', NULL, left((getvariable('settings')::MAP(VARCHAR, VARCHAR))['server_version_num'], 2) || '.00.0000'),
+    ('23', 'CURSOR COMMIT BEHAVIOR', 1, NULL), ('26', 'DEFAULT TRANSACTION ISOLATION', 2, NULL),
+    ('28', 'IDENTIFIER CASE', 3, NULL), ('46', 'TRANSACTION CAPABLE', 2, NULL), ('85', 'NULL COLLATION', 0, NULL),
+    ('94', 'SPECIAL CHARACTERS', NULL, ''), ('10003', 'CATALOG NAME', NULL, 'Y'),
+    ('10004', 'COLLATING SEQUENCE', NULL, 'ucs_basic'))
+    found(implementation_info_id, implementation_info_name, integer_value, character_value)
+
+-- relation information_schema.sql_sizing
+SELECT sizing_id, 'MAXIMUM ' || what AS sizing_name, supported_value
+FROM (VALUES (1, 'CONCURRENT ACTIVITIES', 0), (30, 'COLUMN NAME LENGTH', 63), (31, 'CURSOR NAME LENGTH', 63),
+    (32, 'SCHEMA NAME LENGTH', 63), (34, 'CATALOG NAME LENGTH', 63), (35, 'TABLE NAME LENGTH', 63),
+    (97, 'COLUMNS IN GROUP BY', 0), (99, 'COLUMNS IN ORDER BY', 0), (100, 'COLUMNS IN SELECT', 1664),
+    (101, 'COLUMNS IN TABLE', 1600), (106, 'TABLES IN SELECT', 0), (107, 'USER NAME LENGTH', 63),
+    (10005, 'IDENTIFIER LENGTH', 63), (20000, 'STATEMENT OCTETS', 0), (25004, 'SESSION USER LENGTH', 63),
+    (25005, 'SYSTEM USER LENGTH', 63)) found(sizing_id, what, supported_value)
 
 -- relation information_schema.tables
 SELECT getvariable('database')::VARCHAR AS table_catalog, nspname AS table_schema, relname AS table_name,
