@@ -5,14 +5,16 @@ Errors are sentences with near matches, so that a model can correct its call. An
 
 from __future__ import annotations
 
+import asyncio
 import json
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import quote_plus
 
-from app_framework.errors import near_matches
 from app_framework.mcp.arguments import checked, tool
+from app_framework.mcp.cube_search import rank_cubes
+from app_framework.mcp.member_check import MemberCheck, find_containing, find_similar
 from app_framework.olap import CubeQuery, Manager
 from app_framework.olap.change_explanation import ChangeQuestion, explain_change
 from app_framework.security.data_use import DataUse
@@ -37,11 +39,11 @@ TOOLS = (
     tool(
         "list_cubes",
         "List the cubes (multidimensional data sets) with their measures and levels. Begin here.",
-        {"search": {"type": "string", "description": "Words that the names or descriptions contain."}},
+        {"search": {"type": "string", "description": "The question, or some of its words. The best cube comes first."}},
     ),
     tool(
         "describe_cube",
-        "Describe the measures of a cube, and its levels with types and examples of their members.",
+        "Describe the measures of a cube with their units, and its levels with types and examples of their members.",
         {"cube": CUBE},
         required=["cube"],
     ),
@@ -68,6 +70,11 @@ TOOLS = (
                 '["Oslo", "Wien"], "day": {"from": "2024-01-01", "to": "2024-01-31"}}. Dates can be relative: '
                 '{"day": {"relative": "last 7 days"}}, also "this month", "last complete week", "year to date", and '
                 'each with " as of latest data" to count from the last day with rows.',
+            },
+            "having": {
+                "type": "object",
+                "description": 'Filters by measure, which keep some of the groups: {"revenue": {"above": 100}}. The '
+                "bounds are `above`, `from`, `to` and `below`.",
             },
             "order": {**NAMES, "description": "Columns to sort by; `-revenue` begins with the largest."},
             "limit": {"type": "integer", "minimum": 1, "maximum": ROWS_MAX, "default": ROWS_DEFAULT},
@@ -125,11 +132,12 @@ class CubeTools:
         return result
 
     async def list_cubes(self, search: str = "") -> Mapping[str, Any]:
-        """Return the cubes that have all words of a search, small ones with all their names."""
-        words = search.casefold().split()
-        described = (self._manager.describe(name) for name in widest_first(self._manager, self._access))
-        found = [cube for cube in described if all(word in _words(cube) for word in words)]
-        cubes = [_summary(cube) for cube in found[:CUBES_MAX]]
+        """Return the cubes that fit a question best, small ones with all their names."""
+        described = {name: self._manager.describe(name) for name in widest_first(self._manager, self._access)}
+        found = await asyncio.to_thread(rank_cubes, search, {name: _words(cube) for name, cube in described.items()})
+        if described and not found:
+            return {"cubes": [], "hint": f"No cube has these words. There are: {', '.join([*described][:CUBES_MAX])}."}
+        cubes = [_summary(described[name]) for name in found[:CUBES_MAX]]
         return {"cubes": cubes, **({"truncated": f"{len(found)} cubes match."} if len(found) > CUBES_MAX else {})}
 
     async def describe_cube(self, cube: str) -> Mapping[str, Any]:
@@ -158,14 +166,12 @@ class CubeTools:
         read = self._access.check_members(cube, level)
         members = [each for each in await target.members(level, limit=SEARCHED_MAX) if each is not None]
         read.note(len(members))
-        wanted = text.casefold()
-        found = [each for each in members if wanted in str(each).casefold()]
-        found.sort(key=lambda each: not str(each).casefold().startswith(wanted))
-        near = near_matches(text, map(str, members)) if not found else ()
+        found = find_containing(text, members)
+        near = [] if found else await asyncio.to_thread(find_similar, text, members)
         return {
             "level": level,
             "members": found[:FOUND_MAX],
-            **({"didYouMean": list(near)} if near else {}),
+            **({"didYouMean": near} if near else {}),
             **({"truncated": f"{len(found)} members match."} if len(found) > FOUND_MAX else {}),
             **({"searched": f"only the first {SEARCHED_MAX} members"} if len(members) >= SEARCHED_MAX - 1 else {}),
         }
@@ -179,21 +185,28 @@ class CubeTools:
         order: Sequence[str] = (),
         limit: int = ROWS_DEFAULT,
         time_zone: str | None = None,
+        having: Mapping[str, Any] | None = None,
     ) -> Mapping[str, Any]:
         """Return rows, and the total of all rows."""
-        self._cube(cube)
+        _, described = self._cube(cube)
         sorting = [{"by": each.removeprefix("-"), "descending": each.startswith("-")} for each in order]
         document = {
             "measures": list(measures),
             "levels": list(levels),
             "where": where or {},
+            "having": having or {},
             "order": sorting,
             "time-zone": time_zone,
         }
         query = self._manager.read(cube, {**document, "totals": "grand" if levels else "none", "limit": limit + 1})
         read = self._access.check_query(cube, query)
         cells = await self._manager.query(cube, query)
+        notes = await MemberCheck(self._manager, self._access, cube, time_zone).check({"where": query.filters})
         read.note(len(cells))
+        if having and levels:
+            notes.append("`total` includes the groups that `having` leaves out.")
+        units = {each["name"]: _unit(each) for each in described["measures"] if each["name"] in measures}
+        link = None if having else self._link  # the pivot table would show other rows
         names = [column.name for column in cells.columns]
         details = [row for row, bits in zip(cells.rows, cells.grouping, strict=True) if not bits or not levels]
         total = next((row for row, bits in zip(cells.rows, cells.grouping, strict=True) if bits), None)
@@ -203,8 +216,10 @@ class CubeTools:
             "rows": details[:limit],
             "total": None if total is None else dict(zip(names[len(levels) :], total[len(levels) :], strict=True)),
             "truncated": f"There are more than these {limit} rows. `total` has all of them." if is_cut else False,
+            **({"measures": units} if any(units.values()) else {}),
+            **({"notes": notes} if notes else {}),
             **({"periods": list(cells.periods)} if cells.periods else {}),
-            **({"url": self._link(cube) + _layout(measures, levels, where) + zone} if self._link is not None else {}),
+            **({"url": link(cube) + _layout(measures, levels, where) + zone} if link is not None else {}),
         }
 
     async def explain_change(
@@ -216,13 +231,17 @@ class CubeTools:
         **periods: Mapping[str, Any],  # `from` is a word of Python
     ) -> Mapping[str, Any]:
         """Return the members that moved a measure between two periods."""
-        self._cube(cube)
+        _, described = self._cube(cube)
         question = ChangeQuestion(measure, periods["from"], periods["to"], where or {}, levels)
         filters = {**question.where, **question.before, **question.after}
         read = self._access.check_query(cube, CubeQuery([measure], levels, filters))
         answer = await explain_change(self._manager, cube, question)
+        given = {"where": question.where, "from": question.before, "to": question.after}
+        by_argument = {name: CubeQuery([measure], where=each).filters for name, each in given.items()}
+        notes = await MemberCheck(self._manager, self._access, cube).check(by_argument)
         read.note(sum(len(level["members"]) for level in answer["levels"]))
-        return answer
+        unit = next(_unit(each) for each in described["measures"] if each["name"] == measure)
+        return {**answer, **unit, **({"notes": notes} if notes else {})}
 
     def _cube(self, name: str) -> tuple[Any, Mapping[str, Any]]:
         """Return a cube and its description.
@@ -240,8 +259,13 @@ def _shown(items: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
 
 
 def _explained(item: Mapping[str, Any]) -> Mapping[str, str]:
-    """Return the description of something, if somebody has written one."""
-    return {"description": item["description"]} if item["description"] else {}
+    """Return the caption, format and description of something, as far as somebody has written them."""
+    return {**_unit(item), **({"description": item["description"]} if item["description"] else {})}
+
+
+def _unit(item: Mapping[str, Any]) -> Mapping[str, str]:
+    """Return the caption and the format, which is where models have their units."""
+    return {key: item[key] for key in ("caption", "format") if item.get(key) and item[key] != item["name"]}
 
 
 def _levels(cube: Mapping[str, Any]) -> Iterator[tuple[str, str, Mapping[str, Any]]]:
@@ -254,14 +278,19 @@ def _levels(cube: Mapping[str, Any]) -> Iterator[tuple[str, str, Mapping[str, An
 def _summary(cube: Mapping[str, Any]) -> Mapping[str, Any]:
     measures, levels = [each["name"] for each in _shown(cube["measures"])], [name for name, _, _ in _levels(cube)]
     few = len(measures) + len(levels) <= NAMES_AT_ONCE
-    names = {"measures": measures, "levels": levels} if few else {"measures": len(measures), "levels": len(levels)}
+    if not few:
+        return {"name": cube["name"], **_explained(cube), "measures": len(measures), "levels": len(levels)}
+    named = [*((each["name"], each) for each in _shown(cube["measures"])), *((n, each) for n, _, each in _levels(cube))]
+    captions = {name: each["caption"] for name, each in named if "caption" in _unit(each)}
+    names = {"measures": measures, "levels": levels, **({"captions": captions} if captions else {})}
     return {"name": cube["name"], **_explained(cube), **names}
 
 
 def _words(cube: Mapping[str, Any]) -> str:
     """Return all names and descriptions of a cube in one text."""
-    items = [cube, *cube["measures"], *(level for _, _, level in _levels(cube))]
-    return " ".join(f"{each['name']} {each['caption']} {each['description']}" for each in items).casefold()
+    hierarchies = [each for dimension in cube["dimensions"] for each in _shown(dimension["hierarchies"])]
+    items = [cube, *_shown(cube["measures"]), *hierarchies, *(level for _, _, level in _levels(cube))]
+    return " ".join(f"{each['name']} {each['caption']} {each['description'] or ''}" for each in items)
 
 
 def _layout(measures: Sequence[str], levels: Sequence[str], where: Mapping[str, Any] | None) -> str:

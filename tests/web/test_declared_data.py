@@ -271,7 +271,8 @@ def run(connection: psycopg.Connection[Any], statement: str) -> str:
 
 
 def test_no_tool_does(node: ApplicationContext) -> None:
-    values = {"level": "city", "text": "Bostn", "measure": "revenue", "from": {"year": 2023}, "to": {"year": 2024}}
+    periods = {"from": {"year": {"to": 2023}}, "to": {"year": 2024}}
+    values = {"level": "city", "text": "Bostn", "measure": "revenue", **periods}
     with as_user(node, "ana") as ana:
         for tool in TOOLS:
             for cube in ("sales", "world", "layoffs", "layofs"):

@@ -1,0 +1,201 @@
+"""Checks that the members in the filters of an assistant exist.
+
+A cube answers a filter by a missing member with no rows. A model that has guessed the member would report that as 0.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+from app_framework.database.model.datatype import DataType
+from app_framework.errors import NEAR_KNOWN_MAX, near_matches
+from app_framework.mcp.cube_search import fold_text
+from app_framework.olap import CubeQuery, Manager, QueryError
+from app_framework.olap.errors import INVALID_QUERY, QueryProblem
+from app_framework.olap.query import (
+    MEMBERS_MAX,
+    AtPath,
+    Between,
+    Filter,
+    In,
+    MemberError,
+    NotIn,
+    StartsWith,
+    in_time_zone,
+    member_text,
+    parse_member,
+)
+from app_framework.web.access import AccessCheck
+from app_framework.web.studio.perspective_layout import named_levels
+
+REPORTED_MAX = 5
+"""The most missing members that an error names."""
+SUGGESTED_MAX = 5
+LISTED_MAX = 12
+"""The most members of a level that an error lists in full."""
+MEMBER_CHARS_MAX = 100
+OTHER_LEVELS_S = 2.0
+"""The time for looking for a missing member in the other levels."""
+
+Described = Mapping[str, Any]
+
+
+class MemberCheck:
+    """Checks filters that a cube has accepted. It reads only the members that the user may see.
+
+    Args:
+        manager: the cubes that the user sees.
+        access: logs the members that were read.
+        cube: the name of the cube.
+        time_zone: the time zone of the query.
+    """
+
+    def __init__(self, manager: Manager, access: AccessCheck, cube: str, time_zone: str | None = None) -> None:
+        self._manager, self._access, self._cube = manager, access, cube
+        self._time_zone = time_zone
+        self._described: Described = manager.describe(cube)
+        self._levels = list(named_levels(self._described))
+        self._members: dict[str, Sequence[Any]] = {}
+        self._until_s = time.monotonic() + OTHER_LEVELS_S
+
+    async def check(self, filters: Mapping[str, Mapping[str, Filter]]) -> list[str]:
+        """Return a note for each range that contains no member.
+
+        Args:
+            filters: the filters by level, for each argument of the tool.
+
+        Raises:
+            QueryError: a member does not exist, or none begins with a prefix.
+        """
+        problems: list[QueryProblem] = []
+        notes: list[str] = []
+        for argument, where in filters.items():
+            for written, given in where.items():
+                field = f"{argument}.{written}"
+                for name, kind, filter_ in self._resolve(written, given):
+                    if isinstance(filter_, Between) and not self._time_zone:
+                        notes += await self._check_range(field, name, kind, filter_)
+                    missing = (await self._find_missing(name, kind, filter_))[: REPORTED_MAX - len(problems)]
+                    problems += [await self._explain(field, name, each, filter_) for each in missing]
+        if problems:
+            raise QueryError.of(problems)
+        return notes
+
+    def _resolve(self, written: str, filter_: Filter) -> Iterator[tuple[str, DataType, Filter]]:
+        """Yield the levels that a filter names, each with its type and its part of the filter."""
+        for name, hierarchy, level in self._levels:
+            kind, full = DataType.parse(level["type"]), level["full_name"]
+            if not isinstance(filter_, AtPath):
+                if written in (level["name"], f"{hierarchy['name']}.{level['name']}", full):
+                    yield name, kind, filter_
+            elif written in (hierarchy["name"], full.removesuffix(f".{level['name']}")):
+                depth = hierarchy["levels"].index(level)
+                yield name, kind, In(tuple(path[depth] for path in filter_.paths if len(path) > depth))
+
+    async def _find_missing(self, level: str, kind: DataType, filter_: Filter) -> list[object]:
+        if isinstance(filter_, StartsWith):
+            found = await self._manager.members(self._cube, level, prefix=filter_.prefix, limit=1)
+            return [] if found else [filter_.prefix]
+        # "No rows are cancelled" and "no rows lack a city" are true answers, not wrong guesses.
+        if not isinstance(filter_, In | NotIn) or kind.family == "boolean":
+            return []
+        wanted: dict[object, None] = {}
+        for each in filter_.members:
+            with suppress(MemberError):
+                wanted[parse_member(in_time_zone(each, kind, self._time_zone or ""), kind)] = None
+        if not wanted:
+            return []
+        members = await self._read(level)
+        known = set(members)
+        if (self._time_zone or len(members) >= MEMBERS_MAX - 1) and not known.issuperset(wanted):
+            known = await self._look_up(level, list(wanted))
+        return [each for each in wanted if each not in known]
+
+    async def _look_up(self, level: str, wanted: Sequence[object]) -> set[object]:
+        """Return the members that exist among some, for a level that is too large to list or depends on the zone."""
+        measures = sorted(self._described["measures"], key=lambda each: not each["partial"]["parts"])
+        # A slicing hierarchy that is not named would hide the rows of all but its default member.
+        slicing = [name for name, hierarchy, _ in self._levels if hierarchy["slicing"] and name != level]
+        query = CubeQuery([measures[0]["name"]], [level, *slicing], {level: wanted}, time_zone=self._time_zone)
+        return {row[0] for row in (await self._manager.query(self._cube, query)).rows}
+
+    async def _check_range(self, field: str, level: str, kind: DataType, between: Between) -> list[str]:
+        try:
+            low, high = (None if each is None else parse_member(each, kind) for each in (between.low, between.high))
+        except MemberError:
+            return []
+        members = await self._read(level)
+        if len(members) >= MEMBERS_MAX - 1 or any(map(replace(between, low=low, high=high).contains, members)):
+            return []
+        return [f"{field}: level {level!r} has no member in this range. {_summarize(members)}"]
+
+    async def _explain(self, field: str, level: str, missing: object, filter_: Filter) -> QueryProblem:
+        """Return the problem of a missing member, with the members that were probably meant."""
+        members, near = await self._read(level), list[str]()
+        relation = "that begins with " if isinstance(filter_, StartsWith) else ""
+        text = f"level {level!r} has no member {relation}{_quote(missing)}."
+        if isinstance(missing, str):
+            if len(members) >= MEMBERS_MAX - 1:
+                prefix = missing[: max(1, len(missing) // 2)]
+                members = [*await self._manager.members(self._cube, level, prefix=prefix, limit=MEMBERS_MAX), *members]
+            near = await asyncio.to_thread(find_similar, missing, members)
+            if not find_containing(missing, near):
+                text += await self._find_elsewhere(missing, level)
+        return QueryProblem(INVALID_QUERY, field, text if near else f"{text} {_summarize(members)}", tuple(near))
+
+    async def _find_elsewhere(self, text: str, level: str) -> str:
+        """Return a sentence about another level that has the text, as a level of names has beside one of codes."""
+        for name, hierarchy, other in self._levels:
+            is_offered = name != level and other["type"] == "string" and hierarchy["visible"] and other["visible"]
+            if is_offered and time.monotonic() < self._until_s:
+                found = find_containing(text, await self._read(name))
+                if found:
+                    return f" Level {name!r} has {', '.join(map(_quote, found[:SUGGESTED_MAX]))}."
+        return ""
+
+    async def _read(self, level: str) -> Sequence[Any]:
+        if level not in self._members:
+            read = self._access.check_members(self._cube, level)
+            members = await self._manager.members(self._cube, level, limit=MEMBERS_MAX)
+            self._members[level] = [each for each in members if each is not None]
+            read.note(len(members))
+        return self._members[level]
+
+
+def find_containing(text: str, members: Sequence[Any]) -> list[Any]:
+    """Return the members that contain a text, whatever its case and accents. Those that begin with it come first."""
+    wanted = fold_text(text.strip())
+    folded = [(fold_text(str(each)), each) for each in members]
+    found = [(name, each) for name, each in folded if wanted in name]
+    return [each for _, each in sorted(found, key=lambda pair: (pair[0] != wanted, not pair[0].startswith(wanted)))]
+
+
+def find_similar(text: str, members: Sequence[Any]) -> list[str]:
+    """Return the members that contain a text, then those that are part of it, then those with a similar spelling.
+
+    >>> find_similar("delta airlines", ["Alaska Airlines Inc.", "Delta", "Delta Air Lines Inc."])[:2]
+    ['Delta', 'Delta Air Lines Inc.']
+    """
+    names, words = [str(each) for each in members], f" {fold_text(text)} "
+    parts = [each for each in names if each and f" {fold_text(each)} " in words]
+    chunks = (names[start : start + NEAR_KNOWN_MAX] for start in range(0, len(names), NEAR_KNOWN_MAX))
+    spelled = near_matches(text, [each for chunk in chunks for each in near_matches(text, chunk)])
+    found = dict.fromkeys([*find_containing(text, names), *parts, *spelled])
+    return [each[:MEMBER_CHARS_MAX] for each in found][:SUGGESTED_MAX]
+
+
+def _summarize(members: Sequence[Any]) -> str:
+    if len(members) <= LISTED_MAX:
+        return f"Its members are {', '.join(map(_quote, members))}." if members else "It has no members."
+    if isinstance(members[0], str) or len(members) >= MEMBERS_MAX - 1:
+        return f"Its members look like {', '.join(map(_quote, members[:3]))}; find_members searches them."
+    return f"Its members go from {_quote(min(members))} to {_quote(max(members))}."
+
+
+def _quote(member: object) -> str:
+    return repr(member[:MEMBER_CHARS_MAX]) if isinstance(member, str) else member_text(member)
