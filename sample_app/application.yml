@@ -85,9 +85,9 @@ schemas:
             caption: Cancelled
             format: "#,##0"
           cancelled_pct: {formula: "100.0 * cancelled / flights", caption: "Cancelled, %", format: "0.00"}
-          avg_dep_delay: {avg: dep_delay, caption: "Mean departure delay, minutes", format: "0.0"}
+          avg_dep_delay: {avg: dep_delay, caption: "Average departure delay, minutes", format: "0.0"}
           max_dep_delay: {max: dep_delay, caption: "Longest departure delay, minutes", format: "#,##0"}
-          avg_arr_delay: {avg: arr_delay, caption: "Mean arrival delay, minutes", format: "0.0"}
+          avg_arr_delay: {avg: arr_delay, caption: "Average arrival delay, minutes", format: "0.0"}
           median_arr_delay: {median: arr_delay, caption: "Median arrival delay, minutes", format: "0.0"}
           on_time:
             sum: case when arr_delay <= 15 then 1 else 0 end
