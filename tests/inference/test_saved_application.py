@@ -88,7 +88,7 @@ schemas:
       sales:
         caption: Sales
         dimensions:
-          City:    # 2 different values
+          City:    # 2 distinct values
             levels: {city: {column: city, caption: City}}
         measures:
           sales: {count: "*", caption: Sales, format: "#,##0"}    # the rows

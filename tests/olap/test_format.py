@@ -45,8 +45,9 @@ def test_as_whole_numbers_say(ten_thousandths: int, scale: int) -> None:
 @pytest.mark.parametrize(
     ("pattern", "kind", "told"),
     [
-        ("", "bigint", "is not a format of numbers"), ("abc", "double", "write one such as"),
-        ("0.0.0", "double", "is not a format"), ("0#", "bigint", "is not a format"), ("yyyy", "date", "%d.%m.%Y"),
+        ("", "bigint", "is not a valid number format"), ("abc", "double", "use one such as"),
+        ("0.0.0", "double", "is not a valid number format"), ("0#", "bigint", "is not a valid number format"),
+        ("yyyy", "date", "%d.%m.%Y"),
         ("0", "varchar", "only numbers, dates and times have a format"), ("0", "boolean", "this is boolean"),
     ],
 )  # fmt: skip

@@ -91,7 +91,7 @@ def test_a_start_can_refuse_a_database_that_lacks_migrations(empty: str, tmp_pat
     write(empty, tmp_path / "migrations", models(), "orders")
     runs = runner(empty, tmp_path / "migrations")
     failure = runs.properties({"sql.migrate": "check"}).fails()
-    assert "The database lacks 1 migration: " in failure.description
+    assert "The database is missing 1 migration: " in failure.description
     assert failure.action == "Run `af migrate`, or set `sql.migrate: on-start`."
     with runs.properties({"sql.migrate": "never"}).run() as context:
         assert "orders" not in tables(context)

@@ -178,7 +178,8 @@ def test_bad_rows_refuse_the_batch_with_number_and_column(client: Client, contex
         (CSV, b'id,item\n1,"te', ["rows: the rows cannot be read: line 2: a value begins with \" and never ends"]),
         (CSV, b"id,item\n1,\xff\n", ["rows: the rows cannot be read: line 2: the byte 0xFF is not UTF-8"]),
         (ARROW, arrow_bytes(pa.table({"id": ["1"], "x": [1]})), ["column 'x': table", "column 'id': string was sent"]),
-        (ARROW, arrow_bytes(pa.table({"id": [1], "price": [1.005]})), ["row 1, column 'price': 1.005 cannot be kept"]),
+        (ARROW, arrow_bytes(pa.table({"id": [1], "price": [1.005]})), [
+            "row 1, column 'price': 1.005 cannot be stored"]),
         (ARROW, BODIES[ARROW][:-200], ["rows: the rows cannot be read"]),
         (PARQUET, parquet_bytes(HUGE), ["row 1, column 'id': 9223372036854775808 cannot be stored as int64"]),
     ],

@@ -153,7 +153,7 @@ MISTAKES: list[tuple[object, str, str]] = [
     ({"descending": "yes"}, "INVALID_SHAPE", "`descending` is true or false"),
     ({"by": 3}, "INVALID_SHAPE", "`by` is a text"),
     ({"by": "nummer"}, "UNKNOWN_COLUMN", "reaches no column 'nummer'. Did you mean: number"),
-    ({"by": "sum(number)"}, "INVALID_EXPRESSION", "sum adds up rows"),
+    ({"by": "sum(number)"}, "INVALID_EXPRESSION", "sum is an aggregate"),
     ({"by": "string_split(name, '')"}, "TYPE_MISMATCH", "values of type varchar[] have no order"),
     (["Jan", "Jan"], "DUPLICATE_MEMBER", "'Jan' is listed twice"),
     (["Jan", None], "INVALID_MEMBER", "a missing member is always last"),
