@@ -33,8 +33,9 @@ from app_framework.olap.errors import (
     QueryProblem,
 )
 from app_framework.olap.execution.arrow import ArrowRows
+from app_framework.olap.long_queries import run_aside
 from app_framework.olap.partial.paths import Paths, WrongPathsError
-from app_framework.olap.partial.query import PartialAnswer, PartialAnswerError, PartialCuboid, PartialQuery
+from app_framework.olap.partial.query import PartialAnswer, PartialAnswerError, PartialCuboid, PartialQuery, are_long
 
 if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore
@@ -121,7 +122,8 @@ class DataCubeClient:
             raise QueryTimeoutError(query.timeout_s)
         bounded = replace(query, timeout_s=left_s, rows_max=self._limits.rows_max)
         with request_span(contribution, "query") as span:
-            pieces = await self._fetch_answer(contribution, "partial", bounded.to_bytes(), left_s)
+            data = await run_aside(bounded.to_bytes, if_long=query.is_long)
+            pieces = await self._fetch_answer(contribution, "partial", data, left_s)
             try:
                 answer = PartialAnswer.read(pieces)
             except PartialAnswerError as error:
@@ -134,7 +136,8 @@ class DataCubeClient:
     async def rows(self, contribution: Contribution, query: RowsQuery) -> ArrowRows:
         """Return rows of a data cube. Raises the same errors as `query`."""
         with request_span(contribution, "drillthrough") as span:
-            pieces = await self._fetch_answer(contribution, "rows", query.to_bytes(), query.timeout_s)
+            data = await run_aside(query.to_bytes, if_long=are_long(query.where))
+            pieces = await self._fetch_answer(contribution, "rows", data, query.timeout_s)
             try:
                 rows = ArrowRows.read(b"".join(pieces))
             except ValueError as error:

@@ -21,6 +21,7 @@ from app_framework.distribution.query_spans import ROWS, VERSION, answer_attribu
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.trace import TRACEPARENT
 from app_framework.olap.errors import UNKNOWN_BRANCH, QueryError, QueryProblem, TooLargeError
+from app_framework.olap.long_queries import LONG_BYTES, run_aside
 
 if TYPE_CHECKING:
     from app_framework.database import Database
@@ -115,7 +116,7 @@ class DataCubeService:
         from app_framework.olap.partial import PartialQuery
 
         self._check(call)
-        query = PartialQuery.parse(call.data)
+        query = await run_aside(lambda: PartialQuery.parse(call.data), if_long=len(call.data) > LONG_BYTES)
         self._check_branch(query.branch)
         bounded = replace(query, timeout_s=max(0.001, min(query.timeout_s, call.remaining_s)))
         try:
@@ -133,7 +134,7 @@ class DataCubeService:
         from app_framework.olap.execution.arrow import row_pieces
 
         self._check(call)
-        query = RowsQuery.parse(call.data)
+        query = await run_aside(lambda: RowsQuery.parse(call.data), if_long=len(call.data) > LONG_BYTES)
         self._check_branch(query.branch)
         reader = DataCubeRowReader(self._model, self._concealed, self._database, self._limits.rows_max)
         bounded = replace(query, timeout_s=max(0.001, min(query.timeout_s, call.remaining_s)))

@@ -12,9 +12,10 @@ from app_framework.olap.access.hidden_fields import Concealed, drillable
 from app_framework.olap.access.restricted_model import drillable_part
 from app_framework.olap.errors import UNKNOWN_BRANCH, UNKNOWN_VERSION, QueryError, QueryProblem
 from app_framework.olap.execution.drillthrough import Drillthrough, RowPlan, RowSet, delivered, open_rows, plan_rows
+from app_framework.olap.long_queries import run_aside
 from app_framework.olap.model.cube_model import CubeModel
 from app_framework.olap.partial.executor import bind
-from app_framework.olap.partial.query import PartialCuboid, Restriction
+from app_framework.olap.partial.query import PartialCuboid, Restriction, are_long
 
 if TYPE_CHECKING:
     from app_framework.database import Database
@@ -97,7 +98,7 @@ class DataCubeRowReader:
             TooLargeError: there are more rows than may be sent, and no limit is given.
             QueryTimeoutError, OverloadedError: the time is over, or the database has too many queries.
         """
-        plan = self._plan(query)
+        plan = await run_aside(lambda: self._plan(query), if_long=are_long(query.where))
         try:
             return await delivered(
                 self._database.submit_stream(

@@ -154,7 +154,7 @@ class CubeQuery:
     @property
     def _filter_values(self) -> int:
         """The number of members in all filters together."""
-        return sum(_count_values(each) for filters in (self.where, self.having, *self.any) for each in filters.values())
+        return sum(count_values(each) for filters in (self.where, self.having, *self.any) for each in filters.values())
 
     @property
     def definitions(self) -> Mapping[str, Mapping[str, object]]:
@@ -489,7 +489,7 @@ class _QueryReader:
         """Count the values of a filter before it is read, and refuse the first one that exceeds the limit."""
         if self._values_left < 0:
             return False
-        self._values_left -= _count_values(filter_)
+        self._values_left -= count_values(filter_)
         if self._values_left < 0:
             text = f"all filters of a query together list at most {FILTER_VALUES_MAX:,} members; filter by ranges."
             self._problems.append(QueryProblem(INVALID_QUERY, field_, text))
@@ -834,7 +834,7 @@ def read_period(value: object) -> RelativePeriod:
         raise FilterShapeError(str(error), f".{RELATIVE}", near) from None
 
 
-def _count_values(filter_: object) -> int:
+def count_values(filter_: object) -> int:
     """Return the number of members in a filter or its JSON. A list that `read_filter` refuses counts as one."""
     if isinstance(filter_, In | NotIn):
         return len(filter_.members)

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date, datetime, time
 from decimal import Decimal
+from itertools import chain
 from types import MappingProxyType
 from typing import cast
 from uuid import UUID
@@ -24,7 +25,8 @@ import pyarrow as pa
 
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import FrameworkError, UserError
-from app_framework.olap.query import Filter, FilterShapeError, In, member_text, read_filter
+from app_framework.olap.long_queries import LONG_VALUES, has_long_definitions
+from app_framework.olap.query import Filter, FilterShapeError, In, count_values, member_text, read_filter
 
 ANY = "any"
 ALL_MEMBERS = "#members"
@@ -86,6 +88,19 @@ class Restriction:
             raise PartialQueryError(f"filter on {name!r}: {error}") from error
 
 
+def are_long(restrictions: Iterable[Restriction]) -> bool:
+    """Return whether restrictions have so many members that writing or binding them takes long."""
+    return _count_members(restrictions) > LONG_VALUES
+
+
+def _count_members(restrictions: Iterable[Restriction]) -> int:
+    filters = (restriction.filter for restriction in restrictions)
+    return sum(
+        sum(map(_count_members, each.alternatives)) if isinstance(each, AnyRestriction) else count_values(each)
+        for each in filters
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class PartialCell:
     """A measure over the rows of a cuboid under additional conditions, given by their number; 0 for none."""
@@ -143,6 +158,12 @@ class PartialQuery:
     dictionaries: Mapping[str, int] = field(default_factory=lambda: MappingProxyType({}))
     # the aggregated measures that the query defines for itself. Nodes that do not know this field refuse their names
     define: Mapping[str, object] = field(default_factory=lambda: MappingProxyType({}))
+
+    @property
+    def is_long(self) -> bool:
+        """Whether the query takes long to write or to bind."""
+        several = (each for cuboid in self.cuboids for each in (cuboid.where, *cuboid.contexts))
+        return has_long_definitions(self.define) or are_long(chain.from_iterable(several))
 
     def to_bytes(self) -> bytes:
         """Return the query as JSON."""

@@ -161,7 +161,8 @@ async def query_cubes(request: Request, manager: Autowired[Manager]) -> Response
     # The answer is always JSON, whatever the client accepts.
     as_texts = any("numbers=text" in accept.lower() for accept in values_of(request, b"accept"))
     document = await read_document(request, lambda document: document)
-    answering = answer_batch(manager, document, access_of(request), as_texts=as_texts)
+    is_large = len(await request.body()) > LONG_BYTES
+    answering = answer_batch(manager, document, access_of(request), as_texts=as_texts, is_large=is_large)
     return await while_connected(request, answering)
 
 
@@ -495,7 +496,9 @@ def _json(body: object, headers: Mapping[str, str] | None = None) -> Response:
     return Response(dumps(body), media_type=JSON, headers=headers)
 
 
-async def answer_batch(manager: Manager, document: object, access: AccessCheck, *, as_texts: bool = False) -> Response:
+async def answer_batch(
+    manager: Manager, document: object, access: AccessCheck, *, as_texts: bool = False, is_large: bool = False
+) -> Response:
     """Return the answers to a list of queries.
 
     Args:
@@ -503,6 +506,7 @@ async def answer_batch(manager: Manager, document: object, access: AccessCheck, 
         document: the parsed body of the request.
         access: checks which cubes the sender may query. For other cubes, the list contains a problem.
         as_texts: whether to write numbers as texts if a browser would round them.
+        is_large: whether the body is so long that its queries are read outside the event loop.
 
     Raises:
         InvalidBodyError: if the body is not a list.
@@ -514,8 +518,8 @@ async def answer_batch(manager: Manager, document: object, access: AccessCheck, 
         raise TooManyQuestionsError(manager.batch_max)
     questions = []
     for each in document:
-        questions.append(_read(manager, each, access))
-        await asyncio.sleep(0)  # serve other requests between two long queries
+        questions.append(await run_aside(partial(_read, manager, each, access), if_long=is_large))
+        await asyncio.sleep(0)  # serve other requests between two queries
     answers = await manager.query_all([question for question, _ in questions])
     for answer, (_, read) in zip(answers, questions, strict=True):
         if read is not None and isinstance(answer, CellSet):
