@@ -46,7 +46,7 @@ class Prefix(TypedDict):
 
 
 class Relative(TypedDict):
-    """Days counted from today: `last 7 days`, `this month`, `last complete week`, `year to date as of latest data`."""
+    """Days counted from today: `last 7 days`, `this month`, `last complete week`, `year to date`."""
 
     relative: str
 
