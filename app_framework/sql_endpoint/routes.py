@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from decimal import Decimal
 from typing import Any
 
 import pyarrow as pa
@@ -16,6 +17,7 @@ from app_framework.olap.execution.drillthrough import RowSetColumn
 from app_framework.olap.planner.statement import Statement as CubeStatement
 from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog
 from app_framework.sql_endpoint.translation.cube_statements import CubeStatements
+from app_framework.sql_endpoint.types import NUMERIC, arrow_type
 from app_framework.web.access import access_of, principal_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.disconnect import while_connected
@@ -78,8 +80,11 @@ def sql_router(catalog: Callable[[], SqlCatalog]) -> APIRouter:
 
 async def _answered(statements: CubeStatements, asked: Mapping[str, Any]) -> pa.Table:
     settings = {"timezone": asked.get("time-zone", "UTC")} | ({"measures": "lenient"} if asked.get("lenient") else {})
-    statement = await statements.read(asked["sql"], settings=settings)
-    return await statement.run(asked.get("parameters", ()))
+    values = asked.get("parameters", ())
+    # A fraction is a numeric, as in the text of a statement. Other values take the type of their place.
+    given = [arrow_type(NUMERIC.oid) if isinstance(each, float | Decimal) else None for each in values]
+    statement = await statements.read(asked["sql"], given if any(given) else (), settings)
+    return await statement.run(values)
 
 
 def _checked(document: object) -> Mapping[str, Any]:

@@ -74,6 +74,7 @@ _ARROW = MappingProxyType(
         OID: pa.uint32(),
         INT2: pa.int16(),
         INT4: pa.int32(),
+        NUMERIC: pa.decimal128(38, 0),  # each value brings its own scale
         TEXT: pa.string(),
         JSON: pa.string(),
         FLOAT4: pa.float32(),
@@ -134,7 +135,7 @@ def is_array(kind: pa.DataType) -> bool:
 def arrow_type(oid: int) -> pa.DataType | None:
     """Return the Arrow type of a parameter whose type the client names.
 
-    None if the statement decides: the type is not known here, or it is `numeric`, which does not tell the digits.
+    None if the statement decides: the type is not known here.
 
     >>> arrow_type(20), arrow_type(1016), arrow_type(0)
     (DataType(int64), ListType(list<item: int64>), None)

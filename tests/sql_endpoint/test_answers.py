@@ -200,8 +200,9 @@ def test_a_distinct_count_of_a_measure_is_the_measure(ways: Ways) -> None:
     nulls = 'max(CASE WHEN "rows"."users" IS NULL THEN 1 ELSE 0 END)'  # Power BI counts null as a value
     rows = '(SELECT "shop", "users" FROM "public"."sales" "$Table") "rows"'
     assert ways.sql(f'SELECT count(DISTINCT("rows"."users")) + {nulls} AS "a0" FROM {rows}') == [(3,)]
-    total = ways.sql("SELECT MEASURE(units) FROM sales")
-    assert ways.sql("SELECT count(DISTINCT units) FROM sales", measures="lenient") == total
+    for function in ("count(DISTINCT ", "count(", "avg(", "min(", "max("):  # none of them is the sum
+        with pytest.raises(SqlError, match="would not be the measure 'units', which is computed by 'sum'"):
+            ways.sql(f"SELECT {function}units) FROM sales", measures="lenient")
     for refused in ("count(DISTINCT units)", "sum(DISTINCT CASE WHEN year > 0 THEN units END)"):
         with pytest.raises(SqlError, match=r"\(DISTINCT units\) would not be the measure"):
             ways.sql(f"SELECT {refused} FROM sales")

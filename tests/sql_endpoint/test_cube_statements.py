@@ -20,6 +20,11 @@ from app_framework.olap import Catalog as CubeCatalog, Cube, CubeDefinition, Man
 from app_framework.sql_endpoint import SqlError
 from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog
 from app_framework.sql_endpoint.translation.cube_statements import CubeStatements
+from app_framework.sql_endpoint.typing.dialect import parse, sql_of
+from app_framework.sql_endpoint.typing.expressions import StatementParameters
+from app_framework.sql_endpoint.typing.queries import type_statement
+from app_framework.sql_endpoint.typing.sources import StoredTable
+from app_framework.sql_endpoint.typing.sql_types import type_of_arrow
 from app_framework.testing import DistributionTestHelper
 from app_framework.web.access import AccessCheck
 from tests.examples import sample
@@ -78,9 +83,11 @@ class Tables:
         return asyncio.run(answered())
 
     def raw(self, statement: str) -> pa.Table:
-        from app_framework.sql_endpoint.typing.dialect import parse, sql_of
-
-        return self._raw.sql(sql_of(self._raw, parse(self._raw, over_rows(statement)))).to_arrow_table()
+        columns = self._raw.sql("FROM nyc LIMIT 0").to_arrow_table().schema
+        table = StoredTable("nyc", [(each.name, type_of_arrow(each.type), None) for each in columns])
+        tree = parse(self._raw, over_rows(statement))
+        typed = type_statement(self._raw, tree, {"nyc": table}, (), StatementParameters())
+        return self._raw.sql(sql_of(self._raw, typed.tree)).to_arrow_table()
 
     def close(self) -> None:
         self.statements.close()
@@ -152,8 +159,14 @@ def rows_of(table: pa.Table, *, is_sorted: bool) -> list[str]:
             "SELECT MEASURE(flights) FROM nyc JOIN (SELECT dest AS d FROM nyc GROUP BY dest, month) x ON dest = d",
             *("0A000", "before it is joined"),  # each row is there once for each month
         ),
-        ("SELECT origin, MEASURE(planes) FROM nyc GROUP BY ROLLUP (origin)", "0A000", "UNION ALL"),
-        ("SELECT stddev(month) FROM nyc", "0A000", "stddev over the rows of a cube"),
+        ("SELECT corr(month, month) FROM nyc", "0A000", "corr over the rows of a cube"),
+        ("SELECT delays + 1 FROM nyc", "0A000", "'delays' is a measure"),
+        ("SELECT origin FROM nyc ORDER BY delays LIMIT 3", "0A000", "which ORDER BY cannot read"),
+        ("SELECT sum(delays) FROM (SELECT * FROM nyc LIMIT 9) x", "0A000", "has no values in the rows"),
+        ("SELECT count(*) FROM (SELECT * FROM nyc LIMIT 9) x WHERE delays > 1", "0A000", "which WHERE cannot read"),
+        ("SELECT sum(abs(delays)) FROM nyc", "0A000", "cannot compute with it row by row"),
+        ("SELECT sum(delays / 2) FROM nyc", "0A000", "cannot compute with it row by row"),
+        ("SELECT count(*) FROM nyc WHERE random() < 0.5", "0A000", "random cannot be computed"),
         ("SELECT read_text('/etc/hostname')", "42883", "no function 'read_text'"),
         ("SELECT MEASURE(origin) FROM nyc", "0A000", "needs a measure"),
         ("SELECT origin FROM nyc GROUP BY 3", "42601", "position 3"),

@@ -27,14 +27,14 @@ FUNCTIONS = _words("""
     if nullif
 
     ascii bar bit_length char_length character_length chr concat concat_ws contains damerau_levenshtein editdist3
-    ends_with format hamming instr jaccard jaro_similarity jaro_winkler_similarity lcase left left_grapheme len
+    ends_with format hamming initcap instr jaccard jaro_similarity jaro_winkler_similarity lcase left left_grapheme len
     length length_grapheme levenshtein like_escape ilike_escape not_like_escape not_ilike_escape lower lpad ltrim
     md5 mismatches nfc_normalize octet_length ord overlay parse_dirname parse_dirpath parse_filename position
     prefix printf regexp_escape regexp_extract regexp_full_match regexp_matches regexp_replace replace reverse
     right right_grapheme rpad rtrim sha1 sha256 split_part starts_with strip_accents strlen strpos substr
     substring substring_grapheme suffix translate trim ucase unicode upper url_decode url_encode
 
-    century date_add date_diff date_part date_sub date_trunc datediff datepart datesub datetrunc day dayname
+    age century date_add date_diff date_part date_sub date_trunc datediff datepart datesub datetrunc day dayname
     dayofmonth dayofweek dayofyear days_in_month decade epoch epoch_ms epoch_ns epoch_us era hour isodow isoyear
     julian last_day make_date make_time make_timestamp make_timestamp_ms make_timestamp_ns make_timestamptz
     microsecond millennium millisecond minute month monthname nanosecond quarter second strftime strptime
@@ -48,6 +48,12 @@ FUNCTIONS = _words("""
 """)
 
 TEMPLATES: Mapping[str, tuple[tuple[str, ...], str]] = MappingProxyType({
+    "age": (("later", "earlier"), 'age("later", "earlier")'),  # with one argument it would depend on the clock
+    "initcap": (
+        ("text",),
+        r"""list_aggregate(list_transform(regexp_extract_all("text", '[\pL\pN]+|[^\pL\pN]+|^$'),
+            lambda "#element": upper(left("#element", 1)) || lower(substring("#element", 2))), 'string_agg', '')""",
+    ),
     "array_sum": (("array",), 'list_sum("array")'),
     "array_avg": (("array",), 'list_avg("array")'),
     "array_min": (("array",), 'list_min("array")'),

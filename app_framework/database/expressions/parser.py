@@ -129,7 +129,8 @@ class ExpressionParser:
             with suppress(ExpressionError):  # `read` explains it better
                 check_values(self._node(text))  # before our own functions are written out
             expression = self.read(text, resolve)
-            check_values(expression.tree)
+            if checks := check_values(expression.tree):  # nothing checks them while the expression runs
+                raise ExpressionError(text, f"the length in {checks[0].function} must be a number")
         except RecursionError:
             raise ExpressionError(text, "the expression is nested too deeply") from None
         except BoundExceededError as error:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -12,14 +12,17 @@ import pyarrow as pa
 
 from app_framework._internal.daemon_threads import DaemonThread
 from app_framework.sql_endpoint.catalogue import catalog_tables
-from app_framework.sql_endpoint.catalogue.binding import NameBinding
-from app_framework.sql_endpoint.catalogue.parameter_types import parameter_types
+from app_framework.sql_endpoint.catalogue.binding import check_bound
 from app_framework.sql_endpoint.errors import INVALID_VALUE, SqlError
 from app_framework.sql_endpoint.limits.statements import StatementLimits
 from app_framework.sql_endpoint.limits.threads import StatementThreads
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, limited_nesting
 from app_framework.sql_endpoint.tables import CubeTable
-from app_framework.sql_endpoint.typing.result_types import ColumnOids, result_types
+from app_framework.sql_endpoint.typing.expressions import StatementParameters
+from app_framework.sql_endpoint.typing.queries import TypedStatement, type_statement
+from app_framework.sql_endpoint.typing.result_types import ColumnOids, sent_type
+from app_framework.sql_endpoint.typing.sources import StoredTable
+from app_framework.sql_endpoint.typing.sql_types import SqlType
 
 _MAX_UNUSED_SETS = 100
 _MAX_TYPES = 100
@@ -105,8 +108,7 @@ class SqlCatalog:
             known.connections += 1
             connection = self._opened[0].cursor()
         catalog_tables.set_variables(connection, known.number, user, database)
-        names = [cube.name for cube in cubes]
-        return CatalogCursor(connection, self._opened[1], names, lambda: self._release(known), self)
+        return CatalogCursor(connection, self._opened[1], lambda: self._release(known), self)
 
     def close(self) -> None:
         """Free the memory."""
@@ -143,7 +145,6 @@ class CatalogCursor:
         self,
         connection: duckdb.DuckDBPyConnection,
         names: catalog_tables.Names,
-        cubes: Collection[str],
         on_close: Callable[[], None],
         catalog: SqlCatalog,
     ) -> None:
@@ -151,7 +152,6 @@ class CatalogCursor:
         self.threads = catalog.threads
         self.connection = connection
         self._names = names
-        self._cubes = cubes
         self._on_close = on_close
         self._settings: dict[str, str] | None = None
         self._arrow_types: dict[str, pa.DataType] = {}
@@ -177,22 +177,25 @@ class CatalogCursor:
         self._settings = dict(settings)
         self._arrow_types.clear()
 
-    def bind(self, tree: Node, known: Collection[str] = ()) -> ColumnOids:
-        """Direct the names in a tree to the catalogue, in place, and return the types of its columns for `with_oids`.
+    def typed(self, tree: Node, cubes: Mapping[str, StoredTable], parameters: StatementParameters) -> TypedStatement:
+        """Return a statement over cubes and the catalogue after the typed pass. See `type_statement`."""
+        return type_statement(self.connection, tree, cubes, self._names.functions, parameters)
 
-        Nothing but the catalogue and known tables can be reached with the tree.
+    def oids(self, columns: Sequence[SqlType]) -> ColumnOids:
+        """Return the numbers of the types of some columns, for `with_oids`."""
+        return [self._names.type_oids.get(sent_type(each)) for each in columns]
 
-        Args:
-            tree: the tree, as `dialect.parse` returns it.
-            known: the names of tables that were registered on the connection for this statement.
+    def bind(self, tree: Node) -> ColumnOids:
+        """Type a statement that reads only the catalogue, in place, and return the types of its columns.
 
         Raises:
             SqlError: a table or function is not known, or not permitted.
         """
+        typed = self.typed(tree, {}, StatementParameters())
         with limited_nesting():
-            NameBinding(self._names.functions, self._cubes, known).bind(tree)
-            types = result_types(tree["statements"][0]["node"])
-        return None if types is None else [self._names.type_oids.get(each or "") for each in types]
+            check_bound(typed.tree, ())
+        tree.update(typed.tree)
+        return self.oids(typed.columns)
 
     def columns(self, sql: str) -> pa.Schema:
         """Return the columns of a statement in DuckDB's dialect, without running it."""
@@ -208,16 +211,6 @@ class CatalogCursor:
             if len(self._arrow_types) < _MAX_TYPES:
                 self._arrow_types[kind] = found
         return found
-
-    def parameter_types(self, tree: Node, given: Sequence[pa.DataType | None] = ()) -> list[pa.DataType]:
-        """Return the types of `$1`, `$2` and so on in a tree whose names are bound.
-
-        Args:
-            tree: the tree.
-            given: the types that the client names, None for those that it leaves open.
-        """
-        with limited_nesting():
-            return parameter_types(self.connection, tree, given)
 
     def close(self) -> None:
         """End the connection."""

@@ -162,9 +162,12 @@ CREATE MACRO postgres.pg_tablespace_location(object_oid) AS '';
 CREATE MACRO postgres.pg_stat_get_numscans(object_oid) AS 0::BIGINT;
 
 -- Texts and arrays
--- A cast to text. PostgreSQL writes whole numbers of the type float8 without a fraction.
+-- A cast to text of a value whose type only DuckDB knows.
 CREATE MACRO postgres.text(value) AS CASE WHEN typeof(value) IN ('DOUBLE', 'FLOAT')
     THEN regexp_replace(value::VARCHAR, '\.0$', '') ELSE value::VARCHAR END;
+-- Expressions of cubes have initcap too, so it has no schema.
+CREATE MACRO initcap(written) AS list_aggregate(list_transform(regexp_extract_all(written, '[\pL\pN]+|[^\pL\pN]+|^$'),
+    lambda "#word": upper(left("#word", 1)) || lower(substring("#word", 2))), 'string_agg', '');
 CREATE MACRO postgres.quote_ident(written) AS CASE WHEN regexp_full_match(written, '[a-z_][a-z0-9_$]*')
     AND written NOT IN (SELECT keyword_name FROM duckdb_keywords() WHERE keyword_category = 'reserved')
     AND NOT regexp_full_match(written, 'user|session_user|current_.*|localtime.*') THEN written

@@ -17,6 +17,7 @@ from decimal import Decimal
 from types import MappingProxyType
 
 import duckdb
+import pyarrow as pa
 
 from app_framework.sql_endpoint import types
 from app_framework.sql_endpoint.errors import INVALID_TEXT, SqlError
@@ -25,6 +26,7 @@ from app_framework.sql_endpoint.syntax.array_text import array_elements
 from app_framework.sql_endpoint.types import PostgresType
 
 _EPOCH = datetime(2000, 1, 1)  # noqa: DTZ001  # as timestamps without a time zone
+_DAY_MICROSECONDS = 86_400_000_000
 _ELEMENT_OF = MappingProxyType({each.array_oid: each for each in types.TYPES})
 
 
@@ -95,11 +97,11 @@ def _timestamp(text: str) -> datetime:
 
 
 def _moment(text: str) -> datetime:
-    moment = datetime.fromisoformat(text.strip())
-    return moment if moment.tzinfo else moment.replace(tzinfo=UTC)
+    """Return a moment. Without an offset, the statement reads it in the time zone of the connection."""
+    return datetime.fromisoformat(text.strip())
 
 
-def _interval(text: str) -> timedelta:
+def _interval(text: str) -> object:
     """Return an interval such as `2 days 03:00:00`. DuckDB reads it like PostgreSQL, but without plus signs."""
     try:
         row = (
@@ -111,9 +113,10 @@ def _interval(text: str) -> timedelta:
     return _duration(months, days, ns // 1000)
 
 
-def _duration(months: int, days: int, us: int) -> timedelta:
-    if months:
-        raise ValueError("months have no fixed length")
+def _duration(months: int, days: int, us: int) -> object:
+    """Keep the parts apart where a timedelta would not: 24 hours are not a day when the clocks change."""
+    if months or not 0 <= us < _DAY_MICROSECONDS:
+        return pa.MonthDayNano([months, days, us * 1000])
     return timedelta(days=days, microseconds=us)
 
 
@@ -149,12 +152,14 @@ def _unpacked(form: str) -> Callable[[bytes], object]:
 
 def _numeric(raw: bytes) -> Decimal:
     """Return a decimal from digits to the base 10000."""
-    count, weight, sign, _scale = struct.unpack_from("!HhHH", raw)
+    count, weight, sign, scale = struct.unpack_from("!HhHH", raw)
     if sign in _SPECIAL:
         return Decimal(_SPECIAL[sign])
     digits = struct.unpack_from(f"!{count}H", raw, 8)
     text = "".join(f"{digit:04}" for digit in digits) or "0"
-    return Decimal(f"{'-' if sign else ''}{text}E{(weight - count + 1) * 4 if count else 0}")
+    zeros = ((weight - count + 1) * 4 if count else 0) + scale  # the last group of digits is filled up
+    text = text + "0" * zeros if zeros >= 0 else text[:zeros] or "0"
+    return Decimal(f"{'-' if sign else ''}{text}E-{scale}")
 
 
 _SPECIAL = {0xC000: "NaN", 0xD000: "Infinity", 0xF000: "-Infinity"}
@@ -164,7 +169,7 @@ def _microseconds(raw: bytes) -> timedelta:
     return timedelta(microseconds=struct.unpack("!q", raw)[0])
 
 
-def _interval_parts(raw: bytes) -> timedelta:
+def _interval_parts(raw: bytes) -> object:
     us, days, months = struct.unpack("!qii", raw)
     return _duration(months, days, us)
 

@@ -20,6 +20,7 @@ import pyarrow.compute as pc
 
 from app_framework.sql_endpoint import types
 from app_framework.sql_endpoint.types import PostgresType, is_array, postgres_type
+from app_framework.sql_endpoint.typing.signatures import text_template
 
 UTC = "UTC"
 
@@ -180,7 +181,7 @@ def _times(column: pa.Array) -> pa.Array:
 
 def _intervals(column: pa.Array) -> pa.Array:
     """Return intervals such as `1 year 2 mons 3 days 04:05:06.5`."""
-    return pc.replace_substring(_by_duckdb(column, "CAST(CAST(v AS INTERVAL) AS VARCHAR)"), " month", " mon")
+    return _by_duckdb(column, text_template("interval").replace("$1", "CAST(v AS INTERVAL)"))
 
 
 def _documents(column: pa.Array) -> pa.Array:

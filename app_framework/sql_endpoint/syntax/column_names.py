@@ -11,6 +11,12 @@ UNNAMED = "?column?"
 MARKERS = ("measure", "agg", "aggregate")
 """The functions that return a measure, whatever its aggregation is. Their column has the name of the measure."""
 
+CALLS_WITHOUT_BRACKETS = (
+    *("current_catalog", "current_role", "current_schema", "current_user", "session_user", "user"),
+    *("current_date", "current_timestamp", "localtime", "localtimestamp"),
+)
+"""The functions that the parser takes for columns."""
+
 _CALL = re.compile(rb'(?:"?\w+"?\s*\.\s*)?"?(\w+)"?\s*\(')
 
 _READ_AS = {
@@ -54,9 +60,11 @@ def _name(node: Node, statement: bytes) -> tuple[str, bool]:
     """Return a name, and whether it is a good one: that of a column or function, not that of a type."""
     match node["class"]:
         case "COLUMN_REF":
-            return node["column_names"][-1], True
+            name = node["column_names"][-1]
+            return (name.lower() if name.lower() in CALLS_WITHOUT_BRACKETS else name), True
         case "FUNCTION":
-            return _of_call(node, statement), True
+            name = _of_call(node, statement)
+            return name, bool(name)
         case "WINDOW":
             return name_of(node)[-1].replace("count_star", "count"), True
         case "CAST":
@@ -92,6 +100,9 @@ def _of_call(node: Node, statement: bytes) -> str:
 
 
 def _of_cast(node: Node, statement: bytes) -> tuple[str, bool]:
+    written = _CALL.match(statement, place_of(node) or 0)
+    if written and written[1].lower() == b"date":  # the parser reads date(x) as a cast
+        return "date", True
     name, is_good = _name(node["child"], statement)
     if is_good:
         return name, True
@@ -99,6 +110,8 @@ def _of_cast(node: Node, statement: bytes) -> tuple[str, bool]:
     while kind["children"] and name_of(kind)[-1] == "list":
         kind = kind["children"][0]
     found = name_of(kind)[-1]
+    if found == "float" and not statement.startswith((b"real", b"REAL", b"float4"), place_of(kind) or 0):
+        return "float8", False
     return _TYPES.get(found, found), False
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
@@ -12,13 +13,12 @@ Node = dict[str, Any]
 
 NESTED_TOO_DEEPLY = "The expressions of the statement are nested too deeply."
 
-NULL: Node = {
-    "class": "CONSTANT",
-    "type": "VALUE_CONSTANT",
-    "alias": "",
-    "literal": {"kind": "NULL_LITERAL", "text": ""},
-}
+CHECKED = "is_checked"
+"""The key of a call or a table that this package has written or checked. No other one may reach DuckDB."""
+KEEPS_VALUE = "keeps_value"
+"""The key of a cast that changes only the type, so that comparisons, orders and sums stay the same without it."""
 
+_NAMELESS = ("alias", "query_location", "query_location_length")
 _NOWHERE = 2**64 - 1
 
 
@@ -35,6 +35,48 @@ def text(value: str) -> Node:
 def number(value: int | str) -> Node:
     """Return a number, from its digits if it has a fraction."""
     return _constant("INTEGER" if isinstance(value, int) else "NUMERIC", str(value))
+
+
+def null() -> Node:
+    """Return NULL."""
+    return _constant("NULL_LITERAL", "")
+
+
+def boolean(value: bool) -> Node:
+    """Return true or false."""
+    return _constant("BOOLEAN", "true" if value else "false")
+
+
+def operator(kind: str, *operands: Node) -> Node:
+    """Return an operator that is no function, `OPERATOR_NOT` for example."""
+    return {"class": "OPERATOR", "type": kind, "alias": "", "children": list(operands)}
+
+
+def compare(kind: str, left: Node, right: Node) -> Node:
+    """Return a comparison, `COMPARE_EQUAL` for example."""
+    return {"class": "COMPARISON", "type": kind, "alias": "", "left": left, "right": right}
+
+
+def all_of(conditions: Sequence[Node]) -> Node:
+    """Return the condition that all of some others hold."""
+    return _conjunction("CONJUNCTION_AND", conditions or [boolean(True)])
+
+
+def any_of(conditions: Sequence[Node]) -> Node:
+    """Return the condition that one of some others holds."""
+    return _conjunction("CONJUNCTION_OR", conditions or [boolean(False)])
+
+
+def _conjunction(kind: str, conditions: Sequence[Node]) -> Node:
+    if len(conditions) == 1:
+        return conditions[0]
+    return {"class": "CONJUNCTION", "type": kind, "alias": "", "children": list(conditions)}
+
+
+def case(branches: Sequence[tuple[Node, Node]], otherwise: Node | None = None) -> Node:
+    """Return a CASE from its conditions and their results."""
+    checks = [{"when_expr": when, "then_expr": then} for when, then in branches]
+    return {"class": "CASE", "type": "CASE_EXPR", "alias": "", "case_checks": checks, "else_expr": otherwise or null()}
 
 
 def call(*path: str, arguments: Sequence[Node] = ()) -> Node:
@@ -54,12 +96,22 @@ def call(*path: str, arguments: Sequence[Node] = ()) -> Node:
         "order_bys": {"type": "ORDER_MODIFIER", "orders": []},
         "arguments": [{"name": "", "expression": each} for each in arguments],
         "qualified_name": {"path": list(path)},
+        CHECKED: True,
     }
 
 
-def cast(child: Node, type_name: str) -> Node:
+def cast(child: Node, kind: str | Node, *, keeps_value: bool = False) -> Node:
     """Return a value in another type, `BIGINT` or `VARCHAR[]` for example."""
-    return {"class": "CAST", "type": "OPERATOR_CAST", "alias": "", "child": child, "type_expr": type_node(type_name)}
+    written = type_node(kind) if isinstance(kind, str) else kind
+    found = {"class": "CAST", "type": "OPERATOR_CAST", "alias": "", "child": child, "type_expr": written}
+    return {**found, KEEPS_VALUE: True} if keeps_value else found
+
+
+def uncast(node: Node) -> Node:
+    """Return an expression without the casts around it that keep its value."""
+    while node.get(KEEPS_VALUE):
+        node = node["child"]
+    return node
 
 
 def select(item: Node) -> Node:
@@ -70,10 +122,45 @@ def select(item: Node) -> Node:
         "cte_map": {"map": []},
         "select_list": [item],
         "from_table": {"type": "EMPTY", "alias": ""},
+        "where_clause": None,
+        "having": None,
+        "qualify": None,
         "group_expressions": [],
         "group_sets": [],
         "aggregate_handling": "STANDARD_HANDLING",
     }
+
+
+def star() -> Node:
+    """Return `*`."""
+    return {"class": "STAR", "type": "STAR", "alias": "", "relation_name": "", "exclude_list": [], "columns": False}
+
+
+def table(name: str, alias: str = "") -> Node:
+    """Return a table without a schema in `FROM`."""
+    return {"type": "BASE_TABLE", "alias": alias, "table_name": name, "qualified_name": {"path": [name]}}
+
+
+def subquery(query: Node, alias: str, columns: Sequence[str] = ()) -> Node:
+    """Return a query in `FROM`."""
+    return {"type": "SUBQUERY", "alias": alias, "subquery": {"node": query}, "column_name_alias": list(columns)}
+
+
+def scalar(query: Node) -> Node:
+    """Return a query of one value as an expression."""
+    return {
+        "class": "SUBQUERY",
+        "type": "SUBQUERY",
+        "alias": "",
+        "subquery_type": "SCALAR",
+        "subquery": {"node": query},
+        "comparison_type": "INVALID",
+    }
+
+
+def statement(query: Node) -> Node:
+    """Return the tree of a statement that is one query."""
+    return {"error": False, "statements": [{"node": query, "named_param_map": []}]}
 
 
 def type_node(name: str) -> Node:
@@ -107,9 +194,33 @@ def text_of(node: Node) -> str | None:
     return literal.get("text", "") if literal.get("kind") == "STRING" else None
 
 
+def integer_of(node: Node) -> int | None:
+    """Return the value of an integer that is written in the statement, None for other expressions."""
+    literal = node.get("literal") or {}
+    return int(literal["text"]) if literal.get("kind") == "INTEGER" else None
+
+
+def is_null(node: Node) -> bool:
+    """Return whether an expression is the constant NULL, in any type."""
+    return bool((uncast(node).get("literal") or {}).get("kind") == "NULL_LITERAL")
+
+
+def key_of(part: object) -> str:
+    """Return a text that equal expressions have in common, wherever they stand."""
+    return json.dumps(_plain(part), sort_keys=True)
+
+
+def _plain(part: object) -> object:
+    if isinstance(part, list):
+        return [_plain(each) for each in part]
+    if not isinstance(part, dict):
+        return part
+    return {key: _plain(value) for key, value in part.items() if value and key not in _NAMELESS}
+
+
 def replaced(old: Node, new: Node) -> Node:
     """Return a node that keeps the place and the name of the one that it replaces."""
-    kept = {key: value for key, value in old.items() if key in ("alias", "query_location", "query_location_length")}
+    kept = {key: value for key, value in old.items() if key in _NAMELESS}
     return {**new, **kept}
 
 

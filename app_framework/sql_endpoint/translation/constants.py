@@ -3,37 +3,40 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from datetime import date, datetime, time
+from datetime import date, datetime
 from decimal import Decimal
-from typing import Any, cast
-from uuid import UUID
+from typing import Any
 
 import pyarrow as pa
 
+from app_framework.sql_endpoint.catalogue.binding import check_bound
 from app_framework.sql_endpoint.catalogue.catalog import CatalogCursor
 from app_framework.sql_endpoint.limits.values import bounded_sql, read_rows
-from app_framework.sql_endpoint.syntax.syntax_tree import Node, cast as cast_to, number, select, text
-from app_framework.sql_endpoint.typing.result_types import ColumnOids
+from app_framework.sql_endpoint.syntax import syntax_tree as tree
+from app_framework.sql_endpoint.syntax.syntax_tree import Node, arguments_of, name_of
+from app_framework.sql_endpoint.typing.literals import write_literal
+from app_framework.sql_endpoint.typing.sql_types import INTEGERS, type_of_arrow
 
-_LITERALS = ("CONSTANT", "TYPE", "STAR")
+COMPARISONS = "comparisons"
+"""The key of `(a, b) IN (SELECT …)` that has a kind of equality for each column."""
+
+_READ: Mapping[str, Callable[[str], object]] = {
+    "INTEGER": int,
+    "NUMERIC": Decimal,
+    "STRING": str,
+    "BOOLEAN": lambda text: text == "true",
+    "NULL_LITERAL": lambda _: None,
+}
+"""The readers of constants, by their kind."""
+_READ_CAST: Mapping[str, Callable[[str], object]] = {"DATE": date.fromisoformat, "TIMESTAMP": datetime.fromisoformat}
 
 
 def select_of(items: Sequence[Node], source: str = "") -> Node:
     """Return the tree of a `SELECT` over a registered table, or over nothing."""
-    query = {**select(items[0]), "select_list": list(items)}
+    query = {**tree.select(items[0]), "select_list": list(items)}
     if source:
-        query["from_table"] = table(source)
-    return statement_of(query)
-
-
-def table(name: str, alias: str = "") -> Node:
-    """Return a registered table in `FROM`."""
-    return {"type": "BASE_TABLE", "alias": alias, "table_name": name, "qualified_name": {"path": [name]}}
-
-
-def statement_of(query: Node) -> Node:
-    """Return the tree of a statement that is one query."""
-    return {"error": False, "statements": [{"node": query, "named_param_map": []}]}
+        query["from_table"] = tree.table(source)
+    return tree.statement(query)
 
 
 def reads_columns(node: object) -> bool:
@@ -43,15 +46,6 @@ def reads_columns(node: object) -> bool:
     if not isinstance(node, dict):
         return False
     return node.get("class") == "COLUMN_REF" or any(reads_columns(node[key]) for key in node if key != "subquery")
-
-
-_READ: Mapping[str, Callable[[str], object]] = {
-    "INTEGER": int,
-    "NUMERIC": Decimal,
-    "BOOLEAN": lambda text: text == "true",
-    "NULL_LITERAL": lambda _: None,
-}
-"""The readers of constants, by their kind."""
 
 
 class Constants:
@@ -66,105 +60,106 @@ class Constants:
         self._cursor = cursor
         self._tables = tables
 
-    def table(self, tree: Node, rows_max: int | None = None) -> pa.Table:
+    def table(self, statement: Node, rows_max: int | None = None) -> pa.Table:
         """Return the rows of a statement."""
-        return read_rows(self._cursor.connection, self.bound(tree)[0], self._cursor.limits.result_bytes_max, rows_max)
+        return read_rows(self._cursor.connection, self.sql(statement), self._cursor.limits.result_bytes_max, rows_max)
 
-    def bound(self, tree: Node) -> tuple[str, ColumnOids]:
-        """Return the SQL of a statement, and the types of its columns for clients."""
-        oids = self._cursor.bind(tree, self._tables)
-        return bounded_sql(self._cursor.connection, tree), oids
+    def sql(self, statement: Node) -> str:
+        """Return the text of a typed statement, with its limits."""
+        check_bound(statement, self._tables)
+        return bounded_sql(self._cursor.connection, statement)
 
     def value(self, node: Node) -> object:
-        """Return the value of an expression."""
-        literal = node.get("literal") or {}
-        if literal.get("kind") in _READ:  # most conditions compare with one
-            return _READ[literal["kind"]](literal["text"])
-        column = self.table(select_of([{**node, "alias": "value"}])).column(0)
-        return column[0].as_py()
+        """Return the value of an expression. Most conditions compare with a constant, which needs no query."""
+        plain = tree.uncast(node)
+        literal, kind = plain.get("literal") or {}, node["type_expr"]["type_name"] if node["class"] == "CAST" else ""
+        if literal.get("kind") in _READ and kind not in ("DOUBLE", "FLOAT"):
+            return _READ[literal["kind"]](literal.get("text", ""))
+        if kind in _READ_CAST and (written := tree.text_of(node["child"])) and len(written) in (10, 19):
+            try:
+                return _READ_CAST[kind](written)
+            except ValueError:
+                pass  # DuckDB reads it, or says what is wrong
+        return self._computed(node)[0].as_py()
 
-    def listed(self, subquery: Node) -> list[object]:
-        """Return the values of the first column of a subquery."""
-        rows = self.table(statement_of(subquery), self._cursor.limits.tokens_max)
-        return cast("list[object]", rows.column(0).to_pylist())
+    def _computed(self, node: Node) -> pa.ChunkedArray:
+        return self.table(select_of([{**node, "alias": "value"}])).column(0)
+
+    def listed(self, node: Any) -> Any:
+        """Return an expression in which columns are compared with the values of subqueries, not with subqueries."""
+        if isinstance(node, list):
+            return [self.listed(each) for each in node]
+        if not isinstance(node, dict):
+            return node
+        if node.get("class") != "SUBQUERY":
+            return {key: self.listed(value) for key, value in node.items()}
+        if node["subquery_type"] != "ANY" or not reads_columns(node):
+            return node
+        rows = self.table(tree.statement(node["subquery"]["node"]), self._cursor.limits.tokens_max)
+        child = self.listed(node["child"])
+        is_row = child["class"] == "FUNCTION" and name_of(child) == ("row",)
+        sides = arguments_of(child) if is_row else [child]
+        kinds = node.get(COMPARISONS) or [node["comparison_type"]] * len(sides)
+        if len(sides) == 1:
+            return _compare_with_any(sides[0], kinds[0], rows.column(0))
+        values = dict.fromkeys(zip(*(each.to_pylist() for each in rows.columns), strict=True))
+        parts = [(side, kind, each) for side, kind, each in zip(sides, kinds, rows.schema.types, strict=False)]
+        return tree.any_of(
+            [
+                tree.all_of([tree.compare(k, side, _literal(v, t)) for (side, k, t), v in zip(parts, row, strict=True)])
+                for row in values
+            ]
+        )
 
     def folded(self, node: Any, name: Callable[[str], str]) -> Any:
         """Return an expression with values instead of the parts that read no column.
 
         Args:
-            node: the expression.
+            node: the expression, after `listed`.
             name: returns the name of a column in the result.
         """
         if isinstance(node, list):
             return [self.folded(each, name) for each in node]
-        if not isinstance(node, dict):
+        if not isinstance(node, dict) or node.get("class") == "TYPE":
             return node
-        kind = node.get("class")
-        if kind == "COLUMN_REF":
+        if node.get("class") == "COLUMN_REF":
             return {**node, "column_names": [name(node["column_names"][-1])]}
-        if kind == "SUBQUERY" and node["subquery_type"] == "ANY" and node["comparison_type"] == "COMPARE_EQUAL":
-            values = [literal_of(value) for value in self.listed(node["subquery"]["node"])]
-            child = self.folded(node["child"], name)
-            return {"class": "OPERATOR", "type": "COMPARE_IN", "alias": "", "children": [child, *values]}
-        if kind is not None and kind not in _LITERALS and not is_literal(node) and not reads_columns(node):
-            return literal_of(self.value(node))
+        if "class" in node and not _is_literal(node) and not reads_columns(node):
+            found = self._computed(node)
+            return _literal(found[0].as_py(), found.type, is_cast=True)
         return {key: self.folded(value, name) for key, value in node.items()}
 
 
-def with_values(node: Any, values: Mapping[str, tuple[object, pa.DataType]]) -> Any:
-    """Return a tree with values instead of parameters, each with its type."""
-    if isinstance(node, list):
-        return [with_values(each, values) for each in node]
-    if not isinstance(node, dict):
-        return node
-    if node.get("class") == "PARAMETER":
-        value, kind = values[node["identifier"]]
-        literal, name = literal_of(value), SQL_TYPES.get(kind)
-        if name is not None and (value is None or kind != pa.string()):
-            literal = cast_to(literal, name)
-        return {**literal, "alias": node["alias"]}
-    return {key: with_values(value, values) for key, value in node.items()}
+def _compare_with_any(side: Node, kind: str, column: pa.ChunkedArray) -> Node:
+    """Return the condition that a comparison holds with one of some values. It reads `side` even without values."""
+    values = list(dict.fromkeys(column.to_pylist()))
+    known = [each for each in values if each is not None]
+    never = tree.all_of([tree.operator("OPERATOR_IS_NULL", side), tree.boolean(False)])
+    if kind == "COMPARE_EQUAL":
+        return tree.operator("COMPARE_IN", side, *(_literal(each, column.type) for each in values)) if values else never
+    if kind == "COMPARE_NOT_DISTINCT_FROM":  # only where null counts as false
+        among = _compare_with_any(side, "COMPARE_EQUAL", column.drop_null())
+        return tree.any_of([among, tree.operator("OPERATOR_IS_NULL", side)]) if None in values else among
+    deciding = [*([min(known), max(known)] if known else []), *([None] if None in values else [])]
+    return tree.any_of([tree.compare(kind, side, _literal(each, column.type)) for each in deciding] or [never])
 
 
-SQL_TYPES: Mapping[pa.DataType, str] = {
-    pa.bool_(): "BOOLEAN",
-    pa.int16(): "SMALLINT",
-    pa.int32(): "INTEGER",
-    pa.int64(): "BIGINT",
-    pa.float32(): "FLOAT",
-    pa.float64(): "DOUBLE",
-    pa.string(): "VARCHAR",
-    pa.date32(): "DATE",
-    pa.time64("us"): "TIME",
-    pa.timestamp("us"): "TIMESTAMP",
-    pa.timestamp("us", "UTC"): "TIMESTAMP WITH TIME ZONE",
-}
-"""The types of parameters by their names in a statement."""
+def _is_literal(node: Node) -> bool:
+    while node["class"] == "CAST":
+        node = node["child"]
+    return bool(node["class"] == "CONSTANT")
 
 
-def is_literal(node: Node) -> bool:
-    """Return whether an expression is a value as it is written, perhaps in a type."""
-    return "CONSTANT" in (node["class"], node["child"]["class"] if node["class"] == "CAST" else "")
-
-
-def literal_of(value: Any) -> Node:
-    """Return a value as an expression."""
-    if value is None:
-        literal = {"kind": "NULL_LITERAL", "text": ""}
-        return {"class": "CONSTANT", "type": "VALUE_CONSTANT", "alias": "", "literal": literal}
-    if isinstance(value, bool):
-        return cast_to(text("true" if value else "false"), "BOOLEAN")
-    if isinstance(value, int | Decimal):
-        return number(value if isinstance(value, int) else str(value))
+def _literal(value: object, arrow: pa.DataType, *, is_cast: bool = False) -> Node:
+    """Return a value as an expression. Numbers in comparisons need no cast."""
+    kind = type_of_arrow(arrow)
     if isinstance(value, list):
-        return {"class": "OPERATOR", "type": "ARRAY_CONSTRUCTOR", "alias": "", "children": [*map(literal_of, value)]}
-    if isinstance(value, pa.MonthDayNano):
-        written = f"{value.months} months {value.days} days {value.nanoseconds // 1000} microseconds"
-        return cast_to(text(written), "INTERVAL")
-    if isinstance(value, datetime):
-        return cast_to(text(value.isoformat(" ")), "TIMESTAMP WITH TIME ZONE" if value.tzinfo else "TIMESTAMP")
-    named = next((name for kind, name in _TYPES if isinstance(value, kind)), "")
-    return cast_to(text(str(value)), named) if named else text(str(value))
-
-
-_TYPES: tuple[tuple[type, str], ...] = ((float, "DOUBLE"), (date, "DATE"), (time, "TIME"), (UUID, "UUID"))
+        return tree.call("list_value", arguments=[_literal(each, arrow.value_type, is_cast=True) for each in value])
+    if isinstance(value, bool):
+        return tree.boolean(value)
+    if kind.family == "text" and value is not None:
+        return tree.text(str(value))
+    if value is None or kind.family in INTEGERS or (isinstance(value, Decimal) and not is_cast):
+        plain = tree.null() if value is None else tree.number(value if isinstance(value, int) else f"{value:f}")
+        return tree.cast(plain, kind.node(), keeps_value=True) if is_cast or value is None else plain
+    return tree.cast(tree.text(f"{value:f}" if isinstance(value, Decimal) else write_literal(value)), kind.node())

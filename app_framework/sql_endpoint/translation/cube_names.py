@@ -9,10 +9,11 @@ from typing import Any
 
 import pyarrow as pa
 
-from app_framework.errors import did_you_mean, near_matches
 from app_framework.olap.execution.arrow import arrow_type
-from app_framework.sql_endpoint.errors import UNKNOWN_COLUMN, SqlError
 from app_framework.sql_endpoint.tables import CubeColumn, CubeTable
+from app_framework.sql_endpoint.typing.scopes import RowMeasure
+from app_framework.sql_endpoint.typing.sources import StoredTable
+from app_framework.sql_endpoint.typing.sql_types import type_of_arrow
 from app_framework.web.studio.perspective_layout import named_levels
 
 
@@ -46,15 +47,17 @@ class CubeNames:
         """Return a column, None if there is none. Names without quotes may have another case."""
         return self._columns.get(name) or self._folded.get(name.casefold())
 
-    def unknown(self, name: str, position: int) -> SqlError:
-        """Return the error for a name that no column has."""
-        near = did_you_mean(near_matches(name, self._columns))
-        return SqlError(f"Cube {self.table.name!r} has no column {name!r}.", UNKNOWN_COLUMN, near, position)
-
     @cached_property
     def schema(self) -> pa.Schema:
         """The columns as Arrow."""
         return pa.schema([pa.field(column.name, arrow_type(column.type)) for column in self.table.columns])
+
+    @cached_property
+    def stored(self) -> StoredTable:
+        """The columns with PostgreSQL's types."""
+        measures = {name: RowMeasure(name) for name in self.kinds}
+        columns = [(each.name, type_of_arrow(each.type), measures.get(each.name)) for each in self.schema]
+        return StoredTable(self.table.name, columns)
 
     @cached_property
     def _columns(self) -> Mapping[str, CubeColumn]:

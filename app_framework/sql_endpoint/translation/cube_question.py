@@ -13,7 +13,7 @@ from app_framework.sql_endpoint.syntax.syntax_tree import Node
 from app_framework.sql_endpoint.translation.constants import Constants, select_of
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
 from app_framework.sql_endpoint.translation.cube_reads import CubeRead, FirstRows
-from app_framework.sql_endpoint.translation.filters import Filter, FilterReader, Unfit, parts_of
+from app_framework.sql_endpoint.translation.filters import ALL_ROWS, NO_ROWS, Filter, FilterReader, Unfit, parts_of
 from app_framework.sql_endpoint.typing.dialect import sql_of
 
 ROW_COUNT = {"count": "*"}
@@ -42,16 +42,21 @@ class CubeQuestion:
             if each.where is not None:
                 own = CubeQuestion(self.cube, self.constants, self.connection, self.time_zone, define=self.define)
                 own.filter(parts_of(each.where))
-                measure = self.defined({"filter": measure, "where": own.where})
+                measure = self.defined({"filter": measure, "where": own.where}) if own.where else measure
             measures.append(measure)
         return measures
 
     def filter(self, conditions: Sequence[Node]) -> None:
         """Add conditions to the filters. Those that are no filters become levels that the query defines."""
         reader, levels = FilterReader(self.cube, self.constants, self.time_zone), self.cube.levels
-        for condition in conditions:
+        for condition in self.constants.listed(list(conditions)):
             try:
-                name, filter_ = reader.read(condition)
+                name, filter_ = found = reader.read(condition)
+                if found == ALL_ROWS:
+                    continue
+                if found == NO_ROWS:
+                    self.where[next(iter(self.where or levels.values()))] = []
+                    continue
                 before = self.where.get(levels[name])
                 if before is None:
                     self.where[levels[name]] = filter_
@@ -70,7 +75,7 @@ class CubeQuestion:
         """Return the name of the level that an expression is. The query defines it if the cube does not have it."""
         if expression["class"] == "COLUMN_REF":
             return self.cube.levels[expression["column_names"][-1]]
-        return self._expression(expression)
+        return self._expression(self.constants.listed(expression))
 
     def order(
         self, measures: Sequence[str], columns: Sequence[str], first: FirstRows

@@ -7,6 +7,9 @@ from dataclasses import dataclass, field
 from app_framework.sql_endpoint.syntax.syntax_tree import Node
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
 
+GROUPING_SET = "grouping set"
+"""The column with the number of the grouping set that a row of a result belongs to."""
+
 
 @dataclass(frozen=True, slots=True)
 class MeasureRead:
@@ -22,10 +25,12 @@ class LevelRead:
     """An aggregate of an expression over levels in each group, such as `max(day)`."""
 
     column: str  # its column in the result
-    function: str  # `count`, `sum`, `avg`, `min` or `max`
+    function: str  # DuckDB's name of the aggregate
     argument: Node  # the expression
     distinct: bool = False
     where: Node | None = None  # the condition after `FILTER`
+    weight: str = ""  # for a sum, the measure by which the expression is multiplied
+    fraction: float | None = None  # of a percentile
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,4 +55,5 @@ class CubeRead:
     measures: list[MeasureRead] = field(default_factory=list)
     levels: list[LevelRead] = field(default_factory=list)
     columns: list[str] = field(default_factory=list)
+    sets: list[tuple[str, ...]] = field(default_factory=list)  # the groups of each grouping set, if there are several
     first: FirstRows | None = None  # the rows that are enough for the result; None if all are needed

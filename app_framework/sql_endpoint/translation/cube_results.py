@@ -6,8 +6,7 @@ import asyncio
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from copy import deepcopy
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Any, TypeVar
 
@@ -19,15 +18,13 @@ from app_framework.olap import CubeQuery, Drillthrough, Manager
 from app_framework.olap.execution.arrow import arrow_type, to_table
 from app_framework.olap.planner.cells import indented
 from app_framework.sql_endpoint.catalogue.catalog import CatalogCursor
-from app_framework.sql_endpoint.catalogue.parameter_types import parameter_types
 from app_framework.sql_endpoint.errors import INTERRUPTED, INVALID_VALUE, SYNTAX_ERROR, TOO_LARGE, SqlError
 from app_framework.sql_endpoint.limits.values import REFUSAL, read_rows
-from app_framework.sql_endpoint.syntax.column_names import MARKERS
-from app_framework.sql_endpoint.syntax.syntax_tree import Node, column, limited_nesting, name_of, nodes
-from app_framework.sql_endpoint.translation.constants import Constants, select_of, table
+from app_framework.sql_endpoint.syntax.syntax_tree import Node, all_of, column, limited_nesting
+from app_framework.sql_endpoint.translation.constants import Constants, select_of
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
 from app_framework.sql_endpoint.translation.cube_question import ROW_COUNT, CubeQuestion
-from app_framework.sql_endpoint.translation.cube_reads import CubeRead, FirstRows, LevelRead
+from app_framework.sql_endpoint.translation.cube_reads import GROUPING_SET, CubeRead, FirstRows, LevelRead
 from app_framework.sql_endpoint.translation.filters import parts_of
 from app_framework.sql_endpoint.translation.level_aggregates import ARGUMENT, ROWS, write_aggregates
 from app_framework.web.access import AccessCheck
@@ -122,23 +119,6 @@ class CubeResults:
         """Return the rows of a statement over the results."""
         return read_rows(self._cursor.connection, sql, self._cursor.limits.result_bytes_max)
 
-    def parameter_types(
-        self, tree: Node, given: Sequence[pa.DataType | None], cubes: Mapping[str, CubeNames]
-    ) -> Sequence[pa.DataType]:
-        """Return the types of the parameters of a statement that reads cubes."""
-        tree = deepcopy(tree)
-        for node in nodes(tree):
-            if node.get("type") == "BASE_TABLE" and (cube := cubes.get(name_of(node)[-1])) is not None:
-                node.update(table(cube.table.name, node["alias"] or cube.table.name))
-                self.register(cube.table.name, cube.schema.empty_table())
-            elif node.get("class") == "FUNCTION" and name_of(node)[-1] in MARKERS:
-                node["qualified_name"] = {"path": ["any_value"]}
-        try:
-            self._cursor.bind(tree, self._known)
-            return parameter_types(self._cursor.connection, tree, given)
-        finally:
-            self.forget()
-
     def are_current(self, asked: Sequence[ExecutedQuery]) -> bool:
         """Return whether queries would have the same answers again. If so, they are logged as reads."""
         try:
@@ -182,8 +162,9 @@ class CubeResults:
         parts = []
         for each in read.levels:
             own = pa.field(ARGUMENT, self._type_of(each.argument))
-            parts.append(pa.schema([*found, own, pa.field(ROWS, pa.int64())]).empty_table())
-        return self._combined(read, main, parts)
+            parts.append(pa.schema([*found, own, pa.field(ROWS, self._type(cube, each.weight))]).empty_table())
+        empty = self._combined(read, main, parts)
+        return empty.append_column(GROUPING_SET, pa.array([], pa.int32())) if read.sets else empty
 
     def _type_of(self, expression: Node) -> pa.DataType:
         """Return the type of an expression over the registered columns of a cube."""
@@ -201,9 +182,19 @@ class CubeResults:
         self._access.check("POST", f"/cubes/{name}/{'query' if read.is_grouped else 'drillthrough'}")
         if not read.is_grouped:
             return await self._rows(read)
+        if read.sets:
+            return await self._grouping_sets(read)
         main = await self._groups(read)
         parts = [await self._members(read, each) for each in read.levels]
         return await self.in_thread(lambda: self._combined(read, main, parts)) if parts else main
+
+    async def _grouping_sets(self, read: CubeRead) -> pa.Table:
+        """Return the groups of all sets, in which the columns that a set does not have are null."""
+        parts = []
+        for number, names in enumerate(read.sets):
+            part = await self.result(replace(read, groups={name: read.groups[name] for name in names}, sets=[]))
+            parts.append(part.append_column(GROUPING_SET, pa.repeat(pa.scalar(number, pa.int32()), part.num_rows)))
+        return pa.concat_tables(parts, promote_options="permissive")
 
     async def _groups(self, read: CubeRead) -> pa.Table:
         """Return the measures of each group."""
@@ -228,7 +219,7 @@ class CubeResults:
         if not same:
             question.levels.append(own)
             columns.append(ARGUMENT)
-        table = await self._answer(question, [question.defined(ROW_COUNT)], [*columns, ROWS])
+        table = await self._answer(question, [level.weight or question.defined(ROW_COUNT)], [*columns, ROWS])
         return table.add_column(len(columns), ARGUMENT, table.column(same)) if same else table
 
     async def _answer(
@@ -236,8 +227,9 @@ class CubeResults:
     ) -> pa.Table:
         order, places = question.order(measures, columns, first) if first is not None else ([], [])
         limit = None if first is None or not question.levels else first.count
+        levels = list(dict.fromkeys(question.levels))  # different expressions can be the same after folding
         query = CubeQuery(
-            measures=list(dict.fromkeys([*measures, *places])), levels=question.levels, where=question.where,
+            measures=list(dict.fromkeys([*measures, *places])), levels=levels, where=question.where,
             define=question.define, limit=limit, order=order, **self._shared,
         )  # fmt: skip
         name = question.cube.table.name
@@ -247,7 +239,7 @@ class CubeResults:
         table = to_table(cells)
         audited.note(table.num_rows)
         self.asked.append(ExecutedQuery(name, query, model, dict(cells.versions), table.num_rows))
-        found = [*range(len(question.levels)), *(table.column_names.index(measure) for measure in measures)]
+        found = [*map(levels.index, question.levels), *(table.column_names.index(measure) for measure in measures)]
         return pa.table([table.column(place) for place in found[: len(columns)]], names=list(columns))
 
     async def _rows(self, read: CubeRead) -> pa.Table:
@@ -280,8 +272,7 @@ class CubeResults:
         name = f"rows {next(self._numbers)}"
         self.register(name, table)
         tree = select_of([column(each) for each in table.column_names], name)
-        both = {"class": "CONJUNCTION", "type": "CONJUNCTION_AND", "alias": "", "children": [*conditions]}
-        tree["statements"][0]["node"]["where_clause"] = conditions[0] if len(conditions) == 1 else both
+        tree["statements"][0]["node"]["where_clause"] = all_of(conditions)
         return self.constants.table(tree)
 
     def _question(self, read: CubeRead, conditions: Sequence[Node], *, defines: bool = True) -> CubeQuestion:

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
+from itertools import zip_longest
 
 import pyarrow as pa
 
@@ -18,14 +19,15 @@ from app_framework.sql_endpoint.limits.statements import TOKEN_BYTES, check_para
 from app_framework.sql_endpoint.limits.threads import LONG_CHARS
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, name_of, nodes, place_of
 from app_framework.sql_endpoint.tables import CubeTable
-from app_framework.sql_endpoint.translation.constants import with_values
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
 from app_framework.sql_endpoint.translation.cube_reads import CubeRead
 from app_framework.sql_endpoint.translation.cube_results import CubeResults, ExecutedQuery
-from app_framework.sql_endpoint.translation.select_translator import SelectTranslator
+from app_framework.sql_endpoint.translation.select_translator import translate
 from app_framework.sql_endpoint.typing.dialect import parse
-from app_framework.sql_endpoint.typing.functions import AGGREGATES
-from app_framework.sql_endpoint.typing.result_types import with_oids
+from app_framework.sql_endpoint.typing.expressions import RANDOM, StatementParameters
+from app_framework.sql_endpoint.typing.queries import TypedStatement
+from app_framework.sql_endpoint.typing.result_types import as_numerics, with_numerics, with_oids
+from app_framework.sql_endpoint.typing.sql_types import SqlType, type_of_arrow
 from app_framework.web.access import AccessCheck
 
 STATEMENTS_MAX = 100
@@ -37,11 +39,11 @@ KEPT_CHARS_MAX = 2 * LONG_CHARS
 KEPT_BYTES_MAX = 64 * 1024
 """The largest answer that a statement keeps."""
 
-UNSTEADY = ("now", "age", "random", "gen_random_uuid", "current_date", "current_timestamp", "localtimestamp")
+UNSTEADY = ("now", *RANDOM)
 """Functions with another result each time."""
 
 LENIENT = "lenient"
-"""The value of the setting `measures` with which `sum`, `avg` and others return any measure as it is."""
+"""The value of the setting `measures` with which `sum` returns any measure as it is."""
 
 
 class CubeStatements:
@@ -149,6 +151,7 @@ class _Plan:
     reads: Sequence[CubeRead]
     sql: str  # the statement over the results
     columns: pa.Schema  # the columns of its answer
+    is_steady: bool  # whether the same rows give the same answer each time
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,7 +197,7 @@ class CubeStatement:
         self._results = results
         self._is_lenient = settings.get("measures", "").lower() == LENIENT
         self._described: _Plan | None = None
-        self._is_steady = False
+        self._types: Sequence[SqlType | None] = ()
         self._kept: _KeptAnswer | None = None
 
     async def describe(self, given: Sequence[pa.DataType | None]) -> None:
@@ -202,13 +205,14 @@ class CubeStatement:
 
         def work() -> None:
             tree = self._read_tree()
+            self._types = [None if each is None else type_of_arrow(each) for each in given]
             if given or any(node.get("class") == "PARAMETER" for node in nodes(tree)):
-                self.parameters = self._results.parameter_types(tree, given, self._cubes)
-            plan = self._plan(tree, [None] * len(self.parameters))
+                self._types = found = self._typed(tree, None).parameters
+                self.parameters = [kind or own.arrow() for kind, own in zip_longest(given, found)]
+            plan = self._plan(tree, None)
             self.columns = plan.columns
             if self._chars <= LONG_CHARS:
-                functions = {name_of(node)[-1] for node in nodes(tree) if node.get("class") == "FUNCTION"}
-                self._read_tree, self._described, self._is_steady = lambda: tree, plan, functions.isdisjoint(UNSTEADY)
+                self._read_tree, self._described = lambda: tree, plan
 
         async with self._limited():
             await self._results.in_thread(work)
@@ -227,7 +231,7 @@ class CubeStatement:
             try:
                 for read in plan.reads:
                     self._results.register(read.table, await self._results.result(read))
-                rows = await self._results.in_thread(lambda: self._results.rows(plan.sql).cast(self.columns))
+                rows = await self._results.in_thread(lambda: with_numerics(self._results.rows(plan.sql), self.columns))
                 self._keep(tuple(arguments), plan, rows)
                 return rows
             finally:
@@ -255,7 +259,7 @@ class CubeStatement:
         """Keep a small answer until the data changes, if it depends on nothing else."""
         self._kept = None
         is_of_groups = bool(plan.reads) and all(read.is_grouped for read in plan.reads)
-        if self._is_steady and is_of_groups and rows.nbytes + memory_of(arguments) <= KEPT_BYTES_MAX:
+        if plan.is_steady and is_of_groups and rows.nbytes + memory_of(arguments) <= KEPT_BYTES_MAX:
             self._kept = _KeptAnswer(arguments, rows, self._results.asked)
 
     async def explain(self, arguments: Sequence[object] = ()) -> str:
@@ -265,19 +269,23 @@ class CubeStatement:
             plan = await self._plan_for(arguments)
         return "\n".join(filter(None, [await self._results.explain(), f"Then {plan.sql}" if plan.reads else plan.sql]))
 
-    def _plan(self, tree: Node, arguments: Sequence[object]) -> _Plan:
-        """Return the plan of the statement for some values of its parameters."""
+    def _typed(self, tree: Node, arguments: Sequence[object] | None) -> TypedStatement:
+        tables = {name: cube.stored for name, cube in self._cubes.items()}
+        return self._cursor.typed(tree, tables, StatementParameters(self._types, arguments, are_kept=False))
+
+    def _plan(self, tree: Node, arguments: Sequence[object] | None) -> _Plan:
+        """Return the plan of the statement for some values of its parameters, or before they are known."""
         if arguments:
             self._cursor.limits.check_arguments(tree, arguments)
-        typed = enumerate(zip(arguments, self.parameters, strict=True), 1)
-        tree = with_values(tree, {str(number): each for number, each in typed})
-        translator = SelectTranslator(self._cubes, AGGREGATES, is_lenient=self._is_lenient)
-        translator.translate(tree)
+        typed = self._typed(tree, arguments)
+        called = {name_of(node)[-1] for node in nodes(typed.tree) if node.get("class") == "FUNCTION"}
+        reads = translate(typed, self._cubes, is_lenient=self._is_lenient)
         try:
-            for read in translator.reads:
+            for read in reads:
                 self._results.register(read.table, self._results.empty(read))
-            sql, oids = self._results.constants.bound(tree)
-            return _Plan(translator.reads, sql, with_oids(self._results.columns(sql), oids))
+            sql = self._results.constants.sql(typed.tree)
+            columns = with_oids(self._results.columns(sql), self._cursor.oids(typed.columns))
+            return _Plan(reads, sql, as_numerics(columns, typed.columns), called.isdisjoint(UNSTEADY))
         finally:
             self._results.forget()
 

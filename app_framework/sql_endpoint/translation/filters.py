@@ -6,7 +6,6 @@ level that the query defines, of which only the member `true` is kept.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from datetime import date, datetime, time
 from decimal import Decimal
@@ -14,12 +13,18 @@ from typing import Any
 from zoneinfo import ZoneInfo
 
 from app_framework.database.model.datatype import DataType
-from app_framework.sql_endpoint.syntax.syntax_tree import Node, arguments_of, cast as cast_to, name_of, text_of
+from app_framework.sql_endpoint.syntax.syntax_tree import Node, arguments_of, name_of, text_of, uncast
 from app_framework.sql_endpoint.translation.constants import Constants, reads_columns
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
 
 Filter = Any
 """A filter as in the JSON of a query."""
+
+LevelFilter = tuple[str, Filter]
+"""A column with its filter. Without a column, it is ALL_ROWS or NO_ROWS."""
+
+ALL_ROWS: LevelFilter = ("", {"not": []})
+NO_ROWS: LevelFilter = ("", [])
 
 _BOUNDS = {
     "COMPARE_GREATERTHANOREQUALTO": "from",
@@ -28,8 +33,8 @@ _BOUNDS = {
     "COMPARE_LESSTHAN": "below",
 }
 _TURNED = {"from": "to", "to": "from", "above": "below", "below": "above"}
+_NEGATED = {"from": "below", "below": "from", "to": "above", "above": "to"}
 _WILDCARDS = frozenset("%_\\")
-_PLAIN_TIME = re.compile(r"\d{4}-\d\d-\d\d( \d\d:\d\d:\d\d(\.\d{1,6})?)?")
 
 
 def parts_of(condition: Node | None) -> Sequence[Node]:
@@ -38,11 +43,6 @@ def parts_of(condition: Node | None) -> Sequence[Node]:
         return ()
     if condition["type"] == "CONJUNCTION_AND":
         return tuple(part for each in condition["children"] for part in parts_of(each))
-    sides = [condition.get("left") or {}, condition.get("right") or {}]
-    if condition["type"] == "COMPARE_EQUAL" and all(each.get("class") == "FUNCTION" for each in sides):
-        rows = [arguments_of(each) for each in sides if name_of(each) == ("row",)]
-        if len(rows) == 2 and len(rows[0]) == len(rows[1]):  # (a, b) = (1, 2)
-            return tuple({**condition, "left": one, "right": other} for one, other in zip(*rows, strict=True))
     return (condition,)
 
 
@@ -64,75 +64,60 @@ class FilterReader:
         self._constants = constants
         self._zone = time_zone
 
-    def read(self, condition: Node) -> tuple[str, Filter]:
-        """Return the column and the filter that a condition is.
+    def read(self, condition: Node, *, wanted: bool = True) -> LevelFilter:
+        """Return the filter for the rows in which a condition is true, or false. Those with null pass neither.
 
         Raises:
-            Unfit: it is another kind of condition.
+            Unfit: no filter says that.
         """
         kind, children = condition["type"], condition.get("children", ())
+        if kind == "OPERATOR_NOT":
+            return self.read(children[0], wanted=not wanted)
+        if not reads_columns(condition):
+            return ALL_ROWS if self._constants.value(condition) is wanted else NO_ROWS
+        if condition["class"] == "CONJUNCTION":
+            found = [self.read(each, wanted=wanted) for each in children]
+            return _intersection(found) if (kind == "CONJUNCTION_AND") == wanted else _union(found)
         if condition["class"] == "COMPARISON":
-            return self._comparison(condition)
-        if kind == "COMPARE_BETWEEN":
+            return self._comparison(condition, wanted)
+        if kind == "COMPARE_BETWEEN" and wanted:
             name = self._level(condition["input"], is_range=True)
             bounds = [self._value(name, condition[end]) for end in ("lower", "upper")]
             return name, [] if None in bounds else {"from": bounds[0], "to": bounds[1]}
-        if kind in ("COMPARE_IN", "COMPARE_NOT_IN"):
+        if kind == "COMPARE_IN":
             name = self._level(children[0])
-            return name, self._among(name, [self._value(name, each) for each in children[1:]], kind == "COMPARE_NOT_IN")
+            return name, _among([self._value(name, each) for each in children[1:]], wanted)
         if kind in ("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"):
-            return self._level(children[0]), [None] if kind == "OPERATOR_IS_NULL" else {"not": [None]}
-        if condition["class"] == "SUBQUERY" and condition["subquery_type"] == "ANY":
-            if condition["comparison_type"] != "COMPARE_EQUAL":
-                raise Unfit
-            name = self._level(condition["child"])
-            values = self._constants.listed(condition["subquery"]["node"])
-            return name, [self._member(name, value) for value in values if value is not None]
-        if kind == "CONJUNCTION_OR":
-            return self._alternatives(children)
-        if kind == "OPERATOR_NOT":
-            name, filter_ = self.read(children[0])
-            return name, _negated(filter_)
+            return self._level(children[0]), [None] if (kind == "OPERATOR_IS_NULL") == wanted else {"not": [None]}
         if condition["class"] == "COLUMN_REF":
-            return self._level(condition), [True]
-        if condition["class"] == "FUNCTION" and name_of(condition) == ("~~",):
+            return self._level(condition), [wanted]
+        if condition["class"] == "FUNCTION" and name_of(condition) == ("~~",) and wanted:
             return self._prefix(*arguments_of(condition))
         raise Unfit
 
-    def _comparison(self, condition: Node) -> tuple[str, Filter]:
+    def _comparison(self, condition: Node, wanted: bool) -> LevelFilter:
         left, right, kind = condition["left"], condition["right"], condition["type"]
         bound = _BOUNDS.get(kind, "")
-        if left["class"] != "COLUMN_REF":
+        if not reads_columns(left):
             left, right, bound = right, left, _TURNED.get(bound, "")
+        if kind in ("COMPARE_DISTINCT_FROM", "COMPARE_NOT_DISTINCT_FROM"):
+            same = self._same(left, right)
+            return same if (kind == "COMPARE_NOT_DISTINCT_FROM") == wanted else _complement(same)
         name = self._level(left, is_range=bool(bound))
         value = self._value(name, right)
         if bound:
-            return name, [] if value is None else {bound: value}
-        if kind not in ("COMPARE_EQUAL", "COMPARE_NOTEQUAL"):
-            raise Unfit
-        return name, self._among(name, [value], kind == "COMPARE_NOTEQUAL")
+            return name, [] if value is None else {bound if wanted else _NEGATED[bound]: value}
+        return name, _among([value], (kind == "COMPARE_EQUAL") == wanted)
 
-    def _among(self, name: str, values: Sequence[object], is_negated: bool) -> Filter:
-        """Return the filter for a list. No row passes a comparison with null."""
-        if is_negated:
-            return [] if None in values else {"not": [*values, None]}
-        return [value for value in values if value is not None]
+    def _same(self, left: Node, right: Node) -> LevelFilter:
+        """Return the filter for `IS NOT DISTINCT FROM`, as which the parser also reads `IS TRUE` and `IS FALSE`."""
+        literal = right.get("literal") or {}
+        if literal.get("kind") == "BOOLEAN":
+            return self.read(left, wanted=literal["text"] == "true")
+        name = self._level(left)
+        return name, [self._value(name, right)]
 
-    def _alternatives(self, conditions: Sequence[Node]) -> tuple[str, Filter]:
-        """Return the filter for alternatives that all list members of one level, or those that are left out."""
-        found = [self.read(each) for each in conditions]
-        names = {name for name, _ in found}
-        kept = [filter_ for _, filter_ in found if isinstance(filter_, list)]
-        others = [filter_["not"] for _, filter_ in found if isinstance(filter_, dict) and "not" in filter_]
-        if len(names) > 1 or len(kept) + len(others) < len(found):
-            raise Unfit
-        members = [member for each in kept for member in each]
-        if not others:
-            return found[0][0], members
-        out = [each for each in others[0] if each not in members and all(each in other for other in others[1:])]
-        return found[0][0], {"not": out}
-
-    def _prefix(self, level: Node, pattern: Node) -> tuple[str, Filter]:
+    def _prefix(self, level: Node, pattern: Node) -> LevelFilter:
         written = text_of(pattern)
         if not written or not written.endswith("%") or _WILDCARDS & {*written[:-1]} or written == "%":
             raise Unfit
@@ -143,6 +128,7 @@ class FilterReader:
 
     def _level(self, node: Node, *, is_range: bool = False) -> str:
         """Return the column that a condition compares. A range follows an order of the model's own, not the values."""
+        node = uncast(node)
         name: str = node["column_names"][-1] if node["class"] == "COLUMN_REF" else ""
         if name not in self._cube.levels or (is_range and name in self._cube.ordered):
             raise Unfit
@@ -154,45 +140,65 @@ class FilterReader:
         return DataType.parse(column.type)
 
     def _value(self, name: str, node: Node) -> object:
-        """Return the value that a level is compared with, as one of its members."""
+        """Return the value that a level is compared with, in the type of the level if no comparison changes by that."""
         if reads_columns(node):
             raise Unfit
-        written, kind = text_of(node), self._type(name)
-        if written is None:
-            return self._member(name, self._constants.value(node))
-        if kind.family == "text" or (kind.family in ("date", "timestamp") and _PLAIN_TIME.fullmatch(written)):
-            return written  # the query reads it in the type of the level
-        return self._member(name, self._constants.value(cast_to(node, kind.sql)))
-
-    def _member(self, name: str, value: object) -> object:
-        """Return a value in the type of a level, if all comparisons with it stay the same."""
-        kind = self._type(name).family
-        if value is None or (kind == "text" and isinstance(value, str)):
+        value, kind = self._constants.value(node), self._type(name)
+        family = kind.family
+        if value is None or isinstance(value, str):
             return value
-        if isinstance(value, datetime) and value.tzinfo is not None and kind in ("date", "timestamp"):
+        if isinstance(value, datetime) and value.tzinfo is not None and family in ("date", "timestamp"):
             value = value.astimezone(ZoneInfo(self._zone)).replace(tzinfo=None)
-        if kind == "date" and isinstance(value, datetime) and value.time() == time():
+        if family == "date" and isinstance(value, datetime) and value.time() == time():
             return value.date()
-        if kind == "timestamp" and isinstance(value, date) and not isinstance(value, datetime):
-            return datetime.combine(value, time())
-        if not any(kind == family and type(value) in types for family, types in _FITTING.items()):
+        if isinstance(value, Decimal) and family in ("integer", "decimal"):
+            if value.scaleb(kind.scale if family == "decimal" else 0).as_integer_ratio()[1] != 1:
+                raise Unfit
+            return int(value) if family == "integer" else value
+        if type(value) not in _FITTING.get(family, ()) or kind.sql == "FLOAT":
             raise Unfit
         return value
 
 
-def _negated(filter_: Filter) -> Filter:
-    """Return the filter of `NOT condition`, which no row without a member passes unless the condition is about that."""
+def _among(values: Sequence[object], wanted: bool) -> Filter:
+    """Return the filter for the members that are in a list, or are known not to be."""
+    if wanted:
+        return [value for value in values if value is not None]
+    return [] if None in values else {"not": [*values, None]}
+
+
+def _complement(found: LevelFilter) -> LevelFilter:
+    name, filter_ = found
     if isinstance(filter_, list):
-        return {"not": [*filter_, *([] if None in filter_ else [None])]}
-    if "not" in filter_:
-        return [each for each in filter_["not"] if each is not None] or [None]
-    if len(filter_) != 1:
+        return name, {"not": filter_}
+    if "not" not in filter_:
         raise Unfit
-    ((bound, value),) = filter_.items()
-    turned = {"from": "below", "below": "from", "to": "above", "above": "to"}
-    if bound not in turned:
+    return name, filter_["not"]
+
+
+def _union(found: Sequence[LevelFilter]) -> LevelFilter:
+    if ALL_ROWS in found:
+        return ALL_ROWS
+    found = [each for each in found if each[1] != []]
+    if len(found) < 2:
+        return found[0] if found else NO_ROWS
+    return _complement(_intersection([_complement(each) for each in found]))
+
+
+def _intersection(found: Sequence[LevelFilter]) -> LevelFilter:
+    if NO_ROWS in found:
+        return NO_ROWS
+    found = [each for each in found if each != ALL_ROWS]
+    if len(found) < 2:
+        return found[0] if found else ALL_ROWS
+    if len({name for name, _ in found}) > 1:
         raise Unfit
-    return {turned[bound]: value}
+    name, lists = found[0][0], [filter_ for _, filter_ in found if isinstance(filter_, list)]
+    left_out = dict.fromkeys(member for each in found if isinstance(each[1], dict) for member in _complement(each)[1])
+    if not lists:
+        return name, {"not": list(left_out)}
+    shared = set(lists[0]).intersection(*lists[1:])
+    return name, [member for member in lists[0] if member in shared and member not in left_out]
 
 
 _FITTING: Mapping[str, tuple[type, ...]] = {

@@ -5,7 +5,7 @@ Without it, the ten best of a million customers would need all of them.
 
 from __future__ import annotations
 
-from app_framework.sql_endpoint.syntax.syntax_tree import Node, nodes
+from app_framework.sql_endpoint.syntax.syntax_tree import Node, integer_of, nodes, uncast
 from app_framework.sql_endpoint.translation.cube_reads import CubeRead, FirstRows
 
 
@@ -14,7 +14,7 @@ def first_rows(select: Node, read: CubeRead) -> FirstRows | None:
     kinds = [each["type"] for each in select["modifiers"]]
     if kinds not in (["LIMIT_MODIFIER"], ["ORDER_MODIFIER", "LIMIT_MODIFIER"]):
         return None
-    if select["where_clause"] or select["qualify"] or _has_window(select):
+    if select["where_clause"] or select["qualify"] or read.sets or _has_window(select):
         return None
     count = _count(select["modifiers"][-1])
     orders = select["modifiers"][0]["orders"] if len(kinds) > 1 else []
@@ -42,12 +42,8 @@ def _order(order: Node, items: list[Node], read: CubeRead) -> tuple[str, bool, b
     PostgreSQL puts null first in a descending order.
     """
     expression, descends = order["expression"], order["type"] == "DESCENDING"
-    literal, names = expression.get("literal") or {}, expression.get("column_names", ())
-    if literal.get("kind") == "INTEGER" and 1 <= int(literal["text"]) <= len(items):
-        expression = items[int(literal["text"]) - 1]
-    elif len(names) == 1:
-        expression = next((item for item in items if item["alias"].casefold() == names[0].casefold()), expression)
-    column = expression.get("column_names", [""])[-1]
+    position = integer_of(expression)
+    column = uncast(expression if position is None else items[position - 1]).get("column_names", [""])[-1]
     is_null_first = order["null_order"] in ("NULLS FIRST", "ORDER_DEFAULT" if descends else "")
     if column in {each.column for each in read.measures}:
         return column, descends, is_null_first

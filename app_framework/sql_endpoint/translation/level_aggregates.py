@@ -13,6 +13,15 @@ ROWS = "rows of the cube"
 ARGUMENT = "argument"
 """The column with the members of an aggregated level."""
 
+OF_MEMBERS = ("min", "max", "bool_and", "bool_or", "bit_and", "bit_or", "any_value")
+"""The aggregates for which it does not matter how often a value occurs."""
+_WEIGHTED = ("count", "sum", "avg")
+OF_ROWS = (
+    *("stddev", "stddev_samp", "stddev_pop", "variance", "var_samp", "var_pop", "quantile_cont", "quantile_disc"),
+)
+"""The aggregates for which each member is repeated as often as it has rows."""
+OF_LEVELS = (*OF_MEMBERS, *_WEIGHTED, *OF_ROWS)
+
 
 def write_aggregates(read: CubeRead, main: str, members: Sequence[str]) -> str:
     """Return the SQL of the groups with their measures and the aggregates of levels.
@@ -27,7 +36,8 @@ def write_aggregates(read: CubeRead, main: str, members: Sequence[str]) -> str:
         by = f" GROUP BY {groups}" if groups else ""
         columns = f"{groups}, {_aggregate(each)}" if groups else _aggregate(each)
         same = [f"groups.{quote(name)} IS NOT DISTINCT FROM own{number}.{quote(name)}" for name in read.groups]
-        own = f"(SELECT {columns} FROM {quote(table)}{by}) AS own{number}"  # noqa: S608 - names are quoted
+        repeated = f", range({quote(ROWS)})" if each.function in OF_ROWS and not each.distinct else ""
+        own = f"(SELECT {columns} FROM {quote(table)}{repeated}{by}) AS own{number}"  # noqa: S608 - names are quoted
         joined += f" LEFT JOIN {own} ON {' AND '.join(same) or 'true'}"
     shown: Iterable[str] = [
         *(f"groups.{quote(name)}" for name in read.groups),
@@ -45,13 +55,11 @@ def _columns(read: CubeRead) -> list[tuple[str, str]]:
 def _aggregate(level: LevelRead) -> str:
     """Return the SQL of an aggregate over the members of a level, each with its number of rows."""
     value, rows = quote(ARGUMENT), quote(ROWS)
-    sql = {
-        "min": f"min({value})",
-        "max": f"max({value})",
-        "count": f"coalesce(CAST(sum({rows}) FILTER (WHERE {value} IS NOT NULL) AS BIGINT), 0)",
-        "sum": f"sum({value} * {rows})",
-        "avg": f"sum({value} * {rows}) / CAST(sum({rows}) FILTER (WHERE {value} IS NOT NULL) AS DOUBLE)",
-    }
-    if level.distinct:
-        sql |= {"count": f"count({value})", "sum": f"sum({value})", "avg": f"avg({value})"}
-    return f"{sql[level.function]} AS {quote(level.column)}"
+    sql = f"{level.function}({value}{'' if level.fraction is None else f', {level.fraction!r}'})"
+    if level.function in _WEIGHTED and not level.distinct:
+        count = f"sum({rows}) FILTER (WHERE {value} IS NOT NULL)"
+        total = f"sum({value} * {rows})"
+        sql = {"count": f"CAST({count} AS BIGINT)", "sum": total, "avg": f"{total} / CAST({count} AS DOUBLE)"}[
+            level.function
+        ]
+    return f"{sql} AS {quote(level.column)}"

@@ -1,4 +1,4 @@
-"""PostgreSQL's types, functions and operators in DuckDB's terms.
+"""The typed pass: resolves the names of a statement, and makes DuckDB compute what PostgreSQL would.
 
-Start reading at `dialect.py`.
+Start reading at `queries.py`. `postgres/signatures.txt` lists the functions and operators.
 """

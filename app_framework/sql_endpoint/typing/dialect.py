@@ -1,20 +1,18 @@
-"""PostgreSQL's dialect: reads a statement into the tree of DuckDB's parser, in functions and types that DuckDB has."""
+"""PostgreSQL's dialect: reads a statement with DuckDB's parser, and restores the names that this parser changes."""
 
 from __future__ import annotations
 
 import json
+import re
 from array import array
-from collections.abc import Callable
 from itertools import accumulate
 from typing import TYPE_CHECKING, cast
 
 from app_framework.sql_endpoint.errors import READ_ONLY, TOO_LARGE, SqlError
 from app_framework.sql_endpoint.syntax import syntax_tree as tree
-from app_framework.sql_endpoint.syntax.column_names import column_name
+from app_framework.sql_endpoint.syntax.column_names import CALLS_WITHOUT_BRACKETS, column_name
 from app_framework.sql_endpoint.syntax.syntax_tree import NESTED_TOO_DEEPLY, Node, limited_nesting, place_of
 from app_framework.sql_endpoint.syntax.words import quoted_names, shown, with_hidden_keywords
-from app_framework.sql_endpoint.typing.function_rules import function_rule, table_function_rule
-from app_framework.sql_endpoint.typing.type_rules import array_comparison_rule, cast_rule, collation_rule
 
 if TYPE_CHECKING:
     import duckdb
@@ -28,12 +26,12 @@ def parse(connection: duckdb.DuckDBPyConnection, sql: str) -> Node:
         sql: a `SELECT`, `WITH`, `VALUES` or `TABLE` statement in PostgreSQL's dialect.
 
     Raises:
-        SqlError: the statement has a mistake, changes something, or uses a part of the dialect that is not supported.
+        SqlError: the statement has a mistake, or changes something.
     """
     with limited_nesting():
-        parsed, text = json.loads(_serialized(connection, sql)), sql
+        parsed, text = json.loads(serialized(connection, sql)), sql
         if parsed["error"] and (text := with_hidden_keywords(sql)) != sql:
-            parsed = json.loads(shown(_serialized(connection, text)))
+            parsed = json.loads(shown(serialized(connection, text)))
         if parsed["error"]:
             raise _refusal(parsed, text)
         if len(parsed["statements"]) != 1:
@@ -41,7 +39,8 @@ def parse(connection: duckdb.DuckDBPyConnection, sql: str) -> Node:
         return _StatementTranslation(text).of(parsed)
 
 
-def _serialized(connection: duckdb.DuckDBPyConnection, sql: str) -> str:
+def serialized(connection: duckdb.DuckDBPyConnection, sql: str) -> str:
+    """Return DuckDB's tree of a text as JSON."""
     ((answer,),) = connection.execute("SELECT json_serialize_sql(?)", [sql]).fetchall()
     return cast(str, answer)
 
@@ -69,11 +68,20 @@ def _position(statement: bytes, offset: int) -> int:
     return len(statement[:offset].decode(errors="ignore")) + 1
 
 
-_CALLS_WITHOUT_BRACKETS = ("current_catalog", "current_role", "current_schema", "current_user", "session_user", "user")
+_WORD = re.compile(rb"\w*(\s+varying)?", re.IGNORECASE)
+_FUNCTIONS = {
+    "//": "/",
+    "count_star": "count",
+    "quantile_cont": "percentile_cont",
+    "quantile_disc": "percentile_disc",
+    "regexp_full_match": "similar_to",
+    "trim": "btrim",
+}
+"""PostgreSQL's names of the functions to which the parser gives DuckDB's."""
 
 
 class _StatementTranslation:
-    """Replaces what only PostgreSQL has in the tree of a statement."""
+    """Gives the functions, types and columns in a tree the names that they have in PostgreSQL."""
 
     def __init__(self, sql: str) -> None:
         self._statement = sql.encode()
@@ -84,16 +92,17 @@ class _StatementTranslation:
         self._quoted_names = quoted_names(sql)
 
     def of(self, node: Node) -> Node:
-        """Return a node in DuckDB's dialect. The nodes below it are replaced in place."""
+        """Return a node with PostgreSQL's names. The nodes below it are replaced in place."""
         if node.get("class") == "COLUMN_REF":
             found = self._column(node)
         else:
             names = [self._missing_name(each) for each in node.get("select_list", ())]
-            # a function in the place of a table returns rows by itself, so it needs no rule
-            self._replace_below(node["function"] if node.get("type") == "TABLE_FUNCTION" else node)
+            self._replace_below(node)
             for item, name in zip(node.get("select_list", ()), names, strict=False):
                 item["alias"] = name or self._folded(item["alias"])
-            found = self._by_rule(node)
+            for key in {"aliases", "column_name_alias"} & node.keys():
+                node[key] = [self._folded(each) for each in node[key]]
+            found = self._renamed(node)
         if not self._is_ascii and (place := place_of(node)) is not None:
             found["query_location"] = self._characters[min(place, len(self._statement))]
         return found
@@ -109,21 +118,23 @@ class _StatementTranslation:
                     elif isinstance(each, list):  # a row of VALUES
                         value[place] = [self.of(item) if isinstance(item, dict) else item for item in each]
 
-    def _by_rule(self, node: Node) -> Node:
-        try:
-            if node.get("type") == "TABLE_FUNCTION":
-                return table_function_rule(node)
-            return _RULES.get(node.get("class", ""), _unchanged)(node)
-        except SqlError as error:
-            if not error.position and (place := place_of(node)) is not None:
-                error.position = _position(self._statement, place)
-            raise
+    def _renamed(self, node: Node) -> Node:
+        kind = node.get("class")
+        if kind == "PARAMETER" and not node["identifier"].isdecimal():
+            position = _position(self._statement, place_of(node) or 0)
+            raise SqlError(f"Parameters are numbers, such as $1, not ${node['identifier']}.", position=position)
+        if kind in ("FUNCTION", "WINDOW", "TYPE"):
+            path, place = node["qualified_name"]["path"], place_of(node)
+            word = _WORD.match(self._statement, place) if place is not None else None
+            written = word[0].decode().lower() if word else ""
+            path[-1] = _type_name(node, written) if kind == "TYPE" else _function_name(node, written)
+        return node
 
     def _column(self, node: Node) -> Node:
         """Return a column, or the call of a function that PostgreSQL writes without brackets."""
         name = node["column_names"][-1].lower()
         is_quoted = self._statement.startswith(b'"', place_of(node) or 0)
-        is_call = len(node["column_names"]) == 1 and name in _CALLS_WITHOUT_BRACKETS and not is_quoted
+        is_call = len(node["column_names"]) == 1 and name in CALLS_WITHOUT_BRACKETS and not is_quoted
         return tree.replaced(node, tree.call(name)) if is_call else node
 
     def _folded(self, name: str) -> str:
@@ -132,25 +143,27 @@ class _StatementTranslation:
 
     def _missing_name(self, item: Node) -> str:
         is_named = item["alias"] or item["class"] == "STAR" or place_of(item) is None
-        is_column = item["class"] == "COLUMN_REF" and item["column_names"][-1].lower() not in _CALLS_WITHOUT_BRACKETS
+        is_column = item["class"] == "COLUMN_REF" and item["column_names"][-1].lower() not in CALLS_WITHOUT_BRACKETS
         return "" if is_named or is_column else column_name(item, self._statement)
 
 
-def _unchanged(node: Node) -> Node:
-    return node
+def _function_name(call: Node, written: str) -> str:
+    """Return the name of a function or operator. `written` is the word at its place in the statement."""
+    name = tree.name_of(call)[-1]
+    if name == "date_part" and written == "extract":
+        return written
+    if name == "regexp_matches" and written not in (name, "pg_catalog"):
+        return "~*" if len(call["arguments"]) > 2 and call["arguments"].pop() else "~"
+    return _FUNCTIONS.get(name, name)
 
 
-def _parameter_rule(node: Node) -> Node:
-    if not node["identifier"].isdecimal():
-        raise SqlError(f"Parameters are numbers, such as $1, not ${node['identifier']}.")
-    return node
-
-
-_RULES: dict[str, Callable[[Node], Node]] = {
-    "CAST": cast_rule,
-    "COLLATE": collation_rule,
-    "FUNCTION": function_rule,
-    "WINDOW": function_rule,
-    "PARAMETER": _parameter_rule,
-    "SUBQUERY": array_comparison_rule,
-}
+def _type_name(kind: Node, written: str) -> str:
+    """Return the name of a type. The parser has one for `real` and `float`, and one for `char` and `varchar`."""
+    name: str = kind["qualified_name"]["path"][-1]
+    if name == "FLOAT":
+        bits = tree.integer_of(kind["children"][0]) if kind["children"] else None
+        return "float4" if written in ("real", "float4") or (bits is not None and bits <= 24) else "float8"
+    if name == "VARCHAR" and written in ("char", "character"):
+        kind["children"] = kind["children"] or [tree.number(1)]
+        return "bpchar"
+    return name

@@ -6,6 +6,8 @@ import pytest
 from app_framework.sql_endpoint.errors import SqlError
 from app_framework.sql_endpoint.tables import CubeColumn, CubeTable
 from app_framework.sql_endpoint.typing.dialect import parse, sql_of
+from app_framework.sql_endpoint.typing.expressions import StatementParameters
+from app_framework.sql_endpoint.typing.sql_types import INT8
 
 SALES = CubeTable("sales", (CubeColumn("city", "string", False), CubeColumn("revenue", "decimal(15,2)", True)))
 
@@ -59,7 +61,7 @@ def test_settings_of_the_connection_decide_times(cursor, ask):
 @pytest.mark.parametrize(
     ("statement", "state", "message"),
     [
-        ("SELECT * FROM nyk", "42P01", "There is no table 'nyk'. Did you mean: nyc"),
+        ("SELECT * FROM nyk", "42P01", "There is no table 'nyk'."),
         ("SELECT * FROM 'table.csv'", "42P01", "There is no table 'table.csv'."),
         ("SELECT * FROM read_csv('table.csv')", "42883", "There is no function 'read_csv'."),
         ("SELECT * FROM duckdb_settings()", "42883", "There is no function 'duckdb_settings'."),
@@ -112,20 +114,23 @@ def test_parameters_have_the_types_of_the_values_beside_them(cursor):
            WHERE found.oid = $5 AND a.attnum BETWEEN $6 AND 9 AND attlen IN (4, $7)
            GROUP BY attlen HAVING count(*) > $8 LIMIT $9""",
     )
-    cursor.bind(tree)
+
+    def types(*given):
+        return [each.arrow() for each in cursor.typed(tree, {}, StatementParameters(given)).parameters]
+
     text, long = pa.string(), pa.int64()
-    assert cursor.parameter_types(tree) == [
+    assert types() == [
         *(
             text,
             pa.list_(text),
             pa.date32(),
             text,
+            pa.uint32(),
             pa.int32(),
-            pa.int16(),
-            pa.int16(),
+            pa.int32(),
             long,
             long,
             pa.list_(pa.uint32()),
         )
     ]
-    assert cursor.parameter_types(tree, [None] * 4 + [long])[4] == long
+    assert types(None, None, None, None, INT8)[4] == long

@@ -10,6 +10,12 @@ from app_framework.sql_endpoint.typing.dialect import parse, sql_of
 from tests.examples import examples
 
 
+def columns_of(cursor, statement):
+    tree = parse(cursor.connection, statement)
+    cursor.bind(tree)
+    return cursor.columns(sql_of(cursor.connection, tree)).names
+
+
 @pytest.fixture(scope="module")
 def connection():
     with duckdb.connect(config={"integer_division": "true"}) as connection:
@@ -58,16 +64,15 @@ def connection():
         ("'\ue061'", "\ue061"),
     ],
 )
-def test_postgres_expressions_have_the_values_that_postgres_gives(connection, written, value):
-    found = connection.execute(sql_of(connection, parse(connection, f"SELECT {written}"))).fetchall()
-    assert found == [(value,)]
+def test_postgres_expressions_have_the_values_that_postgres_gives(ask, written, value):
+    assert ask(f"SELECT {written}") == [(value,)]
 
 
-def test_columns_without_a_name_get_that_of_postgres(connection):
+def test_columns_without_a_name_get_that_of_postgres(cursor):
     statement = """SELECT count(*), date_trunc('month', d), EXTRACT(year FROM d), 1, a || 'x', d::date, '1'::int, true,
         CASE WHEN a = 'x' THEN 1 END, coalesce(a, ''), trim(a), (SELECT max(x) FROM (SELECT 1 AS x) s), ARRAY[1],
         sum(1) OVER (), a ~ 'x', t.a FROM (SELECT 'a' AS a, DATE '2020-01-01' AS d) t GROUP BY a, d"""
-    assert connection.sql(sql_of(connection, parse(connection, statement))).columns == [
+    assert columns_of(cursor, statement) == [
         *("count", "date_trunc", "extract", "?column?", "?column?", "d", "int4", "bool"),
         *("case", "coalesce", "btrim", "max", "array", "sum", "?column?", "a"),
     ]
@@ -80,16 +85,18 @@ def test_columns_without_a_name_get_that_of_postgres(connection):
         ("INSERT INTO nyc VALUES (1)", "25006", 0, "Only statements that read rows are possible."),
         ("SELECT 1; SELECT 2", "42601", 0, "Send one statement at a time."),
         ("SELECT $name", "42601", 8, "Parameters are numbers, such as $1, not $name."),
-        ("SELECT 'é', x::geometry", "42704", 14, "There is no type 'geometry'."),
-        ("SELECT a SIMILAR TO 'x%'", "0A000", 10, "SIMILAR TO is not supported. Use LIKE or ~."),
-        ("SELECT to_char(1234.5, '9,999.0')", "0A000", 8, "The number format '9,999.0' is not supported."),
-        ("SELECT substring('abc' FROM 'b.')", "0A000", 8, "substring needs the number of a character, not a pattern."),
+        ("SELECT 'é', 1::geometry", "42704", 14, "There is no type 'geometry'."),
+        ("SELECT to_char(1234.5, 'L999')", "0A000", 8, "The number format 'L999' is not supported."),
+        ("SELECT soundex('a')", "42883", 8, "There is no function 'soundex'."),
+        ("SELECT round(0.5::float8, 1)", "42883", 8, "There is no function round(float8, int4)."),
+        ("SELECT date_trunc('eon', now())", "0A000", 8, "date_trunc does not support 'eon' for the type timestamptz."),
+        ("SELECT 1 = '1.5'", "22P02", 8, "'1.5' is not a valid value of type int4."),
         ('SELECT a COLLATE "de_DE"', "0A000", 8, "The collation 'de_de' is not supported."),
     ],
 )
-def test_what_has_no_equal_in_duckdb_is_refused_with_its_place(connection, statement, state, position, reason):
+def test_what_has_no_equal_in_duckdb_is_refused_with_its_place(ask, statement, state, position, reason):
     with pytest.raises(SqlError) as refused:
-        parse(connection, statement)
+        ask(statement)
     assert (refused.value.state, refused.value.position, refused.value.reason) == (state, position, reason)
 
 
@@ -100,13 +107,12 @@ def test_a_statement_that_is_nested_too_deeply_is_refused(connection, terms):
     assert refused.value.state == "54000"
 
 
-def test_columns_can_have_the_names_of_keywords_that_only_duckdb_has(connection):
+def test_columns_can_have_the_names_of_keywords_that_only_duckdb_has(cursor, connection):
     """SQLAlchemy and Superset quote only what PostgreSQL reserves."""
     statement = """SELECT at, t.show, by AS pivot, at AT TIME ZONE 'UTC' AS utc, 'at' AS text
         FROM (SELECT TIMESTAMP '2020-01-01' AS "at", 1 AS show, 2 AS "by") t
         WHERE at >= '2020-01-01' AND by = 2 GROUP BY at, show, by ORDER BY at"""
-    rows = connection.sql(sql_of(connection, parse(connection, statement)))
-    assert rows.columns == ["at", "show", "pivot", "utc", "text"]
+    assert columns_of(cursor, statement) == ["at", "show", "pivot", "utc", "text"]
     with pytest.raises(SqlError) as refused:
         parse(connection, "SELECT at FROM t WHERE x y z")
     assert (refused.value.reason, refused.value.position) == ('Syntax error at or near "y".', 26)

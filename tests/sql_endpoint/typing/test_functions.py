@@ -1,10 +1,16 @@
+import re
+
 import duckdb
 import pytest
 
 from app_framework.sql_endpoint.errors import SqlError
 from app_framework.sql_endpoint.syntax.syntax_tree import children
 from app_framework.sql_endpoint.typing.dialect import parse
-from app_framework.sql_endpoint.typing.functions import PERMITTED, PERMITTED_AS_TABLES
+from app_framework.sql_endpoint.typing.signatures import signatures
+
+ROWS = [row for rows in signatures().values() for row in rows]
+PERMITTED = {name for row in ROWS for name in re.findall(r"\w+", row.template or row.name)}
+"""The functions of DuckDB that the table of signatures leads to."""
 
 
 @pytest.fixture(scope="module")
@@ -22,19 +28,16 @@ def test_permitted_functions_compute_from_their_arguments_alone(functions):
         name for name in PERMITTED for _, stability in functions.get(name, ()) if stability == "CONSISTENT_WITHIN_QUERY"
     }
     assert (changing, depending) == ({"gen_random_uuid", "random"}, {"now"})
-    assert {"generate_series", "generate_subscripts", "unnest"} == PERMITTED_AS_TABLES
 
 
 def test_all_other_functions_of_duckdb_are_refused(cursor, functions, monkeypatch):
-    monkeypatch.setattr(
-        "app_framework.sql_endpoint.catalogue.binding.near_matches", lambda *_: ()
-    )  # they take most of the time
+    monkeypatch.setattr("app_framework.sql_endpoint.typing.calls.near_matches", lambda *_: ())  # they take long
     reached = set()
     for name, found in functions.items():
         call = '"' + name.replace('"', '""') + "\"('x')"
         for is_table in {kind.startswith("table") for kind, _ in found}:
             reached |= called(cursor, f"SELECT * FROM {call}" if is_table else f"SELECT {call}")
-    assert reached <= PERMITTED | PERMITTED_AS_TABLES
+    assert reached <= PERMITTED | {*signatures(), "row"}
 
 
 def called(cursor, statement):

@@ -1,0 +1,117 @@
+"""Reads strings and the values of parameters as values of a type, as PostgreSQL does."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from datetime import datetime, timedelta
+from decimal import Decimal
+
+import pyarrow as pa
+
+from app_framework.sql_endpoint.errors import INVALID_TEXT, SqlError
+from app_framework.sql_endpoint.syntax import syntax_tree as tree
+from app_framework.sql_endpoint.typing.sql_types import (
+    BOOL,
+    DIGITS_MAX,
+    INEXACT,
+    INT4,
+    INT8,
+    INTEGERS,
+    MOMENTS,
+    SCALE_MAX,
+    SqlType,
+    numeric,
+)
+from app_framework.sql_endpoint.typing.values import TypedValue
+
+_INTEGER = re.compile(r"[+-]?[0-9]{1,19}")
+_NUMBER = re.compile(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]{1,4})?")
+_TRUE, _FALSE = ("t", "true", "y", "yes", "on", "1"), ("f", "false", "n", "no", "off", "0")
+_MOMENT = re.compile(
+    r"""(?P<date>\d{4}[-/]\d\d?[-/]\d\d? | \d{8} | \d\d?/\d\d?/\d{4}
+            | [a-z]{3,9}\ \d\d?,?\ \d{4} | \d\d?[ -][a-z]{3,9}[ -]\d{4})
+        (?:[ T]+(?P<time>\d\d?:\d\d(?::\d\d(?:\.\d+)?)?))?
+        \ ?(?P<zone>Z | [+-]\d\d?(?::?\d\d){0,2})?""",
+    re.IGNORECASE | re.VERBOSE,
+)
+_DATE_FORMATS = ("%Y %m %d", "%Y%m%d", "%m %d %Y", "%b %d %Y", "%B %d %Y", "%d %b %Y", "%d %B %Y")
+_SHOWN_MAX = 100
+
+
+def read_number(written: str) -> TypedValue:
+    """Return a number of the statement in the smallest type that PostgreSQL would give it."""
+    if _INTEGER.fullmatch(written) and -(2**63) <= (value := int(written)) < 2**63:
+        return TypedValue(tree.number(value), INT4 if -(2**31) <= value < 2**31 else INT8, str(value))
+    return _read_numeric(written)
+
+
+def _read_numeric(written: str) -> TypedValue:
+    if not _NUMBER.fullmatch(written):
+        raise _invalid(written, INEXACT)
+    value = Decimal(written)
+    scale = max(0, -int(value.as_tuple().exponent))
+    if scale > SCALE_MAX or value.adjusted() + 1 + scale > DIGITS_MAX:
+        return TypedValue(tree.cast(tree.text(written), "DOUBLE"), INEXACT, written)
+    plain, kind = f"{value:f}", numeric(scale)
+    return TypedValue(tree.number(plain) if scale else tree.cast(tree.text(plain), kind.node()), kind, plain)
+
+
+def read_literal(written: str, kind: SqlType) -> TypedValue:
+    """Return a string as a value of a type that is no array. A numeric gets the scale that the string has.
+
+    Raises:
+        SqlError: it is no such value.
+    """
+    family, text = kind.family, written.strip()
+    if family == "text":
+        return TypedValue(tree.text(written), kind, written)
+    if family == "numeric":
+        return _read_numeric(text)
+    if family == "bool":
+        if text.lower() not in (*_TRUE, *_FALSE):
+            raise _invalid(written, kind)
+        return TypedValue(tree.boolean(text.lower() in _TRUE), BOOL)
+    if family in INTEGERS:
+        if not _INTEGER.fullmatch(text):
+            raise _invalid(written, kind)
+        return TypedValue(tree.cast(tree.number(int(text)), kind.node(), keeps_value=True), kind, str(int(text)))
+    if family in MOMENTS:
+        text = _iso_moment(text, family)
+    elif family == "interval":  # DuckDB reads no plus, and no space behind a minus
+        text = re.sub(r"\+\s*|(?<=-)\s+", "", text)
+    elif family == "bytea" and text.startswith("\\x"):
+        text = re.sub("..", r"\\x\g<0>", text[2:])
+    return TypedValue(tree.cast(tree.text(text), kind.node()), kind)
+
+
+def _iso_moment(text: str, family: str) -> str:
+    """Return a date or a timestamp in ISO format, without the parts that its type ignores."""
+    found = _MOMENT.fullmatch(text)
+    if found is None:
+        return text
+    day = found["date"]
+    for form in _DATE_FORMATS:
+        with suppress(ValueError):
+            day = datetime.strptime(re.sub(r"[-/, ]+", " ", found["date"]), form).date().isoformat()  # noqa: DTZ007
+            break
+    if family == "date":
+        return day
+    time = found["time"] or "00:00"
+    zone = found["zone"] if family == "timestamptz" and found["zone"] else ""
+    return f"{day} {time}{':00' * (2 - time.count(':'))}{re.sub(r'(?<=[+-])(?=[0-9](:|$))', '0', zone)}"
+
+
+def write_literal(value: object) -> str:
+    """Return the text of a parameter's value."""
+    if isinstance(value, timedelta):
+        value = pa.MonthDayNano([0, value.days, (value.seconds * 1_000_000 + value.microseconds) * 1000])
+    if isinstance(value, pa.MonthDayNano):
+        return f"{value.months} months {value.days} days {value.nanoseconds // 1000} microseconds"
+    if isinstance(value, bytes):
+        return f"\\x{value.hex()}"
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+def _invalid(written: str, kind: SqlType) -> SqlError:
+    return SqlError(f"{written[:_SHOWN_MAX]!r} is not a valid value of type {kind}.", INVALID_TEXT)
