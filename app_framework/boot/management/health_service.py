@@ -248,7 +248,8 @@ class _Call(DaemonThread):
     def __init__(self, indicator: HealthIndicator, name: str) -> None:
         super().__init__(self._check, name)
         self._indicator = indicator
-        self._context = contextvars.copy_context()  # so that its log records belong to this application
+        # So that its log records belong to this application. `Thread` has its own `_context` from Python 3.14 on.
+        self._variables = contextvars.copy_context()
         self._loop = asyncio.get_running_loop()
         self._future: asyncio.Future[Health | Awaitable[Health]] = self._loop.create_future()
         self._started_s = time.monotonic()
@@ -265,7 +266,7 @@ class _Call(DaemonThread):
         found: Health | Awaitable[Health] | None = None
         failure: Exception | None = None
         try:
-            found = self._context.run(self._indicator.health)
+            found = self._variables.run(self._indicator.health)
         except Exception as error:
             failure = error
         try:
