@@ -107,8 +107,11 @@ class BrowserSessions(Sessions, Lifecycle):
         await asyncio.wait([self._tasks.start(self._read(), "reading")], timeout=STORE_S)
 
     async def stop(self) -> None:
-        """Stop reading."""
+        """Stop reading, and close the records."""
         await self._tasks.stop()
+        records, self._records = self._records, None
+        if records is not None:
+            await records.close()
 
     async def _read(self) -> None:
         while True:

@@ -72,6 +72,10 @@ class SessionRecords:
         self._store = store
         self._ended_before: frozenset[str] | None = None
 
+    async def close(self) -> None:
+        """Close the store."""
+        await self._store.close()
+
     async def read(self) -> list[SessionRecord]:
         """Read the sessions that have ended, and return the open ones. Until then, none is recognised.
 
