@@ -74,8 +74,6 @@ def _name(node: Node, statement: bytes) -> tuple[str, bool]:
         case "CASE":
             name, is_good = _name(node["else_expr"], statement)
             return (name, True) if is_good else ("case", False)
-        case "CONSTANT":
-            return ("bool", False) if node["literal"]["kind"] == "BOOLEAN" else ("", False)
         case "SUBQUERY":
             return _of_subquery(node, statement)
         case "OPERATOR":

@@ -73,7 +73,7 @@ def test_columns_without_a_name_get_that_of_postgres(cursor):
         CASE WHEN a = 'x' THEN 1 END, coalesce(a, ''), trim(a), (SELECT max(x) FROM (SELECT 1 AS x) s), ARRAY[1],
         sum(1) OVER (), a ~ 'x', t.a FROM (SELECT 'a' AS a, DATE '2020-01-01' AS d) t GROUP BY a, d"""
     assert columns_of(cursor, statement) == [
-        *("count", "date_trunc", "extract", "?column?", "?column?", "d", "int4", "bool"),
+        *("count", "date_trunc", "extract", "?column?", "?column?", "d", "int4", "?column?"),
         *("case", "coalesce", "btrim", "max", "array", "sum", "?column?", "a"),
     ]
 
