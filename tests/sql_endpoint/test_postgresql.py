@@ -1,0 +1,74 @@
+"""Statements get the answers of a real PostgreSQL that has the same rows."""
+
+from __future__ import annotations
+
+import re
+import secrets
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.sql_endpoint.differential.comparison import (
+    EQUAL,
+    FAULTS,
+    INVALID,
+    REFUSED,
+    WRONG_ROWS,
+    WRONG_TYPES,
+    Comparison,
+    Report,
+)
+from tests.sql_endpoint.differential.fragments import Fragment, Statement, sql
+from tests.sql_endpoint.differential.statements import generate
+
+TOOL_STATEMENTS = Path(__file__).parent / "catalogue" / "tool_statements.sql"
+TOOLS = dict(re.findall(r"^-- (\w+: .*)\n([^;]*);", TOOL_STATEMENTS.read_text(encoding="utf-8"), re.MULTILINE))
+
+
+@pytest.fixture(scope="module")
+def comparison() -> Iterator[Comparison]:
+    with Comparison.start() as started:
+        yield started
+
+
+@pytest.mark.parametrize(
+    ("count", "seed", "refused_share"),
+    [(60, 1, 0.05), pytest.param(10_000, None, 0.02, marks=pytest.mark.soak, id="fresh seed")],
+)
+def test_generated_statements_get_the_same_answers(
+    comparison: Comparison, count: int, seed: int | None, refused_share: float
+) -> None:
+    seed = seed or secrets.randbelow(1_000_000)
+    report = Report.of(comparison.compare(generate(seed, number)) for number in range(count))
+    summary = f"python -m tests.sql_endpoint.differential {count} {seed}\n{report.summarize()}"
+    assert report.faults == 0, "\n".join([summary, *report.explain(comparison, FAULTS, 5)])
+    assert report.refused_share <= refused_share, "\n".join([summary, *report.explain(comparison, [REFUSED], 0)])
+    assert report.counts[INVALID] <= count / 20, "the grammar writes too much that PostgreSQL refuses"
+
+
+@pytest.mark.parametrize("name", TOOLS)
+def test_tools_read_the_same_catalogue(comparison: Comparison, name: str) -> None:
+    outcome = comparison.compare(Statement(sql(TOOLS[name])))
+    assert (outcome.kind, outcome.detail) == (EQUAL, "")
+
+
+@pytest.mark.parametrize(
+    ("for_cubes", "for_postgresql", "kind"),
+    [
+        ("min(qty)", "max(qty)", WRONG_ROWS),
+        ("max(price) + 0.000001", "max(price)", WRONG_ROWS),
+        ("NULL::text", "''", WRONG_ROWS),
+        ("max(qty)::float8", "max(qty)", WRONG_TYPES),
+    ],
+)
+def test_a_planted_difference_is_found_and_shrunk(
+    comparison: Comparison, for_cubes: str, for_postgresql: str, kind: str
+) -> None:
+    planted = Fragment((for_cubes,), role="measure", value=for_postgresql)
+    condition = Fragment((" WHERE city <> 'Oslo'",), tag=object())
+    outcome = comparison.compare(
+        Statement(sql("SELECT ", planted, " AS x, count(*) FROM sales", condition), "Asia/Kolkata")
+    )
+    assert outcome.kind == kind
+    assert str(comparison.shrink(outcome).statement) == f"SELECT {for_cubes} AS x, count(*) FROM sales"
