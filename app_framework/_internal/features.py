@@ -1,14 +1,14 @@
 """Features that some nodes of a cluster may lack, because they run an earlier release or without a starter.
 
-A node gives others only work that they can do. A new meaning of a query begins when all nodes know it, so that two
-nodes never answer one question differently. For each such difference, a release adds one line to `Feature`. It asks for
-it with `ClusterFeatures.lacking` before it gives work to other nodes, and with `former_meanings` when it plans a query.
+A node gives others only work that they can do. For each such difference, a release adds one line to `Feature`, and
+asks for it with `ClusterFeatures.lacking`. Queries need none: data nodes send only cells, from which the asking node
+computes all calculated measures.
 """
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from enum import StrEnum
 
 
@@ -17,6 +17,7 @@ class Feature(StrEnum):
 
     DOCUMENTS = "documents"  # it can have document databases and keyed tables, and makes backups
     SPREAD_VALUES = "spread-values"  # it finds compare-exchange values that had no space in the part of their key
+    # Nodes of 0.2 give the answers of 0.1 while any node lacks one of the following, so all nodes announce them.
     LOOK_BACK = "look-back"  # `cumulative`, `shift` and `date_shift` also read cells that filters along their way hide
     OWN_CELLS = "own-cells"  # measures of a query cube have the cells of the applications that they are built on
     LAST_DAY = "last-day"  # a running measure has the value of its last day in longer cells, and looks back everywhere
@@ -27,17 +28,6 @@ class Feature(StrEnum):
 
 OF_STARTERS = frozenset({Feature.DOCUMENTS})
 """The features that a node has only with their starter, which provides a component of type `Feature`."""
-MEANINGS = frozenset(
-    {
-        Feature.LOOK_BACK,
-        Feature.OWN_CELLS,
-        Feature.LAST_DAY,
-        Feature.PARENT_LEVEL,
-        Feature.EXACT_HOURS,
-        Feature.EXACT_DECIMALS,
-    }
-)
-"""The features that are new meanings of queries."""
 
 
 class ClusterFeatures(ABC):
@@ -46,12 +36,3 @@ class ClusterFeatures(ABC):
     @abstractmethod
     def lacking(self, feature: Feature) -> Collection[str]:
         """Return the other nodes with data that are known to lack a feature."""
-
-    @abstractmethod
-    def on_new_meanings(self, listener: Callable[[], None]) -> None:
-        """Call a function, in any thread, whenever `former_meanings` has changed."""
-
-
-def former_meanings(cluster: ClusterFeatures | None) -> frozenset[Feature]:
-    """Return the new meanings of queries that a node must not use yet, because another node does not know them."""
-    return frozenset(each for each in MEANINGS if cluster is not None and cluster.lacking(each))

@@ -126,6 +126,10 @@ def cube_text(cube: Document, width: int | None = None) -> str:
         text += [f"  {one_line(heading)}", *(f"    {line}" for line in islice(lines, min(len(parts), LISTED_MAX)))]
         if len(parts) > LISTED_MAX:
             text.append(f"    … {len(parts) - LISTED_MAX:,} more")
+    times = [each for each in levels_of(cube) if each.document.get("calendar") and each.document.get("visible", True)]
+    # That a part of a date is a level of time goes without saying.
+    if any(each.document["calendar"] in ("listed", "stored") for each in times):
+        text.append(f"  Levels of time: {one_line(', '.join(each.name for each in times[:LISTED_MAX]))}")
     return "\n".join(text)
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from typing_extensions import override
 
-from app_framework._internal.features import ClusterFeatures, Feature, former_meanings
+from app_framework._internal.features import ClusterFeatures, Feature
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.event_loop import CallerLoop, ThreadLoop
 from app_framework.cluster.membership.conflicts import conflicts_folder, explain_conflicts
@@ -51,8 +51,6 @@ class ClusterNode(ClusterService, ClusterFeatures):
         self._listeners: list[tuple[asyncio.AbstractEventLoop, Listener]] = []
         self._entered: list[tuple[asyncio.AbstractEventLoop, Callable[[], object]]] = []
         self._decision_sources: list[Callable[[], Sequence[Decision]]] = []
-        self._former = frozenset[Feature]()
-        self._meaning_listeners: list[Callable[[], None]] = []
         self._lock = threading.Lock()
 
     async def open(self) -> None:
@@ -212,10 +210,6 @@ class ClusterNode(ClusterService, ClusterFeatures):
         members = map(session.registry.member, session.releases.lacking(feature))
         return tuple(member.id for member in members if member is not None and member.wants != "witness")
 
-    @override
-    def on_new_meanings(self, listener: Callable[[], None]) -> None:
-        self._meaning_listeners.append(listener)
-
     async def staying(self) -> frozenset[str]:
         """Return the members that were not stopped, read from the consensus store.
 
@@ -298,11 +292,6 @@ class ClusterNode(ClusterService, ClusterFeatures):
             listeners = tuple(self._listeners)
         for loop, listener in listeners:
             _call_on_loop(loop, listener, view)
-        former = former_meanings(self) if self._agent is not None else self._former
-        if former != self._former:
-            self._former = former
-            for announce in self._meaning_listeners:
-                announce()
 
     async def _report_entered(self) -> None:
         with self._lock:

@@ -216,7 +216,6 @@ class DistributionAutoConfiguration:
                 messengers=messengers,
                 store=store,
                 limits=properties.limits.limits,
-                features=node,
                 clock=clock,
                 rules=rules,
             )

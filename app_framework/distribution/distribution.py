@@ -56,7 +56,7 @@ class Distribution(CubeSource):
         store: the consensus store, which records the cubes that take part and the required data cubes.
         limits: the bounds.
         aggregations: the aggregations that measures of data cubes may use.
-        features: knows the features of the other nodes; None without a cluster.
+        features: has no effect. Earlier releases changed the meaning of queries in clusters with older nodes.
         rules: the parts of the cubes that users may read.
         clock: knows today, for relative periods in queries.
 
@@ -84,7 +84,6 @@ class Distribution(CubeSource):
         self._clock = clock
         self._rules = rules
         self._aggregations = aggregations
-        self._features = features
         self.node = node
         self.limits = limits or DistributionLimits()
         self._troubles: dict[str, str] = {}
@@ -399,7 +398,6 @@ class Distribution(CubeSource):
             required_nodes=declared.required_nodes,
             limits=self.limits,
             aggregations=self._aggregations,
-            features=self._features,
             dimensions=declared.dimensions,
             caption=declared.caption,
             clock=self._clock,

@@ -249,6 +249,7 @@ class MergedModel:
     dimensions, hierarchies, measures: by name, each one once.
     concealed: the names of measures and the full names of hierarchies and levels that an application conceals.
     columns: the types of the columns that measures of a query may aggregate.
+    calendars: the levels of calendar tables, each with the level of its dates.
     """
 
     dimensions: Mapping[str, PublishedDimension]
@@ -256,6 +257,7 @@ class MergedModel:
     measures: Mapping[str, PublishedMeasure]
     concealed: frozenset[str]
     columns: Mapping[str, str]
+    calendars: Mapping[str, str]
 
     @staticmethod
     def of(outlines: Iterable[PublishedModel]) -> MergedModel:
@@ -276,7 +278,8 @@ class MergedModel:
             concealed |= {
                 f"{name}.{level}" for name, levels in outline.concealed_hierarchies.items() for level in levels
             }
-        return MergedModel(dimensions, hierarchies, measures, frozenset(concealed), _columns(outlines))
+        calendars = {level: date for outline in reversed(outlines) for level, date in outline.calendars.items()}
+        return MergedModel(dimensions, hierarchies, measures, frozenset(concealed), _columns(outlines), calendars)
 
     def without(self, measure: str) -> MergedModel:
         """Return the merged model with a measure concealed."""
@@ -386,6 +389,7 @@ class RowlessCube:
             level.visible,
             order,
             level.text,
+            calendar=self.merged.calendars.get(full_name, ""),
         )
 
     def _measure(self, measure: PublishedMeasure) -> MeasureDefinition:

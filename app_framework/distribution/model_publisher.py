@@ -25,6 +25,7 @@ from app_framework.distribution.published_model import (
 )
 from app_framework.errors import near_matches
 from app_framework.olap.access.hidden_fields import Concealed, alike, drillable, revealing
+from app_framework.olap.calendars.membership import list_calendar_tables
 from app_framework.olap.model.calculation import (
     Ancestor,
     At,
@@ -99,6 +100,7 @@ class _ModelPublisher:
             self._concealed.measures,
             {name: _type(column.type) for name, column in self._columns.items() if column.type.family != "other"},
             alike(visible),
+            list_calendar_tables([*visible.levels]),
         )
 
     @property
@@ -133,6 +135,8 @@ class _ModelPublisher:
             visible = self._concealed.visible(self._model)
             ignored = cast("Shift | Cumulative | DateShift | Rank | Ancestor", calculation).ignored
             return [level.full_name for level in visible.levels if level.full_name in ignored]
+        if key == "by" and isinstance(value, Mapping) and isinstance(calculation, DateShift):
+            return {self._level(name): count for name, count in value.items()}
         if key == "per":
             return [self._level(name) for name in cast("Sequence[object]", value)]
         if isinstance(calculation, Filtered) and key == "any":

@@ -172,6 +172,8 @@ class PublishedModel:
     columns: Mapping[Text, TypeName] | None = None
     # the levels and measures that show the members or values of others, each with the names of these: see `alike`
     alike: Mapping[str, tuple[str, ...]] = field(default_factory=dict, compare=False)
+    # the levels of calendars that have a calendar table, each with the full name of the level of its dates
+    calendars: Mapping[str, str] = field(default_factory=dict, compare=False)
 
     @cached_property
     def hierarchy(self) -> Mapping[str, PublishedHierarchy]:
@@ -240,6 +242,7 @@ class PublishedModel:
             "concealed-measures": sorted(self.concealed_measures),
             "columns": None if self.columns is None else dict(self.columns),
             **({"alike": {name: list(others) for name, others in self.alike.items()}} if self.alike else {}),
+            **({"calendars": dict(self.calendars)} if self.calendars else {}),
         }
 
     @staticmethod

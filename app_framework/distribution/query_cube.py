@@ -17,7 +17,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from app_framework._internal.clock import Clock, SystemClock
-from app_framework._internal.features import ClusterFeatures, former_meanings
+from app_framework._internal.features import ClusterFeatures
 from app_framework.cluster.store.records import change_record
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.versions.branches import MASTER
@@ -111,7 +111,7 @@ class QueryCube:
         inline: whether answers are merged in the thread of the event loop, which tests in virtual time need.
         required_nodes: by application, the nodes whose data cubes must have joined before the first answer.
         aggregations: the aggregations that measures of data cubes may use.
-        features: knows which meanings of queries other nodes do not know yet; None without a cluster.
+        features: has no effect. Earlier releases changed the meaning of queries in clusters with older nodes.
 
     Attributes:
         state: ``closed``, ``started`` or ``stopped``.
@@ -157,7 +157,6 @@ class QueryCube:
         self._store = store
         self._inline = inline
         self._aggregations = aggregations
-        self._features = features
         self._changing = asyncio.Lock()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._registry: DataCubeRegistry | None = None
@@ -278,7 +277,6 @@ class QueryCube:
             return self.state
         view = self._registry.view
         parts = [self._model, *(f"{name} {outline.digest}" for name, outline in view.topology.outlines.items())]
-        parts += sorted(former_meanings(self._features))
         parts += [f"{id_} {published.turn} {published.masks_version}" for id_, published in view.published.items()]
         return blake2b("\n".join(parts).encode(), digest_size=16).hexdigest()
 
@@ -346,7 +344,7 @@ class QueryCube:
         view, usable = self._started.view, self._started.usable
         if query is None:
             return self._all_versions(view, usable)
-        cached_for = (view.serial, usable, former_meanings(self._features))
+        cached_for = (view.serial, usable)
         if self._versions_cached_for != cached_for or len(self._versions_cache) >= QUERIES_CACHED:
             self._versions_cache, self._versions_cached_for = {}, cached_for
         if query not in self._versions_cache:
@@ -667,7 +665,7 @@ class QueryCube:
         self._registry = registry
         self._gatherer = ScatterGather(registry, self.replication)
         self._rows = RowGatherer(registry, self._gatherer)
-        self._planner = QueryPlanner(registry, self._features)
+        self._planner = QueryPlanner(registry)
         self._versions_cached_for = ()
         self.state = "started"
 
@@ -789,7 +787,7 @@ class ReadableQueryCube(QueryCube):
             self._readable = cast("DataCubeRegistry", ReadableRegistry(registry, self._part))
             self._gatherer = ScatterGather(self._readable, self._whole.replication)
             self._rows = RowGatherer(self._readable, self._gatherer)
-            self._planner = QueryPlanner(self._readable, self._whole._features)
+            self._planner = QueryPlanner(self._readable)
         return self._readable
 
     @property

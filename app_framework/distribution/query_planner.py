@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from app_framework._internal.features import ClusterFeatures, former_meanings
 from app_framework._internal.recent import RecentValues
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.contribution import path_levels
@@ -45,12 +44,10 @@ class QueryPlanner:
 
     Args:
         registry: the registry of data cubes.
-        features: knows which meanings of queries other nodes do not know yet; None without a cluster.
     """
 
-    def __init__(self, registry: DataCubeRegistry, features: ClusterFeatures | None) -> None:
+    def __init__(self, registry: DataCubeRegistry) -> None:
         self._registry = registry
-        self._features = features
         self.members = MemberFinder(registry)
         self._long: RecentValues[object, tuple[View, CubeQuery, QueryPlan]] = RecentValues(LONG_PLANS_MAX)
 
@@ -63,14 +60,14 @@ class QueryPlanner:
         """
         if known or not is_long(query):
             return self._plan(view, query, known)
-        key = id(view), id(query), former_meanings(self._features)  # the entry keeps both objects alive
+        key = id(view), id(query)  # the entry keeps both objects alive
         return (self._long.get(key) or self._long.keep(key, (view, query, self._plan(view, query, ()))))[2]
 
     def _plan(self, view: View, query: CubeQuery, known: Sequence[QueryProblem]) -> QueryPlan:
         model, mistakes = view.federated.defined.model_for(query)
         try:
             problems = (*known, *mistakes, *self._state_problems(view, query))
-            return plan_query(model, query, problems, former_meanings(self._features))
+            return plan_query(model, query, problems)
         except QueryError as error:
             self._check_undiscovered(view, error)
             raise

@@ -8,7 +8,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import ClassVar
 
-from app_framework._internal.features import ClusterFeatures
 from app_framework.boot import (
     ApplicationContext,
     ConfigProblem,
@@ -161,7 +160,6 @@ class OlapAutoConfiguration:
         database: Database | None,
         contributed: list[CubeDefinition],
         sources: list[CubeSource],
-        cluster: ClusterFeatures | None,
         rules: CubeRules | None,
         outside: OutsideTables | None,
         context: ApplicationContext,
@@ -178,13 +176,12 @@ class OlapAutoConfiguration:
             node=context.node_name,
             rows_max=bounds.max_rows,
             limits=bounds.aggregates.limits,
-            cluster=cluster,
             rules=rules,
             outside=outside,
             origins=table_origins(context.environment.bind(DatabaseProperties)) if rules else {},
         )
         catalogs, _ = modeler.apply(read_model(properties.schemas, properties.catalogs))
-        manager = Manager(
+        return Manager(
             catalogs,
             name=properties.manager.name,
             batch_max=properties.olap.max_batch,
@@ -193,9 +190,6 @@ class OlapAutoConfiguration:
             sources=sources,
             rules=rules,
         )
-        if cluster is not None:
-            cluster.on_new_meanings(manager.announce_meanings)
-        return manager
 
     @bean(on_component(Manager))
     async def cubes_endpoint(self, manager: Manager, environment: Environment, events: Events) -> CubesEndpoint:

@@ -14,7 +14,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from app_framework._internal.deprecation import deprecated
-from app_framework._internal.features import ClusterFeatures, former_meanings
+from app_framework._internal.features import ClusterFeatures
 from app_framework.database.errors import EngineError, ResultTooLargeError, VersionGoneError
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import near_matches
@@ -120,7 +120,7 @@ class Cube:
         bitmaps_from: the number of rows of the base table from which distinct integers are counted in bitmaps.
         limits: the limits on the cost of its aggregates.
         aggregations: the aggregations that measures of queries may use.
-        cluster: knows which meanings of queries other nodes do not know yet; None without a cluster.
+        cluster: has no effect. Earlier releases changed the meaning of queries in clusters with older nodes.
         outside: has its rows, if they are not in the database.
     """
 
@@ -139,7 +139,6 @@ class Cube:
     ) -> None:
         self.model = model
         self.outside = outside
-        self._cluster = cluster
         self._aggregations = aggregations
         self.node = node
         self.rows_max = rows_max
@@ -172,7 +171,7 @@ class Cube:
     @property
     def fingerprint(self) -> str:
         """The fingerprint of the model. While it is the same, the same data gives the same answers."""
-        return "-".join((self._model_fingerprint, *sorted(former_meanings(self._cluster))))
+        return self._model_fingerprint
 
     @property
     def name(self) -> str:
@@ -490,7 +489,7 @@ class Cube:
         plain = self._dates.expand(query)
         model, mistakes = self._model_for(plain.query)
         problems = (*known, *plain.problems, *mistakes, *self._state_problems(query))
-        return plan_query(model, plain.query, problems, former_meanings(self._cluster))
+        return plan_query(model, plain.query, problems)
 
     async def _plan_aside(self, query: CubeQuery) -> QueryPlan:
         """Return the plan of a query without blocking the event loop."""

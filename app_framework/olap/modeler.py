@@ -69,7 +69,7 @@ class Modeler:
         rows_max: the largest answer, in rows.
         limits: the limits on the cost of aggregates.
         aggregations: the aggregations that measures may use.
-        cluster: knows the features of other nodes; None without a cluster.
+        cluster: has no effect. Earlier releases changed the meaning of queries in clusters with older nodes.
         rules: the parts of the cubes that users may read.
         outside: knows which tables are in engines.
         origins: the sources of the tables, by which rules also protect their copies.
@@ -103,7 +103,6 @@ class Modeler:
             rows_max=rows_max,
             limits=limits,
             aggregations=aggregations,
-            cluster=cluster,
             outside=outside,
         )
         self._contributed = tuple(contributed)
@@ -272,7 +271,6 @@ def build_cubes(
             rows_max=rows_max,
             limits=limits,
             aggregations=aggregations,
-            cluster=cluster,
             outside=rows.get(model.name),
         )
         for model in models

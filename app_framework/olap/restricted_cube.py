@@ -48,7 +48,6 @@ class ReadableCube(Cube):
             rows_max=whole.rows_max,
             bitmaps_from=whole._bitmaps_from,
             aggregations=whole._aggregations,
-            cluster=whole._cluster,
             outside=whole.outside,
         )
 

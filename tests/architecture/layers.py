@@ -74,7 +74,7 @@ SUB_PACKAGES: dict[str, tuple[str, ...]] = {
     "cluster": ("state", "store", "backends", "membership"),
     "database": ("bounds", "model", "expressions", "engine", "versions", "files", "commits", "loading", "feeding"),
     "documents": ("model", "storage", "search", "placement", "replication", "transactions", "tasks"),
-    "olap": ("model", "planner", "execution", "builder", "access", "aggregates", "continuous", "partial"),
+    "olap": ("model", "calendars", "planner", "execution", "builder", "access", "aggregates", "continuous", "partial"),
     "sql_endpoint": ("syntax", "typing", "limits", "catalogue", "translation", "protocol"),
 }
 """The stages of the large packages. A sub-package imports only those before it."""

@@ -13,7 +13,6 @@ import pytest
 
 from app_framework.olap import CellSet, QueryError
 from app_framework.testing import DistributionTestHelper, QueryNode
-from tests.olap.planner.test_former_meanings import Cluster
 
 DIMENSIONS: dict[str, Any] = {"Month": ["month"], "Item": ["item"]}
 SALES: list[dict[str, object]] = [
@@ -52,8 +51,6 @@ def test_an_answer_has_the_cells_of_the_applications_that_its_measures_are_built
     for more in (["back"], ["back", "sold"], ["sold", "back"]):
         found = both.query([*measures, *more], ["month"]).rows
         assert [row[:5] for row in found] == [*alone, (3, None, 50, None, None)]
-    both.cube._features = both.cube._planner._features = Cluster("old")
-    assert both.query(["best", "back"], ["month"]).rows == [(2, 30, 1), (3, None, 2)]
 
 
 def test_a_formula_reads_running_totals_in_months_without_rows_of_their_own(both: QueryNode) -> None:

@@ -166,6 +166,7 @@ class Measure:
     counts: bool = False  # whether 0 is no value
     aggregates: bool = False  # whether it is an aggregation
     combines: tuple[str, ...] = ()  # the measures of a formula or a filter
+    carries: bool = False  # whether it reads other days of the calendar
 
 
 @dataclass
@@ -223,6 +224,14 @@ class Oracle:
             self._read[-1].add(frozenset(cell.members.items()))
         return found
 
+    def looks_along(self, name: str) -> bool:
+        """Return whether a measure reads other days, so that it has values on days without rows."""
+        return self.measures[name].carries or any(map(self.looks_along, self.measures[name].combines))
+
+    def read(self, name: str, cell: Cell) -> Value:
+        """Return a measure in a cell that a measure along time leads to. Only such measures need no rows there."""
+        return self.value(name, cell) if self.finds(cell) or self.looks_along(name) else None
+
     def looks_at(self, name: str, cell: Cell) -> bool:
         """Return whether a measure looks along time at rows of the members of a cell."""
         self._read.append(set())
@@ -278,18 +287,36 @@ class Oracle:
             self._cells[cell.key, more] = [cell.at(dict(zip(more, members, strict=True))) for members in found]
         return self._cells[cell.key, more]
 
-    def last_day(self, of: str, level: str, cell: Cell, account: Cell, *, earlier: bool = False) -> Member | None:
+    def days_of(self, cell: Cell) -> list[date]:
+        """Return the days that a cell reads, with or without rows, from the first to the last day with rows."""
+        key, known = ("days", cell.of_time().key), [row["day"] for row in self.rows if row["day"] is not None]
+        plain = replace(cell.of_time(), fixed=(), chosen=())
+
+        def find() -> list[date]:
+            first, last = min(known), max(known)
+            days = (first + timedelta(n) for n in range((last - first).days + 1))
+            return [day for day in days if self._has(plain, {"day": day})]
+
+        return self._once(key, find) if known else []  # type: ignore[no-any-return]
+
+    def last_day(
+        self, of: str, level: str, cell: Cell, account: Cell, *, earlier: bool = False, before: bool = False
+    ) -> Member | None:
         """Return the last member of a level of time within a cell on which a measure has a value for an account.
 
-        With `earlier`, it may also be before the cell.
+        Without such a member, it is the last one of the cell. With `earlier`, it is one before the cell instead. With
+        `before`, it is always one before the cell.
         """
-        within = {member_of(level, row) for row in self.rows_of(cell.of_time())}
+        dated = {member_of(level, {"day": day}) for day in self.days_of(cell)}
         valued = self._once((of, level, account.key), lambda: self._valued(of, level, account))
-        dated = {day for day in within if None not in day}
         if not dated:  # the member of rows without a date is the last one only where there is no other
-            return next(iter(within & valued), None)
+            within = {member_of(level, row) for row in self.rows_of(replace(cell.of_time(), fixed=(), chosen=()))}
+            return None if before else next(iter(within & valued if earlier else within), None)
+        if not earlier:
+            return max(dated & valued or dated)
+        first, last = min(dated), max(dated)
         return max(
-            (day for day in valued if day in dated or (earlier and None not in day and day <= max(dated))), default=None
+            (day for day in valued if None not in day and (day < first if before else day <= last)), default=None
         )
 
     def _valued(self, of: str, level: str, account: Cell) -> set[Member]:
@@ -310,25 +337,25 @@ def over(aggregate: Aggregate, values: Iterable[Value]) -> Value:
 # -- measures along time ---------------------------------------------------------------------------------------------
 
 
-def closing(of: str, level: str, per: Sequence[str] = ()) -> Measure:
+def closing(of: str, level: str, per: Sequence[str] = (), *, before: bool = False) -> Measure:
     """Return the measure on the last day, up to the end of the cell, on which it has a value in the cube.
 
     With `per`, each account has its own last day. The measure is computed over the rows of all accounts on these days;
-    the values of a measure without rows of its own are added up.
+    the values of a measure without rows of its own are added up. With `before`, it is the opening value.
     """
 
     def compute(oracle: Oracle, cell: Cell) -> Value:
         fixed = cell.of_time().fixed
         there, only, values = cell.without(path_of(level)).looking(level), set[int](), list[Value]()
         for account in oracle.cells(Cell({}, {}, fixed), per):
-            last = oracle.last_day(of, level, cell, account, earlier=True)
+            last = oracle.last_day(of, level, cell, account, earlier=True, before=before)
             if last is not None and not per:
                 there = on(last, level, cell)
-                return oracle.value(of, there) if oracle.finds(there) else None
+                return oracle.read(of, there)
             if last is not None and not oracle.is_aggregation(of):
                 own = on(last, level, cell).at(account.members)
                 same = all(cell.members.get(name, member) == member for name, member in account.members.items())
-                values += [oracle.value(of, own)] if same and oracle.finds(own) else []
+                values += [oracle.value(of, own)] if same and (oracle.finds(own) or oracle.looks_along(of)) else []
             elif last is not None:
                 only |= {id(row) for row in oracle.rows_of(account) if member_of(level, row) == last}
         if not oracle.is_aggregation(of):
@@ -336,7 +363,7 @@ def closing(of: str, level: str, per: Sequence[str] = ()) -> Measure:
         there = replace(there, only=frozenset(only), moves=())
         return oracle.value(of, there) if oracle.finds(there) else None
 
-    return Measure(compute)
+    return Measure(compute, carries=True)
 
 
 def cumulative(
@@ -353,7 +380,7 @@ def cumulative(
     """
 
     def compute(oracle: Oracle, cell: Cell) -> Value:
-        if level not in cell.members:
+        if level not in cell.members or cell.moves:
             last = oracle.last_day(of, level, cell, Cell({}, {}, cell.of_time().fixed))
             if last is None:
                 return None
@@ -373,7 +400,7 @@ def cumulative(
         rows = frozenset(id(row) for other in seen for row in oracle.rows_of(other))
         return oracle.value(of, replace(cell.without(walked), only=rows))
 
-    return Measure(compute)
+    return Measure(compute, carries=True)
 
 
 def _seen(oracle: Oracle, of: str, level: str, cell: Cell, line: list[Cell], window: Window) -> list[Cell] | None:
@@ -427,21 +454,22 @@ def date_shift(of: str, level: str, by: Period) -> Measure:
 
     def compute(oracle: Oracle, cell: Cell) -> Value:
         finest = [name for name in TIME if name in {*cell.members, *({"date"} & {*cell.where})}][-1:]
-        if finest != [level] or level not in cell.members:  # a longer cell, or one of which a part of its days is shown
+        # A longer cell, one of which only some days are shown, or one that is moved already.
+        if finest != [level] or level not in cell.members or cell.moves:
             known = [member_of(level, row) for row in oracle.rows if row["day"] is not None]
             if not known:
                 return None
             moved = replace(cell, moves=(*cell.moves, Move(by, level, min(known) if ahead else max(known))))
-            return oracle.value(of, moved) if oracle.finds(moved) else None
+            return oracle.read(of, moved)
         start = start_of(level, cell)
         if start is None:
             return None
         row = {"day": by.before(start)}
         there = cell.looking(level, back=not ahead, ahead=ahead)
         there = there.at({name: TIME[name](row) for name in path_of(level) if name in cell.members})
-        return oracle.value(of, there) if oracle.finds(there) else None
+        return oracle.read(of, there) if oracle.days_of(there) else None
 
-    return Measure(compute)
+    return Measure(compute, carries=True)
 
 
 # -- all other measures ----------------------------------------------------------------------------------------------

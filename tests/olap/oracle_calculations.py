@@ -118,6 +118,15 @@ class Cells:
             self._beyond[key] = Cells(cube, kept, self._calculations, self._where, self._names)
         return self._beyond[key]
 
+    def calendar(self, cell: Cell, levels: Sequence[str]) -> list[dict[str, Value]]:
+        """Return the members of levels of time within a cell, from the first to the last day with rows."""
+        known = [row["day"] for row in self._with(name for name in self._where if name in SLICING).kept if row["day"]]
+        where = {name: each for name, each in self._where.items() if not self.cube.read_by(name, each) & {*SLICING}}
+        count = (max(known) - min(known)).days + 1 if known else 0
+        days = [day for n in range(count) if self.cube.keeps(day := {"day": min(known) + timedelta(n)}, where)]
+        within = [day for day in days if all(self.cube.levels[name](day) == cell[name] for name in cell)]
+        return [{name: self.cube.levels[name](day) for name in levels} for day in within]
+
     def rows(self, cell: Cell) -> list[Row]:
         """Return the rows of a cell."""
         return [row for row in self.kept if all(self.cube.levels[level](row) == cell[level] for level in cell)]
@@ -392,7 +401,7 @@ def at_end(
 ) -> Value:
     """Return a running measure on the last day of a cell, which is the same for all shops, items and their filters.
 
-    Only the members of a slicing hierarchy have a last day each.
+    It is the last one with a value, or else the last one. Only the members of a slicing hierarchy have one each.
     """
     levels = hierarchy[: hierarchy.index(level) + 1]
     apart = {*SLICING} - {*cells.chosen(of)}
@@ -400,8 +409,10 @@ def at_end(
     everywhere = cells.of_time(hierarchy)
     days = everywhere.cells({each: cell[each] for each in cell if each in {*hierarchy} | apart}, levels)
     ends = [day for day in days if has_value(everywhere, of, day, along)]
-    dated = [day for day in ends if day[level] is not None]
-    known = dated if dated and level in TIMES else ends  # rows without a date are never the last ones
+    times = {each: cell[each] for each in cell if each in hierarchy}
+    known = ends or everywhere.cells(times, levels)
+    if level in TIMES:  # rows without a date are never the last ones
+        known = [day for day in ends if day[level] is not None] or everywhere.calendar(times, levels) or known
     return calculate(cells, {**cell, **max(known, key=lambda day: place(day, levels))}, passing) if known else nothing
 
 

@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 
 from app_framework.olap.aggregates import aggregate
+from app_framework.olap.calendars import day_sets
 from app_framework.olap.model.calendar import Period
 from app_framework.olap.model.dimension import JoinTree
 from app_framework.olap.planner import (
-    closing_values as last_members,
     cuboids,
     window_distinct as counted_values,
     windows,
@@ -54,7 +54,7 @@ MISTAKES = {
     "an order without the level above": Mistake(windows.in_order, "in path", "in list(path)[-1:]", seed=2),
     "a window that begins late": Mistake(windows._bound, "{-steps} PRECEDING", "{-steps - 1} PRECEDING", seed=3),
     "a total of the cell itself": Mistake(cuboids.target, "return grouping | everything", "return grouping", seed=13),
-    "a wrong last day": Mistake(last_members.last_members, 'f"last(', 'f"first(', seed=8),
+    "a wrong last day": Mistake(day_sets.write_last_days, "max(", "min(", seed=8),
     "a distinct count that is added up": Mistake(counted_values.counted_values, DISTINCT, "last AS last", seed=3),
 }
 OF_DATES = {

@@ -100,9 +100,6 @@ class FakeClusterNode(ClusterService, ClusterFeatures):
         """Return the members that a test has called outdated."""
         return self.cluster.outdated
 
-    def on_new_meanings(self, listener: Callable[[], None]) -> None:
-        """Nothing changes here."""
-
     def view(self) -> ClusterView:
         cluster, leader = self.cluster, self.cluster.leader
         own = cluster.members.get(self.id)

@@ -8,6 +8,7 @@ from typing import cast
 from app_framework.database import Database
 from app_framework.database.model.datatype import BIGINT, DOUBLE, DataType
 from app_framework.errors import near_matches
+from app_framework.olap.calendars.levels import tells_time
 from app_framework.olap.model.aggregation import ADDITIVE, Aggregation, Aggregations
 from app_framework.olap.model.calculation import (
     Ancestor,
@@ -35,7 +36,7 @@ from app_framework.olap.model.cube_model import (
     built_on,
 )
 from app_framework.olap.model.definition import ConfigurationPath, CubeDefinition, MeasureDefinition
-from app_framework.olap.model.dimension import AnyOf, Condition, Hierarchy, Level, is_date
+from app_framework.olap.model.dimension import AnyOf, Condition, Hierarchy, Level
 from app_framework.olap.model.expressions import ExpressionReader
 from app_framework.olap.query import FilterShapeError, In, read_filter
 
@@ -80,6 +81,7 @@ class CalculationBuilder:
             "shift": self._shift,
             "cumulative": self._cumulative,
             "closing": self._closing,
+            "opening": self._closing,
             "date_shift": self._date_shift,
             "filter": self._filter,
             "at": self._at,
@@ -215,11 +217,12 @@ class CalculationBuilder:
         if per:
             added = of.type if merged else self._aggregations["sum"].result(of.type)
             if added is None:
-                text = f"closing adds up the values of the members of `per`; {of.name!r} is {of.type.name}."
-                self._refuse(definition, "closing", "TYPE_MISMATCH", text)
+                text = f"{definition.kind} adds up the values of the members of `per`; {of.name!r} is {of.type.name}."
+                self._refuse(definition, definition.kind, "TYPE_MISMATCH", text)
                 return None
             kind = added
-        return Closing(of.name, level, self._coarser(level), self._ignored(definition), per, merged=merged), kind
+        coarser, ignored, before = self._coarser(level), self._ignored(definition), definition.kind == "opening"
+        return Closing(of.name, level, coarser, ignored, per, merged=merged, before=before), kind
 
     def _coarser(self, level: Level) -> tuple[Level, ...]:
         """Return the levels above one that tell its members apart. A date needs none."""
@@ -228,20 +231,45 @@ class CalculationBuilder:
         above, part = self._above(level), "" if level.part is None else level.part[0]
         if part in ABOVE and len(above) == len(ABOVE[part]):
             return above
-        return self._outline.hierarchy_of(level).levels[: level.ordinal]
+        return self._list_above(level)
+
+    def _list_above(self, level: Level) -> tuple[Level, ...]:
+        """Return the levels above one. Those that are not part of its calendar, such as a scenario, are left out."""
+        above = self._outline.hierarchy_of(level).levels[: level.ordinal]
+        return tuple(each for each in above if each.date or not level.date)
 
     def _date_shift(self, definition: MeasureDefinition, of: Measure) -> Built | None:
-        level, period = self._level(definition), Period.parse(str(definition.options["by"]))
+        level, by = self._level(definition), definition.options["by"]
+        if level is not None and isinstance(by, Mapping):
+            return self._shift_by_members(definition, of, level, *next(iter(by.items())))
+        period = Period.parse(str(by))
         if level is None or period is None:
             return None
-        above = self._above(level)
-        if self._refuses_times(definition, "by", level, [period], above):
+        above = self._coarser(level)
+        # A period of a calendar with dates, such as a fiscal month, moves with its days.
+        dated = level if level.day is None or tells_time((*above, level)) else level.day
+        if self._refuses_times(definition, "by", dated, [period], self._above(dated)):
             return None
-        dates = [
-            each for h in self._outline.hierarchies for each in h.levels if is_date(each) and each.date == level.date
-        ]
-        day = max(dates, key=lambda each: each.type.family != "date", default=None)
-        return DateShift(of.name, level, period, above, self._ignored(definition), day), of.type
+        return DateShift(of.name, level, period, above, self._ignored(definition)), of.type
+
+    def _shift_by_members(
+        self, definition: MeasureDefinition, of: Measure, level: Level, name: object, count: int
+    ) -> Built | None:
+        by = self._level(definition, "by", str(name))
+        if by is None or self._refuses_measured(definition, level, "and has no order in time"):
+            return None
+        above = self._list_above(level)
+        if by not in (*above, level) or by.slicing:
+            text = f"`by` names {level.name!r} or a level above it in hierarchy {level.dimension}.{level.hierarchy}."
+            self._refuse(definition, "by", "INVALID_PARTITION", text)
+            return None
+        if level.timed or (level.date and level.day is None and not tells_time((*above, level))):
+            text = f"to move by members, {level.name!r} needs a calendar of days; add the date as a level."
+            if level.timed:
+                text = f"to move by members, `level` must have days or longer periods; {level.name!r} has times."
+            self._refuse(definition, "level", "TYPE_MISMATCH", text)
+            return None
+        return DateShift(of.name, level, None, above, self._ignored(definition), (by, count)), of.type
 
     def _ignored(self, definition: MeasureDefinition) -> frozenset[str]:
         """Return the full names of the levels whose filters a measure ignores."""
@@ -269,10 +297,9 @@ class CalculationBuilder:
         """
         if level.part is None or level.part[0] not in ABOVE:
             return ()
-        part, of_date = level.part
         above = self._outline.hierarchy_of(level).levels[: level.ordinal]
-        found = {each.part: each for each in above}
-        return tuple(found[name, of_date] for name in ABOVE[part] if (name, of_date) in found)
+        found = {each.part[0]: each for each in above if each.part is not None and each.date == level.date}
+        return tuple(found[name] for name in ABOVE[level.part[0]] if name in found)
 
     def _refuses_times(
         self,

@@ -7,14 +7,17 @@ that several nodes have sent.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from app_framework.database.expressions.parser import Name, UnresolvedNameError
+from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.olap.builder.cube_builder import RESERVED
+from app_framework.olap.calendars.levels import decides, is_in_calendar
+from app_framework.olap.calendars.membership import probe_level
 from app_framework.olap.model.calculation import (
     Ancestor,
     AnyCalculation,
@@ -34,12 +37,10 @@ from app_framework.olap.model.dimension import (
     Dimension,
     Hierarchy,
     Level,
-    is_date,
     levels_of,
     place_of,
 )
 from app_framework.olap.model.expressions import ExpressionReader
-from app_framework.olap.planner.cells import CalendarDays
 
 if TYPE_CHECKING:
     from app_framework.database import Database
@@ -60,6 +61,7 @@ class LevelComputer:
 
     def __init__(self, model: CubeModel, database: Database, without: frozenset[str]) -> None:
         self._model = model
+        self._database = database
         self._reader = ExpressionReader(database, without)
         self.problems = self._reader.problems
 
@@ -95,9 +97,21 @@ class LevelComputer:
         rule = self._model.joins.rule  # filters by this level test it first
         joins = frozenset(path for level in (*computed.of, *(levels_of(rule) if rule else ())) for path in level.joins)
         over_rows = computed.over(lambda level: level.sql)
-        date, of_day = _over_day(computed)
         own = Level(name, name, name, 0, kind, over_rows, joins, expression, computed=computed)
-        return replace(own, date=date, of_day=of_day)
+        return self._add_to_calendar(own, computed)
+
+    def _add_to_calendar(self, level: Level, computed: Computed) -> Level:
+        """Return a level as part of a calendar, if all levels that it reads are."""
+        read = computed.of
+        dates = {each.date for each in read}
+        if len(dates) > 1 or "" in dates:
+            return level
+        timed = [each for each in read if each.timed]
+        level = replace(level, date=min(dates), role="computed", timed=bool(timed))
+        if not timed or not all(each.of_day for each in read):
+            return level
+        of_day = computed.over(lambda each: each.of_day)
+        return replace(level, timed=probe_level(self._database, level, DataType.parse("timestamp"), [of_day]).timed)
 
     def _member(self, name: str, read: dict[str, Level]) -> Name:
         """Return the column with the members of a level, and add the level to `read`."""
@@ -114,15 +128,7 @@ class LevelComputer:
         return Name(level.full_name, (MEMBERS, level.full_name), level.type)
 
 
-def _over_day(computed: Computed) -> tuple[str, str]:
-    """Return the date from which all members can be computed, and the SQL over a day of a calendar; "" without one."""
-    dates = {level.date for level in computed.of}
-    if len(dates) > 1 or "" in dates:
-        return "", ""
-    return min(dates), computed.over(CalendarDays().level)
-
-
-def with_computed(model: CubeModel, dimensions: Sequence[Dimension], filtered: Collection[str]) -> CubeModel:
+def with_computed(model: CubeModel, dimensions: Sequence[Dimension]) -> CubeModel:
     """Return a model with computed levels, and without the measures that would be wrong beside them.
 
     Measures such as a rank or the value of the month before read other cells of a hierarchy. An expression over its
@@ -131,14 +137,13 @@ def with_computed(model: CubeModel, dimensions: Sequence[Dimension], filtered: C
     Args:
         model: the model of the cube.
         dimensions: the dimensions of the computed levels.
-        filtered: the names of those by which the query filters.
     """
     measures, unavailable = dict(model.measures), dict(model.unavailable)
     for level in (level for dimension in dimensions for each in dimension.hierarchies for level in each.levels):
         for name, measure in measures.items():
             if not isinstance(measure, CalculatedMeasure):
                 continue
-            calculation = _beside(measure.calculation, level, is_filtered=level.name in filtered)
+            calculation = _beside(measure.calculation, level)
             if calculation is not None:
                 measures[name] = replace(measure, calculation=calculation)
                 continue
@@ -154,7 +159,7 @@ def with_computed(model: CubeModel, dimensions: Sequence[Dimension], filtered: C
     return replace(model, dimensions=(*model.dimensions, *dimensions), measures=left, unavailable=unavailable)
 
 
-def _beside(calculation: AnyCalculation, level: Level, *, is_filtered: bool) -> AnyCalculation | None:
+def _beside(calculation: AnyCalculation, level: Level) -> AnyCalculation | None:
     """Return a calculation in a query with a computed level, None if it would be wrong."""
     assert level.computed is not None
     places = {place_of(each) for each in level.computed.of}
@@ -173,11 +178,9 @@ def _beside(calculation: AnyCalculation, level: Level, *, is_filtered: bool) -> 
         along = calculation.level
         if place_of(along) not in places and (not level.date or level.date != along.date):
             return calculation
-        by_rows = isinstance(calculation, Closing | DateShift) or (
-            isinstance(calculation, Cumulative) and calculation.merged
-        )
-        knows_days = level.of_day and level.date == along.date and is_date(along) and by_rows
-        return calculation if knows_days and (not is_filtered or isinstance(calculation, Closing)) else None
+        # The calendar has the level for each day. Only a way along the members that are shown has no place for it.
+        is_known = is_in_calendar(level, along) and (isinstance(calculation, DateShift) or decides((along,), level))
+        return calculation if is_known and not isinstance(calculation, Shift) else None
     if isinstance(calculation, Lookup):
         return None if any(place_of(each) in places for each, _ in calculation.by) else calculation
     return calculation

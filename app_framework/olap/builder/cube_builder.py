@@ -19,8 +19,9 @@ from app_framework.database.model.datatype import BIGINT, VARCHAR, DataType
 from app_framework.database.model.model_constraint import ModelConstraint
 from app_framework.database.model.schema import Column, Reference, TableSchema
 from app_framework.errors import near_matches
+from app_framework.olap.calendars.membership import CalendarFinder
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations, Argument
-from app_framework.olap.model.calendar import PARTS, STANDARD, TIMES, read_date, read_part
+from app_framework.olap.model.calendar import PARTS, STANDARD
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel, MaterializationPolicy, Measure, NameReader
 from app_framework.olap.model.definition import (
     ConfigurationPath,
@@ -150,23 +151,12 @@ class _CubeBuilder:
     def _model(self) -> CubeModel:
         """Return the dimensions and measures."""
         cube = self.cube
-        self._dimensions.dates = self._dates()
         dimensions = tuple(self._dimensions.build(dimension) for dimension in cube.dimensions)
+        dimensions = CalendarFinder(self.database, self._joins, self._dimensions.definitions).assign_roles(dimensions)
         outline = CubeModel(
             cube.name, self._joins, dimensions, MappingProxyType({}), cube.schema, cube.caption, cube.description
         )
         return replace(outline, measures=MappingProxyType(self._measures(outline, {})))
-
-    def _dates(self) -> Mapping[str, bool]:
-        """Return the names of the dates and times that are levels, each with whether it is a date without a time."""
-        found: dict[str, bool] = {}
-        for definition in self.cube.levels:
-            origin = definition.origin or definition.text
-            name = "" if definition.of or read_part(origin) else read_date(origin)
-            if name and (value := self.rows.read(definition.text, definition.path)) and value.type.family in TIMES:
-                is_plain = origin.strip().replace('"', "") == name
-                found[name] = found.get(name, False) or (is_plain and value.type.family == "date")
-        return found
 
     def _draft(self, measured: Origins) -> tuple[CubeModel, bool]:
         """Return the model with only these levels from measures, and whether it has no mistakes otherwise."""
@@ -296,12 +286,12 @@ class DimensionBuilder:
 
     Attributes:
         measured: the origin and the type of the known levels from measures, by the place of the level.
-        dates: the names of the dates and times that are levels, each with whether it is a date without a time.
+        definitions: the definitions of the levels that were built, by their full names.
     """
 
     def __init__(self, rows: RowReader, reader: ExpressionReader) -> None:
         self.measured: Origins = {}
-        self.dates: Mapping[str, bool] = {}
+        self.definitions: dict[str, LevelDefinition] = {}
         self._tree = rows.tree
         self._reader = reader
         self._rows = rows
@@ -319,6 +309,7 @@ class DimensionBuilder:
                 self._reader.add(definition.path, "DUPLICATE_LEVEL", text)
             elif level := self._level(definition, hierarchy, dimension, len(levels)):
                 levels[level.name] = level
+                self.definitions[level.full_name] = definition
         return Hierarchy(
             hierarchy.name,
             dimension.name,
@@ -392,10 +383,6 @@ class DimensionBuilder:
             return None
         value = _without_enum(value)
         self._reader.check_format(definition.format, value.type, (*definition.path[:-1], "format"))
-        origin = definition.origin or definition.text
-        date, of_day = read_date(origin), ""
-        if not date and measured is None:
-            date, of_day = self._reader.over_day(origin, self.dates)
         return Level(
             definition.name,
             dimension.name,
@@ -410,11 +397,8 @@ class DimensionBuilder:
             definition.format,
             definition.visible,
             self._order(definition, value) if definition.order else NATURAL,
-            read_part(origin),
-            date,
-            of_day,
-            measured,
-            hierarchy.slicing and not ordinal,
+            measured=measured,
+            slicing=hierarchy.slicing and not ordinal,
         )
 
     def _order(self, level: LevelDefinition, members: RowValue) -> LevelOrder:

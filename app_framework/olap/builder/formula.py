@@ -143,7 +143,6 @@ class FormulaBuilder:
             definition.name, definition.kind, definition.text, kind, "derived", (), definition.caption,
             definition.format, definition.description, definition.folder, definition.visible, sql=sql, uses=uses,
             expression=read if sql == read.sql else None, names=frozenset(self._names.get(definition.name, ())),
-            rounded="" if sql in (read.sql, read.narrow_sql) else read.sql,
         )  # fmt: skip
 
     def _resolve(self, parts: tuple[str, ...]) -> Name:

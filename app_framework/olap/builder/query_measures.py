@@ -68,20 +68,18 @@ class DefinedMeasures:
         """
         if not query.define:
             return self.model, ()
-        levels = {name for name, body in query.definitions.items() if EXPRESSION in body}
-        filtered = sorted(levels & {name for filters in (query.where, *query.any) for name in filters})
         zone = query.time_zone or ""
-        key = json.dumps([query.to_dict()["define"], filtered, zone], sort_keys=True, default=str)
+        key = json.dumps([query.to_dict()["define"], zone], sort_keys=True, default=str)
         if (known := self._models.get(key)) is not None:
             return known
-        model, problems = self._extended(query.definitions, filtered, zone)
+        model, problems = self._extended(query.definitions, zone)
         if problems:
             refused = self.model, tuple(_query_problem(problem, self.model.unavailable) for problem in problems)
             return self._models.keep(key, refused) if has_long_definitions(query.define) else refused
         return self._models.keep(key, (model, ()))
 
     def _extended(
-        self, measures: Mapping[str, Mapping[str, object]], filtered: Collection[str], time_zone: str
+        self, measures: Mapping[str, Mapping[str, object]], time_zone: str
     ) -> tuple[CubeModel, list[ModelProblem]]:
         problems: list[ModelProblem] = []
         reader = MeasureReader(problems, self.aggregations)
@@ -102,7 +100,7 @@ class DefinedMeasures:
             found = [computer.dimension(name, body, ("define", name)) for name, body in levels.items()]
             if computer.problems:
                 return model, list(computer.problems)
-            model = with_computed(model, [each for each in found if each is not None], filtered)
+            model = with_computed(model, [each for each in found if each is not None])
         model = builder.extended(model, [each for each in read if each is not None])
         if self.columns is None or builder.problems:
             return model, list(map(self._explained, builder.problems))

@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 from app_framework.database.model.model_constraint import ModelConstraint
 from app_framework.database.model.schema import Column
 from app_framework.olap.model.aggregation import Aggregation
-from app_framework.olap.model.calendar import Period, TimeWindow
+from app_framework.olap.model.calendar import TIMES, Period, TimeWindow
 from app_framework.olap.model.dimension import Condition, Hierarchy, Level, Slice
 
 
@@ -76,7 +76,6 @@ class Shift:
     strict: bool = False  # whether all members of the level in the cube are counted, not only those with a value
     partition: Level | None = None  # the level whose members the shift does not leave
     ignored: frozenset[str] = frozenset()  # the full names of other levels whose filters do not end the way
-    former: bool = False  # whether it has the meaning that it had before `Feature.LAST_DAY`
     hierarchy: Hierarchy | None = None  # if given, the level is the finest one that the cell shows
 
 
@@ -97,17 +96,11 @@ class Cumulative:
     coarser: tuple[Level, ...] = ()
     # whether the measure is computed over all rows of the window, instead of an aggregate of its values
     merged: bool = False
-    former: bool = False  # whether it has the meaning that it had before `Feature.LAST_DAY`
 
     @property
     def counts_members(self) -> bool:
-        """Whether the window has a number of members."""
+        """Whether the window has a number of members. Those without a value have no place in it."""
         return not isinstance(self.window, TimeWindow) and any(self.window)
-
-    @property
-    def counts_values(self) -> bool:
-        """Whether members without a value have no place in the window."""
-        return self.counts_members and not self.former
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,22 +114,26 @@ class Closing:
     per: tuple[Level, ...] = ()  # the levels of which each member has its own last one
     own: tuple[Level, ...] = ()  # the same levels where the cells show them
     merged: bool = False  # whether the measure is computed over all rows of these last ones, not added up
+    before: bool = False  # whether it is the opening value: the last one before the cell begins
 
 
 @dataclass(frozen=True, slots=True)
 class DateShift:
-    """The value of a measure one period earlier, on a level of dates, times or parts of a date."""
+    """The value of a measure one period earlier, or at the same place in an earlier member of the calendar."""
 
     of: str
     level: Level
-    period: Period
+    period: Period | None  # None if it moves by members
     # the levels needed beside its own to know the time of a cell, such as the year of a month
     above: tuple[Level, ...] = ()
     # the full names of other levels whose filters do not leave out the earlier cell
     ignored: frozenset[str] = frozenset()
-    day: Level | None = None  # a level with the date itself, from which all others of the date can be computed
-    cut: bool = True  # whether rows are left out that would count beyond the last member with rows
-    former: bool = False  # whether it has the meaning that it had before `Feature.LAST_DAY`
+    members: tuple[Level, int] | None = None  # the level by whose members it moves, and their number
+
+    @property
+    def path(self) -> tuple[Level, ...]:
+        """The levels that tell its members apart, the level itself last."""
+        return (*self.above, self.level)
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,7 +213,6 @@ class Unfiltered:
     along: Level | Hierarchy | None  # the level or hierarchy that it moves along; None for all cells
     without: tuple[Condition, ...]  # the ignored filters of the query
     instead: tuple[tuple[Condition, Condition], ...] = ()  # those of which a part still applies, with this part
-    entire: bool = False  # whether only cells have it that show all levels of its path, as before `Feature.LAST_DAY`
     # the default members of slicing hierarchies that select its rows, although other measures of the query read others
     holding: tuple[Slice, ...] = ()
     # the applications of a query cube that have its cells, although other measures of the query have more cells
@@ -230,6 +226,8 @@ class Earlier:
     of: str  # the same calculation for cells that read one other cell
     read: str  # the measure
     window: DateShift | AtEnd
+    without: tuple[Condition, ...] = ()  # the filters of the query that it ignores
+    empty: bool = False  # whether the measure may have a value in a cell that reads no rows
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,13 +238,20 @@ class LastMember:
     base: str  # the measure that has a value there
     context: tuple[Condition, ...] = ()  # the conditions on the rows of this measure
     carried: bool = False  # whether it may lie before the cell
+    before: bool = False  # whether it must lie before the cell
     alone: bool = False  # whether only the rows of last members are read
     own: tuple[Level, ...] = ()  # the levels of which each member has its own last one
+    decided: frozenset[Level] = frozenset()  # the other levels of the query whose members follow from it
+    empty: bool = False  # whether the measure may have a value there in a cell without rows
 
     @property
     def level(self) -> Level:
         """The level whose last member it is."""
         return self.path[-1]
+
+    def decides(self, level: Level) -> bool:
+        """Return whether the member of a level follows from the last member."""
+        return level in self.path or level in self.decided
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,9 +291,13 @@ def walked_levels(calculation: AnyCalculation) -> tuple[Level, ...]:
     if isinstance(calculation, Shift) and calculation.hierarchy is not None:
         return ()
     if isinstance(calculation, Shift | Cumulative):
-        partition = () if calculation.partition is None else (calculation.partition,)
+        # A date tells its year, so a year to date needs no other level.
+        is_told = isinstance(calculation, Cumulative) and calculation.level.type.family in TIMES
+        partition = () if calculation.partition is None or is_told else (calculation.partition,)
         above = calculation.above if isinstance(calculation, Cumulative) else ()
         return tuple(dict.fromkeys([*partition, *above, calculation.level]))
     if isinstance(calculation, Closing):
-        return (*calculation.coarser, calculation.level)
-    return (*calculation.above, calculation.level) if isinstance(calculation, DateShift) else ()
+        return (calculation.level,) if calculation.level.date else (*calculation.coarser, calculation.level)
+    if isinstance(calculation, DateShift) and calculation.period is not None:
+        return calculation.path if calculation.level.part is not None else (calculation.level,)
+    return ()

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+from calendar import monthrange
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
+from datetime import date, timedelta
 from types import MappingProxyType
 
 from app_framework.database.model.quoting import quote
@@ -125,7 +127,6 @@ class Period:
     months: int
     days: int
     seconds: int
-    local: bool = field(default=False, repr=False)  # whether clocks measure it, as before `Feature.EXACT_HOURS`
 
     @classmethod
     def parse(cls, text: str) -> Period | None:
@@ -153,6 +154,19 @@ class Period:
         """Return the SQL of the time one period after another."""
         return replace(self, months=-self.months, days=-self.days, seconds=-self.seconds).before(sql)
 
+    def subtract_from(self, time: date) -> date | None:
+        """Return the date or time one period before another, None if Python has no such year.
+
+        >>> Period.parse("P1M").subtract_from(date(2024, 3, 31))
+        datetime.date(2024, 2, 29)
+        """
+        year, month = divmod(time.year * 12 + time.month - 1 - self.months, 12)
+        try:
+            moved = time.replace(year, month + 1, min(time.day, monthrange(year, month + 1)[1]))
+            return moved - timedelta(self.days, self.seconds)
+        except (ValueError, OverflowError):
+            return None
+
     def length(self) -> str:
         """Return the SQL of the interval, without its sign.
 
@@ -170,7 +184,7 @@ class Period:
     @property
     def is_exact(self) -> bool:
         """Whether the period has the same length everywhere on the calendar, as hours do."""
-        return not self.months and not self.days and not self.local
+        return not self.months and not self.days
 
     @property
     def about_s(self) -> float:
@@ -207,12 +221,6 @@ class TimeWindow:
         if len(known) < 2 or (ends[0] and ends[1] and ends[0].about_s > ends[1].about_s):
             return None
         return cls(ends[0], ends[1])
-
-    @property
-    def local(self) -> TimeWindow:
-        """The same window, measured by clocks."""
-        first, last = (end and replace(end, local=end != HERE) for end in (self.first, self.last))
-        return replace(self, first=first, last=last)
 
     @property
     def periods(self) -> tuple[Period, ...]:

@@ -389,7 +389,6 @@ class FormulaMeasure(Measure):
     names: frozenset[str] = field(default=frozenset(), compare=False)  # the measures in the definition
     # The expression from which `sql` was written; None if the engine accepted only the narrow form.
     expression: Expression | None = field(default=None, compare=False)
-    rounded: str = field(default="", compare=False)  # `sql` before `Feature.EXACT_DECIMALS`, if it was another one
 
     @property
     def written(self) -> str:
@@ -518,6 +517,7 @@ def _level(level: Level) -> dict[str, object]:
         "type": level.type.answered.name,
         "order": level.order.describe("").strip() or None,
         "expression": level.expression.text,
+        **({"calendar": level.role} if level.role else {}),
     }
 
 

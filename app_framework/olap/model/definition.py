@@ -38,6 +38,7 @@ class LevelDefinition:
     # For a level from a measure: the measure, and the levels for each member of which it is computed.
     of: str = ""
     per: tuple[str, ...] = ()
+    calendar: str = ""  # in a query cube, the full name of the date whose calendar table has its members
 
 
 @dataclass(frozen=True, slots=True)

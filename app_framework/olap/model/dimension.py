@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, field
+from typing import Literal
 
 from app_framework.database.expressions.parser import Expression, Name, UnresolvedNameError
 from app_framework.database.model.datatype import DataType
@@ -19,7 +20,7 @@ from app_framework.database.model.model_constraint import ModelConstraint
 from app_framework.database.model.quoting import literal, quote
 from app_framework.database.model.schema import Column, Reference, TableSchema
 from app_framework.errors import near_matches
-from app_framework.olap.model.calendar import ABOVE, TIMES, WEEKS
+from app_framework.olap.model.calendar import ABOVE, WEEKS
 from app_framework.olap.query import Between, In, NotIn, StartsWith, member_text
 
 
@@ -140,11 +141,14 @@ class Level:
         visible: whether browsers offer it. Queries may always use it.
         order: the order of its members.
         part: the part of a date that the members are, such as the month, and the date.
-        date: the name of the date that the members are, or are computed from; "" if there is none.
-        of_day: for an expression over a date alone, its SQL over the days of a calendar.
+        date: the name of the date to whose calendar it belongs; "" if there is none.
+        of_day: the SQL of its member on a day of that calendar; "" if it cannot be computed from the day.
         measured: the measure whose values are the members; None if they are values of an expression.
         slicing: whether it is the first level of a slicing hierarchy, whose members are never added up.
         computed: the expression over other levels whose values are the members, if a query defines the level.
+        role: how it belongs to its calendar, see `calendars.membership`.
+        timed: whether its member depends on the time of day.
+        day: the level with the dates of its calendar, if the cube has one.
     """
 
     name: str
@@ -166,6 +170,9 @@ class Level:
     measured: Measured | None = None
     slicing: bool = field(default=False, compare=False)
     computed: Computed | None = None
+    role: Literal["", "date", "computed", "listed", "stored"] = field(default="", compare=False)
+    timed: bool = field(default=False, compare=False)
+    day: Level | None = field(default=None, compare=False)
 
     @property
     def of_rows(self) -> tuple[Level, ...]:
@@ -242,51 +249,6 @@ class Dimension:
 def place_of(level: Level) -> tuple[str, str]:
     """Return the dimension and hierarchy that a level belongs to."""
     return level.dimension, level.hierarchy
-
-
-def is_along(level: Level, way: Level) -> bool:
-    """Return whether a level says where on the way of another one a row is, as a fiscal year does beside a date."""
-    return level.dimension == way.dimension or (level.date != "" and level.date == way.date)
-
-
-def holds_along(condition: Condition, way: Level) -> bool:
-    """Return whether a condition also applies to the rows among which the last member of a level is found.
-
-    Those on time do, and those on slicing hierarchies, because the days of a plan are not those of the actual rows.
-    """
-    levels = read_by(condition)
-    return any(level.slicing for level in levels) or all(is_along(level, way) for level in levels)
-
-
-def is_date(level: Level) -> bool:
-    """Return whether the members of a level are dates or times of the rows, not computed from them."""
-    return level.date != "" and not level.of_day and level.part is None and level.type.family in TIMES
-
-
-def decides(path: Sequence[Level], level: Level) -> bool:
-    """Return whether the members of a path decide that of a level beside it, as a date decides its year and its week.
-
-    The last level of the path is the finest one.
-    """
-    if not path or not level.date or path[-1].date != level.date or level in path:
-        return False
-    if path[-1].part is None:
-        if level.part is not None or level.of_day:
-            return True
-        return is_date(level) and (level.type.family == "date" or path[-1].type.family != "date")
-    parts = {(each.part[0], each.part[1].replace('"', "")) for each in path if each.part is not None}
-    name, of = level.part or ("", "")
-    of = of.replace('"', "")
-    return (name, of) in parts or (name == "quarter" and ("month", of) in parts)
-
-
-def divides(level: Level, way: Level) -> bool:
-    """Return whether a level of times is finer than another level, in its hierarchy or in another one."""
-    if level.type.family not in TIMES:
-        return False
-    if place_of(level) == place_of(way):
-        return level.ordinal > way.ordinal
-    return level.date != "" and level.date == way.date and not decides((way,), level)
 
 
 def why_cut(levels: Iterable[Level]) -> str:

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from app_framework._internal.format import Format, FormatError, NumberFormat, time_format
 from app_framework.database.database import Database
 from app_framework.database.errors import EngineError, ExpressionError, ModelProblem, QueryTimeoutError
-from app_framework.database.expressions.parser import Expression, Name, Resolve
+from app_framework.database.expressions.parser import Expression, Resolve
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.model_constraint import ModelConstraint
-from app_framework.olap.model.calendar import CALENDAR
 from app_framework.olap.model.definition import ConfigurationPath
 from app_framework.olap.model.dimension import JoinTree, Path
 
@@ -67,32 +66,6 @@ class ExpressionReader:
                 refusal = refusal or error.reason
         self.add(path, "INVALID_EXPRESSION", f"{refusal} In: {read.text}")
         return None
-
-    def over_day(self, text: str, dates: Mapping[str, bool]) -> tuple[str, str]:
-        """Return the date that an expression reads, and its SQL over the days of a calendar; "" for what there is not.
-
-        If the expression also reads other columns, or times, it has no such SQL.
-
-        Args:
-            text: the expression.
-            dates: the dates and times that may be found, each with whether it is a date without a time.
-        """
-        names: set[str] = set()
-        day = self._expressions.read("CAST(day AS DATE)", lambda _: Name("day", (CALENDAR, "#day")))
-
-        def resolve(parts: tuple[str, ...]) -> Name:
-            names.add(".".join(parts))
-            return Name(parts, expression=day)
-
-        try:
-            read = self._expressions.read(text, resolve)
-        except (ExpressionError, EngineError):  # it is reported elsewhere
-            return "", ""
-        found = names & dates.keys()
-        if len(found) != 1:
-            return "", ""
-        date = min(found)
-        return date, read.sql if names == found and dates[date] else ""
 
     def _types_of(self, columns: str, source: str, known: object = None) -> tuple[DataType, ...]:
         key = known or (columns, source)

@@ -51,6 +51,10 @@ def _is_offset(value: object) -> bool:
     return _is_integer(value) and abs(int(str(value))) <= STEPS_MAX
 
 
+def _is_member_count(value: object) -> bool:
+    return isinstance(value, Mapping) and len(value) == 1 and all(_is_offset(n) and n != 0 for n in value.values())
+
+
 def _is_window(value: object) -> bool:
     if not isinstance(value, list | tuple) or len(value) != 2:
         return False
@@ -171,9 +175,14 @@ ELEMENTS = ValueKind(
     },
 )
 PERIOD = ValueKind(
-    "a period of ISO 8601 such as P1M, P1Y or P7D",
-    lambda value: isinstance(value, str) and Period.parse(value) is not None,
-    _TEXT,
+    "a period of ISO 8601 such as P1M, P1Y or P7D, or a level with a number of its members: {year: 1}",
+    lambda value: (isinstance(value, str) and Period.parse(value) is not None) or _is_member_count(value),
+    {
+        "anyOf": [
+            _TEXT,
+            {"type": "object", "minProperties": 1, "maxProperties": 1, "additionalProperties": OFFSET.schema},
+        ]
+    },
 )
 
 
@@ -201,6 +210,7 @@ def _forms() -> dict[str, Form]:
         ),
         "cumulative": (level, Option("aggregate", AGGREGATE), Option("window", WINDOW), partition, ignore),
         "closing": (level, Option("per", LEVELS), ignore),
+        "opening": (level, Option("per", LEVELS), ignore),
         "date_shift": (level, Option("by", PERIOD, True), ignore),
         "array_sum": (),
         "array_avg": (),

@@ -21,7 +21,6 @@ from typing import Protocol
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.olap.model.aggregation import Argument, PartialState, summand
-from app_framework.olap.model.calendar import CALENDAR, DAY
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import (
     NATURAL,
@@ -111,7 +110,8 @@ class ReferencedRows(RowSource):
     They have the members of some levels, including those that no row of the base table has.
     """
 
-    def __init__(self, tree: JoinTree, root: Path, paths: frozenset[Path]) -> None:
+    def __init__(self, tree: JoinTree, root: Path, paths: frozenset[Path], dates: Mapping[Level, str]) -> None:
+        self._dates = dates
         self._tree = tree
         self._root = root
         self._paths = paths
@@ -119,17 +119,34 @@ class ReferencedRows(RowSource):
     @staticmethod
     def of(tree: JoinTree, levels: Iterable[Level]) -> ReferencedRows | None:
         """Return the rows with the members of some levels, None if the levels are not all in one such table."""
-        levels = tuple(levels)
+        given = tuple(levels)
+        listed = {min(level.joins, key=len) for level in given if level.role == "listed"}
+        # A calendar table that is joined by date also has the date of the facts.
+        dates = {level: sql for level in given for path in listed if (sql := _write_joined_date(tree, path, level))}
+        levels = tuple(level for level in given if level not in dates)
         paths = frozenset(path for level in levels for path in level.joins | level.order.joins)
         roots = [min(level.joins, key=len, default=()) for level in levels]
         root = min(roots, key=len, default=())
         if not root or not all(level.joins for level in levels) or any(path[: len(root)] != root for path in paths):
             return None
-        return ReferencedRows(tree, root, paths)
+        return ReferencedRows(tree, root, paths, dates)
+
+    def level(self, level: Level) -> str:
+        """Return the SQL of a level's member over a row."""
+        return self._dates.get(level, level.sql)
 
     def source(self, joins: Iterable[Path]) -> str:
         """Return the SQL after FROM."""
         return self._tree.from_referenced(self._root, self._tree.needed(self._paths))
+
+
+def _write_joined_date(tree: JoinTree, path: Path, level: Level) -> str:
+    """Return the column of a referenced table that has the dates of a level, "" if it is not joined by them."""
+    join = tree.joins[path]
+    if join.reference is None or level.role != "date" or level.order.key:
+        return ""
+    is_joined = level.expression.names == {(path[:-1], *join.reference.source_columns)}
+    return f"{quote(join.alias)}.{quote(join.reference.target_columns[0])}" if is_joined else ""
 
 
 class BaseRows(RowSource):
@@ -464,22 +481,6 @@ COMBINATIONS_MAX = 1_000_000
 TOO_MANY_MEMBERS = f"it would show more than {COMBINATIONS_MAX:,} combinations of members"
 
 
-class CalendarDays(RowSource):
-    """Days as a row source: themselves, and their years, quarters, months and other parts."""
-
-    def level(self, level: Level) -> str:
-        """Return the SQL of the day, or of what a level computes from it."""
-        if level.of_day:
-            return level.of_day
-        if level.part is None:
-            return f"CAST({DAY} AS {level.type.sql})"
-        return f"{level.part[0]}({DAY})"
-
-    def source(self, joins: Iterable[Path]) -> str:
-        """Return the alias of the table."""
-        return CALENDAR
-
-
 def with_rowless_members(
     cells: str,
     keys: Sequence[Key],
@@ -487,6 +488,8 @@ def with_rowless_members(
     conditions: Iterable[Condition],
     where: ConditionWriter,
     more: Sequence[str] = (),
+    *,
+    alone: bool = False,
 ) -> str:
     """Return the SQL of the members of a hierarchy together with those that no row has.
 
@@ -497,6 +500,7 @@ def with_rowless_members(
         conditions: the conditions on the members. Those on other hierarchies say nothing about members without rows.
         where: writes conditions of the same statement.
         more: columns of `cells` after the members and their sort keys.
+        alone: whether `cells` are left out if a referenced table has the members. They must not have bound values.
     """
     place = place_of(keys[0].level)
     own = [condition for condition in conditions if {place_of(level) for level in read_by(condition)} == {place}]
@@ -507,4 +511,5 @@ def with_rowless_members(
     columns = [f"{sql} AS {quote(key.name)}" for key, sql in zip(keys, expressions, strict=True)]
     columns += sort_key_columns([(key.name, key.level) for key in keys], expressions, rows, grouped=False)
     texts = list(map(where.over(rows).write, own))
-    return f"{cells}\nUNION\n{select_cells([*columns, *more], rows.source(()), texts, ', '.join(expressions))}"
+    members = select_cells([*columns, *more], rows.source(()), texts, ", ".join(expressions))
+    return members if alone else f"{cells}\nUNION\n{members}"

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from app_framework.database.model.datatype import BIGINT
+from app_framework.olap.calendars.levels import decides, is_along
 from app_framework.olap.model.aggregation import COUNT
 from app_framework.olap.model.calculation import (
     Ancestor,
@@ -48,7 +49,6 @@ from app_framework.olap.model.dimension import (
     Hierarchy,
     Level,
     Slice,
-    decides,
     filters_of,
     levels_of,
     place_of,
@@ -216,6 +216,9 @@ class Cuboid:
     # the windows, earlier periods and last members whose rows its cells have instead of their own, each over the one
     # before
     windows: tuple[Window, ...] = ()
+    # the cuboid whose cells it has, too, although they may read no rows: a day without rows has a balance
+    beside_of: Cuboid | None = None
+    only_listed: bool = False  # whether, of its members, only those in a referenced table are needed
 
     def held(self, conditions: Iterable[Condition]) -> tuple[Condition, ...]:
         """Return the conditions of the query that apply to the rows."""
@@ -272,39 +275,41 @@ class Cuboid:
                     name += "'"
                 names.add(name.casefold())
                 more.append(Key(name, level))
-        return replace(self, keys=(*self.keys, *more), ends=None, reached=None) if more else self
+        if not more:
+            return self
+        beside = self.beside_of and self.beside_of.plus(key.level for key in more)
+        return replace(self, keys=(*self.keys, *more), ends=None, reached=None, beside_of=beside)
 
     @property
     def has_empty(self) -> bool:
         """Whether some cells have no rows."""
-        return self.has_vanished or self.has_ends
+        return self.has_vanished or self.has_ends or self.beside_of is not None
 
     @property
     def has_ends(self) -> bool:
-        """Whether some cells are there because a window ends at them. Cells of closing balances are there already."""
+        """Whether some cells are there only because a longer cell reads a running measure in them."""
         merged = [window for window in self.windows if not isinstance(window, Cumulative)]
-        return self.ends is not None and not self.ends[1].carried and not (merged and isinstance(merged[-1], AtEnd))
+        return self.ends is not None and self.ends[1].empty and not (merged and isinstance(merged[-1], AtEnd))
 
     @property
     def has_vanished(self) -> bool:
         """Whether some cells are those of members of which a measure only reads rows of other times."""
         return self.reached is not None and all(isinstance(window, DateShift) for window in self.windows)
 
-    @property
-    def uncut(self) -> tuple[Window, ...]:
-        """The same windows for measures that look back at rows that count before the first member."""
-        return tuple(
-            replace(one, cut=False) if isinstance(one, DateShift) and not one.period.later else one
-            for one in self.windows
-        )
+    def moves_along(self, way: Level) -> tuple[DateShift, ...]:
+        """Return the shifts that move the days of the calendar of a level, the outermost first."""
+        return tuple(one for one in self.windows if isinstance(one, DateShift) and is_along(one.level, way))
+
+    def unmoved(self, way: Level) -> Cuboid:
+        """Return the cuboid whose cells have their own days of the calendar of a level."""
+        moves = self.moves_along(way)
+        return replace(self, windows=tuple(one for one in self.windows if one not in moves), beside_of=None)
 
     def beyond(self, calculation: Ancestor | Unfiltered | AtEnd) -> Cuboid:
         """Return the cuboid of the same cells without the filters that a calculation leaves behind."""
         instead = () if isinstance(calculation, Ancestor) else calculation.instead
-        windows = self.windows if isinstance(calculation, Ancestor) else self.uncut
         return replace(
             self,
-            windows=windows,
             without=(*self.without, *calculation.without),
             instead=tuple({**dict(self.instead), **dict(instead)}.items()),
         )
@@ -314,13 +319,11 @@ class Cuboid:
         return replace(self, applications=applications) if applications else self
 
     def over(self, window: Window) -> Cuboid:
-        """Return the cuboid of the same cells with the rows of a window, an earlier period or last members.
-
-        If a measure compares with an earlier period of another one that does so, too, its own period comes last.
-        """
-        window = replace(window, of="")
-        shifts = isinstance(window, DateShift)
-        return replace(self, windows=(window, *self.windows) if shifts else (*self.windows, window))
+        """Return the cuboid of the same cells with the rows of a window, an earlier period or last members."""
+        windows = (*self.windows, replace(window, of=""))
+        if isinstance(window, DateShift):
+            return replace(self, windows=windows, ends=None, reached=None, beside_of=None)
+        return replace(self, windows=windows)
 
     def only(self, path: Iterable[Key]) -> Cuboid:
         """Return the cuboid of all members of some of the keys."""
@@ -366,12 +369,14 @@ class CuboidView:
         if isinstance(calculation, Unfiltered | Ancestor):
             return replace(self, cuboid=self.cuboid.beyond(calculation))
         if isinstance(calculation, AtEnd):
-            finer = self.cuboid.plus(calculation.last.path).beyond(calculation)
+            finer = self.cuboid.unmoved(calculation.last.level).plus(calculation.last.path).beyond(calculation)
             return replace(self, cuboid=replace(finer, ends=(self.cuboid, calculation.last), reached=None))
         if isinstance(calculation, Cumulative) and calculation.merged:
             return replace(self, cuboid=self.cuboid.over(calculation))
         if isinstance(calculation, Earlier):
-            return replace(self, cuboid=self.cuboid.over(calculation.window))
+            cuboid = self.cuboid.over(calculation.window)
+            cuboid = replace(cuboid, without=(*cuboid.without, *calculation.without))
+            return replace(self, cuboid=replace(cuboid, beside_of=self.cuboid) if calculation.empty else cuboid)
         if isinstance(calculation, Per):
             finer = self.cuboid.plus(calculation.levels).of(calculation.applications)
             reached = (self.cuboid, replace(calculation, of="")) if calculation.reach else None
@@ -399,7 +404,7 @@ def target(calculation: Calculation, cuboid: Cuboid, grouping: int) -> int:
         # Years and months beside a date are rolled up, because the date alone identifies the cell.
         path = cuboid.path(calculation.level, grouping)
         left = [] if calculation.level.part else [key.level for key in path[:-1] if not key.level.slicing]
-        left += [] if calculation.former else [key.level for key in cuboid.beside(path)]
+        left += [key.level for key in cuboid.beside(path)]
         return grouping | cuboid.bits(left)
     if isinstance(calculation, Per):
         return grouping & ~cuboid.bits(calculation.levels)
@@ -413,8 +418,7 @@ def target(calculation: Calculation, cuboid: Cuboid, grouping: int) -> int:
 def is_unfiltered(walk: Unfiltered, cuboid: Cuboid, grouping: int) -> bool:
     """Return whether a cell has the value without filters. Cells that roll up what a calculation moves along do not."""
     if isinstance(walk.along, Level):
-        path = cuboid.path(walk.along, grouping)
-        return path == cuboid.path(walk.along) if walk.entire else bool(path)
+        return bool(cuboid.path(walk.along, grouping))
     if walk.along is None:
         return bool(walk.holding or walk.applications) or any(cuboid.shown(grouping))
     return cuboid.finest(walk.along, grouping) is not None

@@ -6,12 +6,13 @@ running total of April still ends with the 15th if the query does.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from datetime import date
 
-from app_framework._internal.features import Feature
+from app_framework.olap.calendars.levels import decides, divides, is_placed
 from app_framework.olap.model.calculation import Closing, Cumulative, DateShift, Shift
-from app_framework.olap.model.calendar import ABOVE, TIMES, TimeWindow
-from app_framework.olap.model.dimension import Condition, Level, Predicate, decides, divides, place_of, read_by
+from app_framework.olap.model.calendar import TimeWindow
+from app_framework.olap.model.dimension import Condition, Level, Predicate, read_by
 from app_framework.olap.query import Between, In
 
 Walk = Shift | Cumulative | DateShift | Closing
@@ -19,7 +20,7 @@ Walk = Shift | Cumulative | DateShift | Closing
 
 
 def left_behind(
-    filters: Iterable[Condition], walk: Walk, shown: Iterable[Level], former: frozenset[Feature]
+    filters: Iterable[Condition], walk: Walk, shown: Iterable[Level], moves: Sequence[DateShift] = ()
 ) -> dict[Condition, Condition | None]:
     """Return the filters that do not hold along the way of a measure, each with what is left of it.
 
@@ -27,39 +28,25 @@ def left_behind(
         filters: the filters of the query.
         walk: the calculation.
         shown: the levels on its path that the query shows.
-        former: the new meanings that do not apply yet.
+        moves: the shifts around the measure, which also move what is left of a filter.
     """
-    shown = tuple(shown)
-    passed = {level.full_name for level in shown if Feature.LOOK_BACK not in former} | walk.ignored
-    dated = _places(walk.level, shown, former)
-    path = () if Feature.LAST_DAY in former else shown
-
-    def is_passed(level: Level) -> bool:
-        above = place_of(level) == place_of(walk.level) and level.ordinal < walk.level.ordinal
-        # A date also determines its year, whether the query has years or not. It does not determine other levels, such
-        # as a shop.
-        return level.part is not None if above and dated else level.full_name in passed or decides(path, level)
-
+    path = tuple(shown)
+    passed = {level.full_name for level in path if level.date or not is_placed(path)} | walk.ignored
     found: dict[Condition, Condition | None] = {}
     for one in filters:
-        if all(map(is_passed, read_by(one))):
+        if all(level.full_name in passed or decides(path, level) for level in read_by(one)):
             found[one] = None
-        elif Feature.LAST_DAY not in former and (dates := _dates_below(one, walk)) is not None:
-            kept = None if _looks_ahead(walk) or dates.high is None else Between(None, dates.high, below=dates.below)
-            found[one] = None if kept is None else Predicate(read_by(one)[0], kept)
+        elif (dates := _dates_below(one, walk)) is not None:
+            end = None if _looks_ahead(walk) else _move_end(dates.high, moves)
+            found[one] = None if end is None else Predicate(read_by(one)[0], Between(None, end, below=dates.below))
     return {one: left for one, left in found.items() if left != one}
 
 
-def _places(level: Level, shown: tuple[Level, ...], former: frozenset[Feature]) -> bool:
-    """Return whether the members of a level, with the levels shown above it, have a place in time."""
-    if Feature.LOOK_BACK in former:
-        return False
-    if level.type.family in TIMES:
-        return True
-    if level.part is None or Feature.LAST_DAY in former:
-        return False
-    above = ABOVE.get(level.part[0])
-    return above is not None and {*above} <= {each.part[0] for each in shown if each.part}
+def _move_end(end: object, moves: Sequence[DateShift]) -> object:
+    """Return the last day of a range as shifts read it. None if it has none, or only the calendar knows it."""
+    for move in moves:
+        end = move.period.subtract_from(end) if move.period is not None and isinstance(end, date) else None
+    return end
 
 
 def _dates_below(condition: Condition, walk: Walk) -> Between | None:
@@ -78,7 +65,7 @@ def _looks_ahead(walk: Walk) -> bool:
     if isinstance(walk, Shift):
         return walk.offset < 0
     if isinstance(walk, DateShift):
-        return not walk.period.later
+        return walk.period is None or not walk.period.later
     if isinstance(walk, Closing):
         return False
     last = walk.window.last if isinstance(walk.window, TimeWindow) else walk.window[1]

@@ -19,7 +19,7 @@ TOO_MANY_REACHED = f"it looks back in more than {REACHED_MAX:,} cells of `per`; 
 
 
 def with_moved(cuboid: Cuboid, cells: str, moved: str, counts: Sequence[str]) -> str:
-    """Write the cells that only an earlier period has.
+    """Write the cells that only another table has, such as that of an earlier period.
 
     Args:
         cuboid: the cuboid of the cells.

@@ -11,7 +11,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from decimal import Decimal
 
-from app_framework._internal.features import Feature
 from app_framework.database.expressions.parser import Expression
 from app_framework.database.model.datatype import DataType
 from app_framework.errors import near_matches
@@ -314,7 +313,6 @@ def plan_query(
     model: CubeModel,
     query: CubeQuery,
     known: Sequence[QueryProblem] = (),
-    former: frozenset[Feature] = frozenset(),
 ) -> QueryPlan:
     """Return the plan of a query.
 
@@ -322,17 +320,12 @@ def plan_query(
         model: the model of the cube.
         query: the query.
         known: mistakes found when the query was read, which are raised together with the new ones.
-        former: the new meanings that do not apply yet, because other nodes do not know them.
 
     Raises:
         QueryError: the query has mistakes, such as unknown names or members of the wrong type. The error has all of
             them.
     """
-    if Feature.EXACT_DECIMALS in former:
-        formulas = (measure for measure in model.measures.values() if isinstance(measure, FormulaMeasure))
-        rounding = {formula.name: replace(formula, sql=formula.rounded) for formula in formulas if formula.rounded}
-        model = replace(model, measures={**model.measures, **rounding}) if rounding else model
-    return _Planner(model, query, known, former).plan()
+    return _Planner(model, query, known).plan()
 
 
 def plan_members(model: CubeModel, level: str, prefix: str | None, known: Sequence[QueryProblem] = ()) -> QueryPlan:
@@ -369,12 +362,10 @@ class _Planner:
         model: CubeModel,
         query: CubeQuery,
         known: Sequence[QueryProblem] = (),
-        former: frozenset[Feature] = frozenset(),
         given: Sequence[Condition] | None = None,
     ) -> None:
         self._model = model
         self._given = given
-        self._former = former
         self._query = query
         self._known = tuple(known)
         self._problems = ProblemList(known)
@@ -448,7 +439,7 @@ class _Planner:
                 apart = [first for first in firsts if first in shown_levels and not filters_of(first, others)]
                 names = dict.fromkeys(each.full_name for each in (*level.measured.per, *apart))
                 query = CubeQuery((level.measured.of,), levels=tuple(names), time_zone=self._query.time_zone)
-                measured.append((level, _Planner(self._model, query, (), self._former, others).plan()))
+                measured.append((level, _Planner(self._model, query, (), others).plan()))
         return replace(plan, measured=tuple(measured)) if measured else plan
 
     def cell(self, coordinates: Mapping[str, object]) -> QueryPlan:
@@ -689,7 +680,7 @@ class _Planner:
             return None
         groupings = asked_groupings(len(keys), self._query.totals)
         return CalculationPlan(
-            known, keys, groupings, [measure.name for measure in measures], slices, filters, complete, self._former
+            known, keys, groupings, [measure.name for measure in measures], slices, filters, complete
         )
 
     def _complete(self, keys: tuple[Key, ...]) -> tuple[Level, ...]:

@@ -6,12 +6,12 @@ the same grouping of a view with fewer rows, and a measure per product a finer c
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import cast
 
-from app_framework._internal.features import Feature
 from app_framework.database.model.quoting import quote
+from app_framework.olap.calendars.levels import decides, divides, holds_along, is_along, is_in_calendar, tells_time
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.aggregation import COUNT_DISTINCT, COUNTS, SUM
 from app_framework.olap.model.calculation import (
@@ -32,10 +32,9 @@ from app_framework.olap.model.calculation import (
     Per,
     Rank,
     Shift,
-    Siblings,
     Unfiltered,
 )
-from app_framework.olap.model.calendar import HERE, TIMES, TimeWindow
+from app_framework.olap.model.calendar import TIMES
 from app_framework.olap.model.cube_model import (
     AggregateMeasure,
     CalculatedMeasure,
@@ -43,19 +42,23 @@ from app_framework.olap.model.cube_model import (
     Measure,
     applications_of,
     built_on,
+    uses_of,
 )
 from app_framework.olap.model.dimension import (
     Condition,
     Level,
     Slice,
-    divides,
-    holds_along,
-    is_along,
     place_of,
     read_by,
     shown,
 )
-from app_framework.olap.planner.closing_values import grouping_at_ends, rows_at_ends
+from app_framework.olap.planner.along_time import (
+    CalendarSource,
+    TimePlanner,
+    find_rows_at_ends,
+    group_at_ends,
+    needs_order,
+)
 from app_framework.olap.planner.cuboids import (
     GROUPING,
     OTHER_CELLS,
@@ -70,7 +73,6 @@ from app_framework.olap.planner.cuboids import (
     target,
 )
 from app_framework.olap.planner.look_back_filters import Walk, left_behind
-from app_framework.olap.planner.period_shift import grouping_before, rows_before, why_fixed
 
 
 @dataclass(slots=True)
@@ -97,13 +99,14 @@ class CalculationPlan:
         slices: the defaults of slicing hierarchies that do not hold for some of the measures.
         filters: the filters of the query.
         complete: the levels of which all members are shown.
-        former: the new meanings that do not apply yet.
 
     Attributes:
         cuboids: the cuboids that are aggregated from rows, with their groupings and aggregates.
         windows: the same for cuboids whose cells are merged from the cells of others.
         views: for each view, the measures that are not aggregates, in an order in which they can be computed.
         filters: the filters of the query.
+        time: finds calendars.
+        ordered: for each cuboid, the levels whose order in time its cells take from a calendar.
     """
 
     def __init__(
@@ -115,10 +118,9 @@ class CalculationPlan:
         slices: tuple[Condition, ...] = (),
         filters: tuple[Condition, ...] = (),
         complete: tuple[Level, ...] = (),
-        former: frozenset[Feature] = frozenset(),
     ) -> None:
         names = tuple(names)
-        applications = [applications_of(name, known) for name in names if Feature.OWN_CELLS not in former]
+        applications = [applications_of(name, known) for name in names]
         self.top = CuboidView(Cuboid(keys, applications=frozenset().union(*applications)), slices)
         self.asked = asked
         self.cuboids: dict[Cuboid, CuboidNeeds] = {}
@@ -126,7 +128,9 @@ class CalculationPlan:
         self.views: dict[CuboidView, dict[str, FormulaMeasure | CalculatedMeasure]] = {}
         self._known = known
         self._complete = complete
-        self._former = former
+        self._calendars: dict[tuple[Level, ...], None] = {}
+        self.time = TimePlanner(filters, complete)
+        self.ordered: dict[Cuboid, dict[Level, None]] = {}
         self.filters = filters
         self._required: dict[tuple[CuboidView, str], set[int]] = {}
         self._need(self.top, asked)
@@ -147,7 +151,7 @@ class CalculationPlan:
 
     def _of(self, known: Mapping[str, Measure], names: Iterable[str], slices: tuple[Condition, ...]) -> CalculationPlan:
         keys, filters = self.top.cuboid.keys, self.filters
-        return CalculationPlan(known, keys, self.asked, names, slices, filters, self._complete, self._former)
+        return CalculationPlan(known, keys, self.asked, names, slices, filters, self._complete)
 
     def completing(self, cuboid: Cuboid) -> tuple[Cuboid, ...]:
         """Return the cuboids with the members that a cuboid shows although no row has them, one per hierarchy."""
@@ -177,6 +181,8 @@ class CalculationPlan:
             for name, measure in reversed(measures.items()):
                 text = measure.written if isinstance(measure, FormulaMeasure) else f"{measure.kind}({measure.text})"
                 yield f"Compute {name} = {text}{within}{over}"
+        for levels in self._calendars:
+            yield f"Calendar of {', '.join(level.full_name for level in levels)}"
         for cuboid, needs in self.cuboids.items():
             numbers = [
                 f"{name} = {a.kind}({a.text})" + (f" where {' and '.join(map(shown, context))}" if context else "")
@@ -240,11 +246,15 @@ class CalculationPlan:
         if view.cuboid not in cuboids:
             for members in self.completing(view.cuboid):
                 self.cuboids.setdefault(members, CuboidNeeds())
+                if (gaps := self.time.find_gaps(members)) is not None:
+                    self._need_calendar(gaps)
         needs = cuboids.setdefault(view.cuboid, CuboidNeeds())
         groupings = set(groupings)
         needs.groupings.update(groupings)
         if view.cuboid.windows:
             self._need(*self._rows_of(view, groupings))
+        if view.cuboid.beside_of is not None:
+            self._need(CuboidView(view.cuboid.beside_of), groupings)
         if view.cuboid.has_vanished:
             moved, known = self.vanished(view.cuboid)
             for each in moved:
@@ -258,6 +268,11 @@ class CalculationPlan:
             text = f"these measures filter rows in more than {VIEWS_MAX} different ways; request fewer in one query."
             raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
         return needs
+
+    def _need_calendar(self, source: CalendarSource) -> None:
+        self._calendars[source.calendar.levels] = None
+        for cuboid in filter(None, (source.facts, source.listed)):
+            self.cuboids.setdefault(cuboid, CuboidNeeds())
 
     def _require(self, view: CuboidView, name: str, groupings: set[int]) -> None:
         """Record that a measure of a view is needed at some groupings, after the measures that it uses."""
@@ -275,8 +290,6 @@ class CalculationPlan:
             self._merge(view, name, measure, new)
             return
         assert isinstance(measure, FormulaMeasure | CalculatedMeasure)
-        if isinstance(measure, CalculatedMeasure) and self._former:
-            measure = self._formerly(measure)
         if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Shift):
             measure = self._of_finest(view, measure, measure.calculation)
         if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Closing):
@@ -313,7 +326,16 @@ class CalculationPlan:
                 self._require(view, used, new)
         elif not isinstance(measure.calculation, Lookup):
             self._require_of(view, measure.calculation, new)
+        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Shift | Cumulative | DateShift):
+            self._require_order(view.cuboid, measure.calculation)
         self.views[view].setdefault(name, measure)
+
+    def _require_order(self, cuboid: Cuboid, walk: Shift | Cumulative | DateShift) -> None:
+        """Require the calendar for a way along the cells themselves, if it has their order or must check levels."""
+        is_unordered = isinstance(walk, Cumulative) and needs_order(cuboid, walk.level)
+        if is_unordered or (cuboid.path(walk.level) and self.time.list_stored(cuboid, walk.level)):
+            self.ordered.setdefault(cuboid, {})[walk.level] = None
+            self._need_calendar(self.time.find_order(cuboid, walk.level))
 
     def _merge(self, view: CuboidView, name: str, measure: AggregateMeasure, groupings: set[int]) -> None:
         """Record that the cells of a cuboid are merged from those of other rows, if they are."""
@@ -325,7 +347,7 @@ class CalculationPlan:
         needs.aggregates[view.context, name] = measure
         if not measure.by_element:
             needs.merged.add((view.context, name))
-        if measure.by_element or (isinstance(window, Cumulative) and window.counts_values):
+        if measure.by_element or (isinstance(window, Cumulative) and window.counts_members):
             needs.answered.add((view.context, name))
         self._merge(rows, name, measure, groupings)
 
@@ -333,86 +355,83 @@ class CalculationPlan:
         """Return the view from which that of a window or of an earlier period is merged, and its groupings."""
         rows, window = self.rows_of(view.cuboid), view.cuboid.windows[-1]
         if isinstance(window, DateShift):
-            held = view.cuboid.held(self.filters)
-            groupings = {grouping_before(view.cuboid, window, rows, held, one) for one in groupings}
-            self._need(CuboidView(self.members_of(view.cuboid, window)), {0})
+            groupings = {self.time.group_moved(view.cuboid, one) for one in groupings}
+            self._need_calendar(self.time.find_moved(view.cuboid)[0])
         if isinstance(window, AtEnd):
-            groupings = {grouping_at_ends(view.cuboid, window.last, rows, one) for one in groupings}
+            groupings = {group_at_ends(view.cuboid, window.last, rows, one) for one in groupings}
         return replace(view, cuboid=rows), groupings
 
     def rows_of(self, cuboid: Cuboid) -> Cuboid:
         """Return the cuboid from which the cells of a window or of an earlier period are merged."""
         window = cuboid.windows[-1]
         if isinstance(window, DateShift):
-            return rows_before(cuboid, window, cuboid.held(self.filters))
+            return self.time.find_moved(cuboid)[1]
         if isinstance(window, AtEnd):
-            return rows_at_ends(cuboid, window)
+            return find_rows_at_ends(cuboid, window)
         return replace(cuboid, windows=cuboid.windows[:-1])
 
-    def dates_of(self, cuboid: Cuboid) -> tuple[DateShift, Cuboid] | None:
-        """Return the single dates that an earlier period reads and that also have all members of a cuboid.
-
-        So the rows are read only once. They come with a way that leads nowhere. None if the cuboid needs more.
-        """
+    def find_moved_twin(self, cuboid: Cuboid) -> Cuboid | None:
+        """Return the moved cuboid whose single days also have all members of a cuboid, so that rows are read once."""
         needs = self.cuboids[cuboid]
         if needs.aggregates or needs.groupings != {0} or not cuboid.keys or cuboid.applications:
             return None
         for each in self.windows:
-            if isinstance(walk := each.windows[-1], DateShift) and replace(each, windows=()) == cuboid:
-                rows = self.rows_of(each)
-                if replace(rows, keys=cuboid.keys) == cuboid:
-                    return replace(walk, period=HERE), rows
+            if isinstance(each.windows[-1], DateShift) and replace(each, windows=(), beside_of=None) == cuboid:
+                source, rows = self.time.find_moved(each)
+                if (
+                    rows != cuboid
+                    and not rows.windows
+                    and all(level.role != "stored" for level in source.calendar.levels)
+                ):
+                    return each if source.calendar.is_exact else None
         return None
 
-    def members_of(self, cuboid: Cuboid, walk: DateShift) -> Cuboid:
-        """Return the cuboid with all members of the level along which an earlier period is found.
-
-        Each member of a slicing hierarchy, such as a plan, has its own.
-        """
-        others = tuple(one for one in self.filters if not any(level.slicing for level in read_by(one)))
-        apart = tuple(key for key in cuboid.keys if key.level.slicing)
-        return Cuboid(apart, without=others, apart=1, holding=cuboid.holding).plus((*walk.above, walk.level))
-
     def _require_earlier(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
-        """Require an earlier period where cells do not show single dates, or filters select some of them.
-
-        Return False if all cells read one other cell.
-        """
+        """Require a measure over the moved days of each cell. Return False if all cells simply read one other cell."""
         walk, cuboid = measure.calculation, view.cuboid
-        if not isinstance(walk, DateShift) or Feature.LAST_DAY in self._former:
+        if not isinstance(walk, DateShift):
             return False
         if any(is_along(level, walk.level) for one in view.chosen for level in read_by(one)):
             return False  # `at` reads only the rows of its member, and none of them comes from another period
-        filters = cuboid.held(self.filters)
-        left = tuple(one for one in filters if all(level.full_name in walk.ignored for level in read_by(one)))
-        finer = {level for one in filters for level in read_by(one)}
+        left, empty = self._without(cuboid, walk.ignored), self._looks_along(walk.of)
+        why = self._why_apart(walk.of) or self.time.explain_fixed(
+            replace(cuboid, without=(*cuboid.without, *left)), walk
+        )
+        finer = {level for one in cuboid.held(self.filters) for level in read_by(one)}
 
         def is_joined(grouping: int) -> bool:
-            own = {key.level for _, key in cuboid.shown(grouping)}
-            return bool(cuboid.path(walk.level, grouping)) and not any(
-                divides(each, walk.level) for each in finer | own
-            )
+            path, own = cuboid.path(walk.level, grouping), {key.level for _, key in cuboid.shown(grouping)}
+            if walk.period is None or not path or not tells_time([key.level for key in path]):
+                return False
+            is_whole = not any(divides(each, walk.level) for each in finer | own)
+            return is_whole and (bool(why) or not (empty or cuboid.moves_along(walk.level)))
 
         required = self._required[view, name]
         shown = set(filter(is_joined, required))
         moved = required - shown
-        keys = dict.fromkeys(key.level for grouping in sorted(moved) for _, key in cuboid.shown(grouping))
-        why = self._why_apart(walk.of) or why_fixed(walk, keys, [one for one in filters if one not in left])
         # Totals without a value stay empty, because the rows beside them are right.
-        if not moved or (why and (0 not in moved or all(cuboid.path(walk.level, grouping) for grouping in moved))):
+        has_details = 0 not in moved or (
+            walk.period is not None and tells_time(walk.path) and bool(cuboid.path(walk.level))
+        )
+        if not moved or (why and has_details):
             return False
         if why:
             text = f"{measure.kind}({measure.text}) has no value in cells without level {walk.level.name!r}: {why}."
             raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
-        earlier = Earlier(f"#each {name}", self._over_own_cells(cuboid, walk).of, walk)
+        earlier = Earlier(f"#each {name}", self._over_own_cells(cuboid, walk).of, walk, left, empty)
         if shown:
             self._derive(replace(measure, name=earlier.of))
             self._require(view, earlier.of, shown)
-        within = view.of(earlier)
-        within = replace(within, cuboid=replace(within.cuboid, without=(*within.cuboid.without, *left)))
-        self._require(within, earlier.read, moved)
+        self._require(view.of(earlier), earlier.read, moved)
         self.views[view][name] = replace(measure, calculation=earlier)
         return True
+
+    def _looks_along(self, name: str) -> bool:
+        """Return whether a measure, or one in its formula, reads other days, so that it needs no rows in a cell."""
+        measure = self._known[name]
+        if isinstance(measure, CalculatedMeasure) and not isinstance(measure.calculation, Filtered):
+            return isinstance(measure.calculation, Cumulative | Closing | DateShift)
+        return any(map(self._looks_along, uses_of(measure)))
 
     def _why_apart(self, name: str) -> str:
         """Return why a measure cannot be computed from the cells of several dates, "" if it can."""
@@ -475,49 +494,38 @@ class CalculationPlan:
         if not isinstance(walk, Shift | Cumulative | DateShift) or not (path := cuboid.path(walk.level)):
             return None
         without, instead = self._beyond(cuboid, walk, path)
-        entire = Feature.LAST_DAY in self._former
-        if not without and not instead and cuboid.uncut == cuboid.windows:
-            return None
-        return Unfiltered(name, measure.name, walk.level, without, instead, entire)
+        return Unfiltered(name, measure.name, walk.level, without, instead) if without or instead else None
 
     def _beyond(
-        self, cuboid: Cuboid, walk: Walk, path: Iterable[Key]
+        self, cuboid: Cuboid, walk: Walk, path: Iterable[Key], moves: Sequence[DateShift] = ()
     ) -> tuple[tuple[Condition, ...], tuple[tuple[Condition, Condition], ...]]:
         """Return the filters that do not hold where a measure looks back, and those of which only a part does."""
-        former = frozenset[Feature]() if isinstance(walk, Closing) else self._former  # it never had another meaning
-        left = left_behind(cuboid.held(self.filters), walk, (key.level for key in path), former)
+        left = left_behind(cuboid.held(self.filters), walk, (key.level for key in path), moves)
         return tuple(one for one, end in left.items() if not end), tuple((one, end) for one, end in left.items() if end)
 
     def _require_ends(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
-        """Require a running measure where cells do not show its level. Return False if all cells show it.
-
-        Such cells have the value of their last member, with the level among their keys.
-        """
+        """Require a running measure at the last member of each cell. Return False if each cell is that member."""
         walk, cuboid = measure.calculation, view.cuboid
-        if not isinstance(walk, Cumulative | Closing | DateShift):
+        if not isinstance(walk, Cumulative | Closing):
             return False
-        if Feature.LAST_DAY in self._former and not isinstance(walk, Closing):
-            return False
-        if isinstance(walk, DateShift) and not self._restarts(walk.of):
-            return False
-        required = self._required[view, name]
-        shown = {one for one in required if not isinstance(walk, Closing) and cuboid.path(walk.level, one)}
-        if shown == required:
-            return False
-        path = (*(() if isinstance(walk, DateShift) else walk.coarser), walk.level)
-        if isinstance(walk, DateShift):
-            path = (*walk.above, walk.level)
+        required, moves = self._required[view, name], cuboid.moves_along(walk.level)
         carried, merged = isinstance(walk, Closing), isinstance(walk, Closing) and walk.merged
-        parts = (each.calculation for each in built_on([walk.of], self._known) if isinstance(each, CalculatedMeasure))
-        alone = carried and all(isinstance(each, Filtered) for each in parts)
-        own = walk.own if isinstance(walk, Closing) else ()
-        last = self._last(view, LastMember(path, walk.of, carried=carried, alone=alone, own=own))
+        lacks_partition = walk.level.type.family in TIMES and cuboid.plus(walk.coarser) != cuboid
+        shown = {one for one in required if not (carried or moves or lacks_partition) and cuboid.path(walk.level, one)}
+        if shown == required and not carried:
+            return False
+        last = LastMember((*walk.coarser, walk.level), walk.of, empty=True)
+        if isinstance(walk, Closing):
+            parts = (each for each in built_on([walk.of], self._known) if isinstance(each, CalculatedMeasure))
+            alone, empty = all(isinstance(each.calculation, Filtered) for each in parts), self._looks_along(walk.of)
+            last = replace(last, carried=True, before=walk.before, alone=alone, own=walk.own, empty=empty)
+        last = self._last(view, last)
         end = AtEnd(f"#each {name}", self._over_own_cells(cuboid, walk).of if carried else name, last)
-        if carried:
-            without, instead = self._beyond(cuboid, walk, cuboid.plus(path).path(walk.level))
+        if carried or moves:  # otherwise the measure leaves them behind itself
+            without, instead = self._beyond(cuboid, walk, cuboid.plus(last.path).path(walk.level), moves)
             end = replace(end, without=without, instead=instead)
         if merged:
-            self._require_last(cuboid.plus(last.own), last)
+            self._require_last(replace(cuboid, ends=None, reached=None).plus(last.own), last)
             latest = Earlier("", end.read, replace(end, of="", read=""))
             self._require(view.of(latest), latest.read, required)
             self.views[view][name] = replace(measure, calculation=latest)
@@ -531,15 +539,15 @@ class CalculationPlan:
         Such cells have the value on their last day with rows in the cube.
         """
         lookup = measure.calculation
-        if not isinstance(lookup, Lookup) or not lookup.latest or Feature.LAST_DAY in self._former:
+        if not isinstance(lookup, Lookup) or not lookup.latest:
             return False
         level = next(level for level, column in lookup.by if column.name == lookup.latest)
         required = self._required[view, name]
-        shown = {one for one in required if view.cuboid.path(level, one)}
+        shown = {one for one in required if view.cuboid.path(level, one) and not view.cuboid.moves_along(level)}
         if shown == required or level.type.family not in TIMES:
             return False
         self._derive(ROWS)
-        last = self._last(view, LastMember((level,), ROWS.name))
+        last = self._last(view, LastMember((level,), ROWS.name, empty=True))
         self._require_at(view, name, measure, AtEnd(f"#each {name}", name, last), shown)
         return True
 
@@ -548,18 +556,21 @@ class CalculationPlan:
         context = tuple(one for one in view.context if holds_along(one, last.level))
         chosen = lifted_hierarchies([last.base], self._known)
         slicing = [level for key in view.cuboid.keys if (level := key.level).slicing and place_of(level) not in chosen]
-        own = (*last.own, *(level for level in slicing if not is_along(level, last.level)))
-        return replace(last, context=context, own=tuple(dict.fromkeys(own)))
+        own = (*last.own, *(level for level in slicing if not is_in_calendar(level, last.level)))
+        calendar = self.time.find_calendar(view.cuboid, last.path).calendar
+        levels = (*calendar.levels, *(key.level for key in view.cuboid.keys))
+        decided = frozenset(level for level in levels if decides(last.path, level))
+        return replace(last, context=context, own=tuple(dict.fromkeys(own)), decided=decided)
 
     def _require_last(self, cuboid: Cuboid, last: LastMember) -> None:
-        """Require the members among which the last ones of a cuboid are found."""
-        for each, read in self.last_members(cuboid, last):
-            needs, key = self._need(each, {0}), (each.context, read)
-            is_new = key not in needs.answered
-            if read:
-                self._require(each, read, {0})
-            if is_new and key in needs.answered and self.measure(read).kind == COUNT_DISTINCT.name:
-                needs.any_value.add(key)
+        """Require the calendar in which the last members of a cuboid are found, and the members with a value."""
+        source, valued = self.time.find_valued(cuboid, last)
+        self._need_calendar(source)
+        needs, key = self._need(valued, {0}), (valued.context, last.base)
+        is_new = key not in needs.answered
+        self._require(valued, last.base, {0})
+        if is_new and key in needs.answered and self.measure(last.base).kind == COUNT_DISTINCT.name:
+            needs.any_value.add(key)
 
     def _require_at(self, view: CuboidView, name: str, measure: CalculatedMeasure, end: AtEnd, shown: set[int]) -> None:
         """Require a measure at the last member of each cell, except in the groupings that show it themselves."""
@@ -604,27 +615,9 @@ class CalculationPlan:
         self._derive(replace(measure, name=name, calculation=replace(closing, per=(), own=closing.per)))
         return replace(measure, calculation=Per(name, closing.per, SUM))
 
-    def _formerly(self, measure: CalculatedMeasure) -> CalculatedMeasure:
-        """Return a measure with the meaning that it has while a node does not know the present one."""
-        walk = measure.calculation
-        if isinstance(walk, Ancestor) and Feature.PARENT_LEVEL in self._former:
-            walk = replace(walk, in_order=False)
-        if Feature.EXACT_HOURS in self._former:
-            if isinstance(walk, DateShift):
-                walk = replace(walk, period=replace(walk.period, local=True))
-            elif isinstance(walk, Cumulative | Siblings) and isinstance(walk.window, TimeWindow):
-                walk = replace(walk, window=walk.window.local)
-        if isinstance(walk, Shift | Cumulative | DateShift) and Feature.LAST_DAY in self._former:
-            walk = replace(walk, former=True)
-            if isinstance(walk, Cumulative):  # some values cannot be added up
-                walk = replace(walk, merged=walk.merged and not self._known[walk.of].type.numeric)
-        return replace(measure, calculation=walk)
-
     def _reach(self, name: str) -> tuple[DateShift | Cumulative | Closing, ...]:
         """Return the ways on which a measure reads rows of other times, in an order that does not change."""
         parts = [part.calculation for part in built_on([name], self._known) if isinstance(part, CalculatedMeasure)]
-        if Feature.LAST_DAY in self._former:
-            parts = [part for part in parts if isinstance(part, Closing)]
         return tuple(replace(part, of="") for part in parts if isinstance(part, DateShift | Cumulative | Closing))
 
     def vanished(self, cuboid: Cuboid) -> tuple[list[Cuboid], Cuboid | None]:
@@ -634,17 +627,14 @@ class CalculationPlan:
         """
         assert cuboid.reached is not None, "only the cells of `per` have members without rows"
         moved, plain = [], replace(cuboid, reached=None)
-        levels, filters = [key.level for key in cuboid.keys], cuboid.held(self.filters)
         for way in cuboid.reached[1].reach:
-            # A day that a month lacks is read from its last day, so the cells of single days have no moved ones.
-            days = isinstance(way, DateShift) and way.period.months and cuboid.path(way.level) and not way.level.part
-            if isinstance(way, DateShift) and not days and not why_fixed(way, levels, filters):
+            if isinstance(way, DateShift) and not self.time.explain_fixed(plain, way):
                 moved.append(plain.over(way))
                 continue
             keys = tuple(key for key in cuboid.keys if not is_along(key.level, way.level))
             times = tuple(one for one in self.filters if any(is_along(each, way.level) for each in read_by(one)))
             without = (*cuboid.without, *times)
-            return [], replace(plain, keys=keys, without=without, apart=cuboid.apart + 1, ends=None)
+            return [], replace(plain.unmoved(way.level), keys=keys, without=without, apart=cuboid.apart + 1, ends=None)
         return moved, None
 
     def times_of_per(self, cuboid: Cuboid, members: Cuboid) -> Cuboid | None:
@@ -662,47 +652,15 @@ class CalculationPlan:
             return None
         others = tuple(one for one in self.filters if not holds_along(one, keys[0].level))
         without = (*cuboid.without, *others)
-        return replace(cuboid, reached=None, keys=keys, without=without, apart=cuboid.apart + 1, ends=None)
+        return replace(
+            cuboid, reached=None, keys=keys, without=without, apart=cuboid.apart + 1, ends=None, beside_of=None
+        )
 
     def along_time(self, view: CuboidView, name: str) -> list[str]:
         """Return the measures of a view with which another one reads rows of other times."""
         parts = (part for part in built_on([name], self._known) if isinstance(part, CalculatedMeasure))
         names = [part.name for part in parts if isinstance(part.calculation, DateShift | Cumulative | Closing)]
         return [each for each in names if each in self.views[view]]
-
-    def _restarts(self, name: str) -> bool:
-        """Return whether a measure is built on a running one that begins again, which it must not do in moved years."""
-        parts = (part.calculation for part in built_on([name], self._known) if isinstance(part, CalculatedMeasure))
-        return any(isinstance(part, Cumulative) and part.partition is not None for part in parts)
-
-    def last_members(self, cuboid: Cuboid, last: LastMember) -> list[tuple[CuboidView, str]]:
-        """Return the views with the members among which the last ones are found, each with the measure that is read.
-
-        These are the members that pass the filters on their hierarchy, whatever else the query shows or filters. If the
-        last one may lie before the cell, a second view has the members without these filters.
-        """
-        way, place = last.level, place_of(last.level)
-        keys = tuple(
-            key
-            for key in cuboid.plus(last.path).keys
-            if is_along(key.level, way) and (place_of(key.level) != place or key.level.ordinal <= way.ordinal)
-        )
-        others = tuple(one for one in self.filters if not holds_along(one, way))
-        each = tuple(key for key in cuboid.keys if key.level in last.own and key not in keys)
-        within = replace(
-            cuboid,
-            keys=keys,
-            without=(*cuboid.without, *others),
-            apart=cuboid.apart + 1,
-            ends=None,
-            reached=None,
-            windows=tuple(window for window in cuboid.windows if isinstance(window, DateShift)),
-        )
-        if not last.carried:
-            return [(CuboidView(replace(within, keys=(*keys, *each)), last.context), last.base)]
-        times = tuple(one for one in self.filters if not any(level.slicing for level in read_by(one)))
-        known = replace(within, keys=(*keys, *each), without=times, instead=())
-        return [(CuboidView(within), ""), (CuboidView(known, last.context), last.base)]
 
     def _without(self, cuboid: Cuboid, ignored: frozenset[str]) -> tuple[Condition, ...]:
         """Return the filters of the query that are only on ignored levels."""

@@ -44,12 +44,11 @@ from app_framework.olap.model.calculation import (
     Siblings,
     Unfiltered,
 )
-from app_framework.olap.model.calendar import CALENDAR, TIMES
+from app_framework.olap.model.calendar import TIMES
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, FormulaMeasure, Measure
 from app_framework.olap.model.dimension import (
     Condition,
     JoinTree,
-    read_by,
 )
 from app_framework.olap.planner.cells import (
     COMBINATIONS_MAX,
@@ -57,8 +56,8 @@ from app_framework.olap.planner.cells import (
     ROW,
     TOO_MANY_MEMBERS,
     BaseRows,
-    CalendarDays,
     ConditionWriter,
+    ReferencedRows,
     RowSource,
     element_cells,
     in_level_order,
@@ -71,19 +70,16 @@ from app_framework.olap.planner.cells import (
     sort_key_columns,
     with_rowless_members,
 )
-from app_framework.olap.planner.closing_values import (
-    cells_at_ends,
-    is_last,
-    last_join,
-    last_members,
-    members_with_value,
-    up_to,
-    with_ends,
-)
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView, Key, is_unfiltered, target
 from app_framework.olap.planner.missing_members import with_all, with_moved
-from app_framework.olap.planner.period_shift import last_time, moved_cells, moved_filters
 from app_framework.olap.planner.requirements import CalculationPlan, CuboidNeeds
+from app_framework.olap.planner.time_stages import (
+    TimeStageWriter,
+    join_last_cell,
+    keep_last_rows,
+    write_cells_at_ends,
+    write_empty_ends,
+)
 from app_framework.olap.planner.window_distinct import (
     bitmaps_around,
     counted_values,
@@ -108,11 +104,11 @@ from app_framework.olap.planner.windows import (
     members_before,
     merged_over,
     only_if,
+    order_column,
     places,
     rank,
     shift,
     siblings,
-    time_of,
 )
 
 Source = Callable[[Cuboid], tuple[str, list[str]]]
@@ -202,7 +198,13 @@ class StageWriter:
         self._tables = {table.name: table for table in before}
         self._cells_of: dict[Cuboid, str] = {}
         self._ends: dict[CuboidView, str] = {}
-        self._last: dict[tuple[Cuboid, LastMember, tuple[int, ...]], str] = {}
+        self._time = TimeStageWriter(
+            plan,
+            where,
+            lambda name, sql: self._share(self._table(name, sql)),
+            lambda cuboid: self._share(self._cells(cuboid)),
+            lambda view: self._read(self._end(view)),
+        )
         self._states: dict[tuple[Cuboid, str], PartialState] = {}
 
     def write(self, readers: int) -> tuple[list[str], str]:
@@ -259,6 +261,7 @@ class StageWriter:
         columns = [quote(key.name) for key in view.cuboid.keys] + [quote(GROUPING)]
         columns += [quote(EMPTY)] if view.cuboid.has_empty else []
         columns += [quote(sort_key(key.name)) for key in view.cuboid.keys if key.level.order.key]
+        columns += map(order_column, self._plan.ordered.get(view.cuboid, ()))
         # Filtered measures of this view read columns of other contexts, which keep their names among the cells.
         read = dict.fromkeys(self._filtered(view, measure) for measure in self._plan.views[view].values())
         columns += [quote(column) for column in read if column]
@@ -295,8 +298,10 @@ class StageWriter:
         if cuboid.windows:
             self._cells_of[cuboid] = self._table("merged", self._merged(cuboid))
             return self._with_others(cuboid)
-        if (dates := self._plan.dates_of(cuboid)) is not None:
-            cells = moved_cells(cuboid, *dates, [0], [], self._read(self._cells(dates[1])), "", (), self._where)
+        if (moved := self._plan.find_moved_twin(cuboid)) is not None:
+            cells = self._time.write_moved(
+                moved, self._read(self._cells(self._plan.rows_of(moved))), [], is_moved=False
+            )
             self._cells_of[cuboid] = self._table("cells", cells)
             return self._with_others(cuboid)
         needs = self._plan.cuboids[cuboid]
@@ -325,7 +330,10 @@ class StageWriter:
         cells = select_cells(columns, source, conditions, group_by)
         if cuboid.members:
             held, zero = self._conditions(cuboid), [f"0 AS {quote(GROUPING)}"]
-            cells = with_rowless_members(cells, cuboid.keys, self._tree, held, self._where, zero)
+            alone = cuboid.only_listed and bool(ReferencedRows.of(self._tree, (key.level for key in cuboid.keys)))
+            if alone:  # such as the default of a slicing hierarchy
+                del self._where.parameters[bound:]
+            cells = with_rowless_members(cells, cuboid.keys, self._tree, held, self._where, zero, alone=alone)
         cells = aggregated(cells, self._where.parameters, bound, self._aggregated)
         if self._run_functions is not None and self._merges_bitmaps:
             cells = f"SELECT * FROM {self._run_functions.cells(*self._so_far(cells))}"
@@ -345,12 +353,28 @@ class StageWriter:
         rows_have_them = cuboid.windows and not isinstance(cuboid.windows[-1], DateShift)
         if cuboid.ends is not None and cuboid.has_ends and not rows_have_them:
             self._cells_of[cuboid] = self._table("with_ends", self._with_ends(cuboid, *cuboid.ends))
+        if cuboid.beside_of is not None and not rows_have_them:
+            own, shown = self._share(self._cells_of[cuboid]), self._share(self._cells(cuboid.beside_of))
+            asked = (
+                f"(SELECT * FROM {shown} WHERE {quote(GROUPING)} IN ({_numbers(self._plan.needs(cuboid).groupings)}))"
+            )
+            others = with_moved(cuboid, own, asked, self._list_counts(cuboid))
+            self._cells_of[cuboid] = self._table("with_shown", f"SELECT * FROM {own}\nUNION ALL BY NAME\n({others})")
         if cuboid.reached is not None and cuboid.has_vanished:
             self._cells_of[cuboid] = self._table("with_vanished", self._with_vanished(cuboid, *cuboid.reached))
         if completing := self._plan.completing(cuboid):
-            members = [self._with_gaps(each, self._cells(each)) for each in completing]
+            members = [self._time.write_gaps(each, self._read(self._cells(each))) for each in completing]
             self._cells_of[cuboid] = self._completed(cuboid, self._cells_of[cuboid], completing, members)
+        for level in self._plan.ordered.get(cuboid, ()):
+            cells = self._time.write_order(cuboid, level, self._read(self._cells_of[cuboid]))
+            self._cells_of[cuboid] = self._table("ordered", cells)
         return self._cells_of[cuboid]
+
+    def _list_counts(self, cuboid: Cuboid) -> list[str]:
+        """Return the columns of the counts of a cuboid, which are 0 in cells without rows."""
+        needs = self._plan.needs(cuboid)
+        counts = (key for key, measure in needs.aggregates.items() if measure.kind in COUNTS)
+        return [self._column(*key) for key in counts if key in needs.answered]
 
     def _parts(self, cuboid: Cuboid, needs: CuboidNeeds, facts: RowSource) -> list[str]:
         """Write the partial states that windows merge, as columns of the cells."""
@@ -377,25 +401,15 @@ class StageWriter:
         cells, groupings = self._with_arrays(rows), sorted(needs.groupings)
         if isinstance(window, DateShift):
             columns = self._merged_columns(cuboid, rows, needs, lambda part, read: part.merged(read))
-            # The nodes of a query cube have not applied the filters on dates, because these hold after the move.
-            held = moved_filters(window, cuboid.held(self._plan.filters))
-            self._tables[cells].readers += len(groupings)
-            end = ""
-            if window.cut:
-                members = self._plan.members_of(cuboid, window)
-                self._tables[self._cells(members)].readers += len(groupings)
-                end = last_time(window, members, self._cells(members))
-            return moved_cells(cuboid, window, rows, groupings, columns, cells, end, held, self._where)
+            return self._time.write_moved(cuboid, self._share(cells), columns)
         if isinstance(window, AtEnd):
             coarse = replace(cuboid, windows=cuboid.windows[:-1], ends=None, reached=None).plus(window.last.own)
             columns = self._merged_columns(cuboid, rows, needs, lambda part, read: part.merged(read))
             pairs = [(one, one & ~coarse.bits(window.last.own)) for one in groupings]
             ends = self._last_members(coarse, window.last, {to for _, to in pairs})
-            for name in (cells, ends):
-                self._tables[name].readers += len(groupings)
-            return cells_at_ends(cuboid, window.last, rows, pairs, columns, (cells, ends))
+            return write_cells_at_ends(cuboid, window.last, rows, pairs, columns, (self._share(cells), ends))
         there = ""
-        if window.counts_values:
+        if window.counts_members:
             found = [replace(measure, name=self._column(*key)) for key, measure in needs.aggregates.items()]
             there = f"({' OR '.join(map(has_value, found))})"
         columns = [column for key in cuboid.keys for column in _columns_of(key)]
@@ -482,20 +496,7 @@ class StageWriter:
 
     def _last_members(self, coarse: Cuboid, last: LastMember, groupings: Iterable[int] = ()) -> str:
         """Write the last member of a level within each time that coarse cells show, unless it exists."""
-        groupings = tuple(sorted(groupings or self._plan.needs(coarse).groupings))
-        if (coarse, last, groupings) not in self._last:
-            views = self._plan.last_members(coarse, last)
-            members, base = views[-1][0], self._plan.valued(last.base)
-            source = self._table(
-                "valued", members_with_value(last, members.cuboid, base, self._read(self._end(members)))
-            )
-            if last.carried:
-                shown = self._read(self._end(views[0][0]))
-                source = self._table("valued", up_to(last, members.cuboid, coarse, shown, self._read(source)))
-            sql = last_members(last, members.cuboid, coarse, groupings, source)
-            self._tables[source].readers += len(groupings)
-            self._last[coarse, last, groupings] = self._table("last", sql)
-        return self._last[coarse, last, groupings]
+        return self._time.write_last_members(coarse, last, groupings or self._plan.needs(coarse).groupings)
 
     def _only_ends(self, cuboid: Cuboid, facts: RowSource) -> str:
         """Write the condition that leaves out rows of which no cell has the last day, if a cuboid needs no others."""
@@ -504,16 +505,12 @@ class StageWriter:
         if cuboid.ends is None or not cuboid.ends[1].alone or cuboid.ends[1].level.type.family not in TIMES:
             return ""
         last = cuboid.ends[1]
-        return is_last(last, facts.level(last.level), self._read(self._last_members(*cuboid.ends)))
+        return keep_last_rows(last, facts.level(last.level), self._read(self._last_members(*cuboid.ends)))
 
     def _with_vanished(self, cuboid: Cuboid, coarse: Cuboid, per: Per) -> str:
         """Write the cells of a cuboid with those of members of which a measure reads only rows of other times."""
         own, needs = self._cells_of[cuboid], self._plan.needs(cuboid)
-        counts = [
-            self._column(*key)
-            for key, measure in needs.aggregates.items()
-            if measure.kind in COUNTS and key in needs.answered
-        ]
+        counts = self._list_counts(cuboid)
         moved, members = self._plan.vanished(cuboid)
         parts = [with_moved(cuboid, self._read(own), self._read(self._cells(each)), counts) for each in moved]
         if members is not None:
@@ -532,30 +529,9 @@ class StageWriter:
 
     def _with_ends(self, cuboid: Cuboid, coarse: Cuboid, last: LastMember) -> str:
         end, known = AtEnd("", "", last), self._plan.needs(cuboid).groupings
-        pairs = [
-            (one, to) for one in sorted(self._plan.needs(coarse).groupings) if (to := target(end, coarse, one)) in known
-        ]
-        names = self._cells_of[cuboid], self._cells(coarse), self._last_members(coarse, last)
-        for name in names:
-            self._tables[name].readers += max(1, len(pairs))
-        return with_ends(last, coarse, pairs, cuboid, names)
-
-    def _with_gaps(self, cuboid: Cuboid, members: str) -> str:
-        """Write the members of a date hierarchy with the years, months or days between them that have no rows."""
-        part = cuboid.keys[-1].level.part
-        filters = cuboid.held(self._plan.filters)
-        time = time_of(sorted(cuboid.keys, key=lambda key: key.level.ordinal))
-        read = [*(key.level for key in cuboid.keys), *(level for one in filters for level in read_by(one))]
-        if not time or part is None or any(level.part is None or level.part[1] != part[1] for level in read):
-            return members
-        days = CalendarDays()
-        where = self._where.over(days)
-        columns = [f"{days.level(key.level)} AS {quote(key.name)}" for key in cuboid.keys]
-        span = f"generate_series(min({time}), max({time}), INTERVAL 1 {part[0]})"
-        series = f'(SELECT unnest({span}) AS "#day" FROM {self._read(members)}) AS {CALENDAR}'
-        conditions = [where.write(one) for one in filters]
-        between = select_cells([*columns, f"0 AS {quote(GROUPING)}"], series, conditions, "")
-        return self._table("members", f"SELECT * FROM {self._read(members)}\nUNION\n{between}")
+        groupings = [one for one in sorted(self._plan.needs(coarse).groupings) if target(end, coarse, one) in known]
+        names = self._share(self._cells_of[cuboid]), self._share(self._cells(coarse)), self._last_members(coarse, last)
+        return write_empty_ends(last, coarse, groupings, cuboid, names)
 
     def _completed(self, cuboid: Cuboid, cells: str, completing: Sequence[Cuboid], members: Sequence[str]) -> str:
         """Write cells together with those of members without rows. Their measures are null, and counts are 0."""
@@ -578,11 +554,7 @@ class StageWriter:
             columns = [column for key in keys for column in _columns_of(key)]
             same = [f"c.{quote(GROUPING)} = {grouping}"]
             same += [f"c.{quote(key.name)} IS NOT DISTINCT FROM a.{quote(key.name)}" for key in keys]
-            counts = [
-                f"0 AS {quote(self._column(context, name))}"
-                for (context, name), measure in needs.aggregates.items()
-                if measure.kind in COUNTS and (context, name) in needs.answered
-            ]
+            counts = [f"0 AS {quote(name)}" for name in self._list_counts(cuboid)]
             parts.append(
                 f"SELECT DISTINCT {', '.join([*columns, *counts, f'{grouping} AS {quote(GROUPING)}'])}"
                 f"\nFROM {self._read(all_cells)} AS a"
@@ -617,7 +589,8 @@ class StageWriter:
             return None
         assert not isinstance(calculation, Closing), "it is read at the last member of each cell"
         of = self._plan.valued(calculation.of)
-        if isinstance(calculation, Shift | DateShift) and not cuboid.path(calculation.level):
+        by_members = isinstance(calculation, DateShift) and calculation.period is None
+        if by_members or (isinstance(calculation, Shift | DateShift) and not cuboid.path(calculation.level)):
             return f"CAST(NULL AS {measure.type.sql})"
         if isinstance(calculation, Rank):
             return rank(calculation, of, cuboid, groupings)
@@ -683,7 +656,7 @@ class StageWriter:
             return finer_join(calculation, of, table, alias, cuboid, inner.cuboid, groupings, there)
         if isinstance(calculation, AtEnd):
             ends = self._read(self._last_members(cuboid, calculation.last))
-            join = last_join(calculation, table, ends, alias, cuboid, inner.cuboid, groupings)
+            join = join_last_cell(calculation.last, (ends, table), alias, cuboid, inner.cuboid, groupings)
             return join, self._at_end(view, calculation, measure, alias, groupings)
         if isinstance(calculation, Shift):
             members = cuboid.only(cuboid.path(calculation.level))
@@ -742,6 +715,10 @@ class StageWriter:
             unique = f"{name}_{number}"
         self._tables[unique] = StatementTable(unique, sql)
         return unique
+
+    def _share(self, name: str) -> str:
+        """Return a table that is read in several places, so that it is computed only once."""
+        return self._read(self._read(name))
 
     def _read(self, name: str) -> str:
         self._tables[name].readers += 1

@@ -13,6 +13,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.equality import equals, not_before
 from app_framework.database.model.quoting import literal, quote
+from app_framework.olap.calendars.levels import order_in_time
+from app_framework.olap.calendars.table import write_first_day
 from app_framework.olap.model.aggregation import COUNTS, Argument, StatePart
 from app_framework.olap.model.calculation import (
     Ancestor,
@@ -31,8 +33,9 @@ from app_framework.olap.model.calculation import (
 )
 from app_framework.olap.model.calendar import ABOVE, TIMES, WEEKS, TimeWindow
 from app_framework.olap.model.cube_model import CalculatedMeasure, Measure
-from app_framework.olap.model.dimension import Hierarchy
-from app_framework.olap.planner.cells import EMPTY, in_level_order
+from app_framework.olap.model.dimension import Hierarchy, Level
+from app_framework.olap.planner.along_time import needs_order
+from app_framework.olap.planner.cells import EMPTY, in_level_order, sort_key
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, Key, target
 from app_framework.olap.planner.window_distinct import PLACE, place_in
 
@@ -75,7 +78,7 @@ def siblings(calculation: Siblings, of: Measure, kind: DataType, cuboid: Cuboid,
 
 def cumulative(calculation: Cumulative, of: Measure, kind: DataType, cuboid: Cuboid, groupings: Groupings) -> str:
     """Write an aggregate of the values of the cells around each cell."""
-    there = has_value(of) if calculation.counts_values else ""
+    there = has_value(of) if calculation.counts_members else ""
     if there and cuboid.has_empty:
         there = f"({there} AND {quote(EMPTY)} IS NULL)"
 
@@ -84,7 +87,7 @@ def cumulative(calculation: Cumulative, of: Measure, kind: DataType, cuboid: Cub
         return _over(calculation.aggregation.name, of, window, with_empty=cuboid.has_empty)
 
     value = by_grouping(groupings, aggregated)
-    if not calculation.former and of.kind in COUNTS and calculation.aggregation.name == "sum":
+    if of.kind in COUNTS and calculation.aggregation.name == "sum":
         value = f"coalesce({value}, 0)"  # the number of rows in a window without cells
     return f"CAST({only_if(there, value)} AS {kind.sql})"
 
@@ -157,7 +160,7 @@ def has_value(measure: Measure) -> str:
 
 def shift(calculation: Shift, of: Measure, cuboid: Cuboid, groupings: Groupings) -> str:
     """Write a shift that is not strict. It skips cells without a value, and is null for them."""
-    value, there = quote(calculation.of), f"{quote(of.name)} IS NOT NULL" if calculation.former else has_value(of)
+    value, there = quote(calculation.of), has_value(of)
     function = (
         f"lag({value}, {calculation.offset})" if calculation.offset >= 0 else f"lead({value}, {-calculation.offset})"
     )
@@ -188,9 +191,16 @@ def by_grouping(groupings: Iterable[int], write: Callable[[int], str], table: st
     return f"CASE {' '.join(cases)} END"
 
 
-def in_order(path: Iterable[Key]) -> str:
-    """Write the order of cells by the levels of a path, null last."""
-    return ", ".join(term for key in path for term in in_level_order(key.name, key.level))
+def in_order(path: Sequence[Key]) -> str:
+    """Write the order in which measures move along the levels of a path, null last."""
+    levels = [key.level for key in path]
+    orders = ((order_in_time(key.level, levels), key.name) for key in path)
+    return ", ".join(term for order, name in orders for term in order.terms(quote(name), quote(sort_key(name))))
+
+
+def order_column(level: Level) -> str:
+    """Return the column with the place that the member of a level has in the calendar."""
+    return quote(f"#place {level.full_name}")
 
 
 def partition(cuboid: Cuboid, walked: Iterable[Key], *more: str) -> str:
@@ -234,20 +244,21 @@ def time_of(path: Sequence[Key], table: str = "") -> str:
     above = None if path[-1].level.part is None else ABOVE.get(path[-1].level.part[0])
     if above is None or not {*above} <= parts.keys():
         return ""
-    month = parts.get("month") or (f"3 * {parts['quarter']} - 2" if "quarter" in parts else "1")
-    return f"CAST(make_date({parts['year']}, {month}, {parts.get('day', '1')}) AS TIMESTAMP)"
+    return f"CAST({write_first_day(parts)} AS TIMESTAMP)"
 
 
 def _along(calculation: Shift | Cumulative, cuboid: Cuboid, grouping: int, *more: str) -> str:
     path, kept = cuboid.path(calculation.level, grouping), _within(calculation, cuboid, grouping)
     window = partition(cuboid, _left(calculation, cuboid, path, kept), *more, *_own_period(calculation, path, kept))
-    return f"{window} ORDER BY {in_order(path)}" if path else window
+    is_placed = isinstance(calculation, Cumulative) and needs_order(cuboid, calculation.level)
+    first = f"{order_column(calculation.level)}, " if is_placed else ""
+    return f"{window} ORDER BY {first}{in_order(path)}" if path else window
 
 
 def _own_period(calculation: Shift | Cumulative, path: Sequence[Key], kept: Sequence[Key]) -> tuple[str, ...]:
     """Write the month that a measure does not leave, if the cells show December without its year."""
     within, part = calculation.partition, calculation.partition and calculation.partition.part
-    if not within or not part or not path or path[-1].level.type.family not in TIMES or calculation.former:
+    if not within or not part or not path or path[-1].level.type.family not in TIMES:
         return ()
     needed = ("isoyear",) if part[0] in WEEKS else ABOVE.get(part[0], ())
     if {*needed} <= {key.level.part[0] for key in kept if key.level.part} or within.date != path[-1].level.date:
@@ -257,8 +268,7 @@ def _own_period(calculation: Shift | Cumulative, path: Sequence[Key], kept: Sequ
 
 def _left(calculation: Shift | Cumulative, cuboid: Cuboid, path: Sequence[Key], kept: Sequence[Key]) -> list[Key]:
     """Return the keys whose members a calculation leaves."""
-    beside = () if calculation.former else cuboid.beside(path)
-    return [key for key in (*path, *beside) if key not in kept]
+    return [key for key in (*path, *cuboid.beside(path)) if key not in kept]
 
 
 def _within(calculation: Shift | Cumulative, cuboid: Cuboid, grouping: int) -> tuple[Key, ...]:
@@ -303,6 +313,7 @@ def cell_join(calculation: CellReading, table: str, alias: str, cuboid: Cuboid, 
     conditions = [f"{alias}.{quote(GROUPING)} = {by_grouping(groupings, read, 'c.')}"]
     if path:
         assert isinstance(calculation, DateShift)
+        assert calculation.period is not None
         conditions.append(f"{time_of(path, f'{alias}.')} = {calculation.period.before(time_of(path, 'c.'))}")
     for i, key in enumerate(cuboid.keys):
         if key in path:
@@ -328,6 +339,7 @@ def _kept(calculation: CellReading, cuboid: Cuboid, groupings: Groupings, i: int
 
 def _shifted(calculation: CellReading, key: Key) -> str:
     assert isinstance(calculation, DateShift)
+    assert calculation.period is not None
     name = f"c.{quote(key.name)}"
     if key.level.type.family == "zoned" and not calculation.period.is_exact:
         # Calendars differ between time zones. Answers use UTC, so periods do as well.

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from app_framework import __version__
-from app_framework._internal.features import MEANINGS, Feature, former_meanings
+from app_framework._internal.features import Feature
 from app_framework.cluster.membership.agent import ClusterAgent
 from app_framework.cluster.membership.heartbeat import Heartbeat
 from app_framework.cluster.membership.releases import BEFORE, HEADER, MemberReleases
@@ -84,22 +84,20 @@ def test_a_member_of_an_earlier_release_is_shown_as_one(first: bool, tmp_path: P
     run(tmp_path, scenario)
 
 
-def test_the_end_of_an_upgrade_is_announced(tmp_path: Path) -> None:
-    """Witnesses of an earlier release do not delay it, because they answer no queries."""
+def test_a_node_lacks_features_until_it_is_upgraded(tmp_path: Path) -> None:
+    """Witnesses of an earlier release do not count, because they get no work."""
 
     async def scenario(nodes: World) -> None:
-        node, seen = ClusterNode(lambda *_: agent, own_thread=False), []
+        node = ClusterNode(lambda *_: agent, own_thread=False)
         agent = await nodes.start("a", view_changed=node._report_view)
         node._agent = agent
-        node.on_new_meanings(lambda: seen.append(former_meanings(node)))
         await start_old(nodes, "c", first=True, wants="witness")
         await start_old(nodes, "b", first=True)
-        await nodes.until(lambda: seen[-1:] == [MEANINGS])
-        assert lacking(agent, Feature.LOOK_BACK) == {"b", "c"}
+        await nodes.until(lambda: lacking(agent, Feature.LOOK_BACK) == {"b", "c"})
         await nodes.stop("b")
-        assert former_meanings(node) == MEANINGS
+        assert [*node.lacking(Feature.LOOK_BACK)] == ["b"]
         await nodes.start("b", "a")
-        await nodes.until(lambda: seen[-1] == frozenset())
+        await nodes.until(lambda: not node.lacking(Feature.LOOK_BACK))
 
     run(tmp_path, scenario)
 

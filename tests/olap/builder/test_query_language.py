@@ -170,7 +170,8 @@ def test_members_without_rows_are_shown_on_request() -> None:
         assert rows(cube, measures=["units", "balance"], **months, where={"month": {"to": 3}}) == [
             ("N", 2024, 1, 1, 1),
             ("N", 2024, 2, 2, 3),
-        ], "March has no rows, and no later month passes the filter"
+            ("N", 2024, 3, None, 3),
+        ], "March has no rows, but is part of the calendar"
         assert rows(cube, measures=["units", "balance"], **months) == [
             *(
                 ("N", 2024, month, units, balance)

@@ -189,6 +189,7 @@ WORDS: dict[str, Word] = {
         oracle.date_shift(of, "month", Period(1)),
     ),
     "closing": lambda of: ({"closing": of, "level": "date"}, oracle.closing(of, "date")),
+    "opening": lambda of: ({"opening": of, "level": "date"}, oracle.closing(of, "date", before=True)),
     "closing of months": lambda of: ({"closing": of, "level": "month"}, oracle.closing(of, "month")),
     "closing with per": lambda of: (
         {"closing": of, "level": "date", "per": ["shop"]},
@@ -287,7 +288,7 @@ OF_ONE_NODE = ("lookup", "python")
 INSIDE = [
     "formula", "python", "lookup", "filter", "at", "at a time", "total", "share", "parent_value", "parent_share",
     "rank", "siblings", "per", "max_member", "min_member", "shift", "strict shift", "cumulative",
-    "cumulative with aggregate", "cumulative of days", "date_shift", "closing", "closing with per",
+    "cumulative with aggregate", "cumulative of days", "date_shift", "closing", "closing with per", "opening",
 ]  # fmt: skip
 """The words that stand inside all others: one for each calculation, and for each of its meanings along time."""
 PAIRS = {

@@ -209,8 +209,8 @@ def test_an_hour_is_an_hour_when_the_clocks_change(scratch: Database, zone: str)
     assert [row[1:] for row in answer] == [(None, 1), (1, 11), (10, 110)]
 
 
-def test_an_earlier_period_needs_levels_that_are_computed_from_the_date() -> None:
-    """Nothing tells the year of a day without rows if it is a column. A total over all years does not need it."""
+def test_an_earlier_period_is_shown_by_a_year_that_is_a_column() -> None:
+    """Means of arrays cannot be merged over several days, so they have no earlier period in longer cells."""
     columns = {"year": "integer", "day": "date", "n": "integer", "path": "double[]"}
     rows = [{"year": year, "day": date(year, 3, 1), "n": year - 2000, "path": [1.0]} for year in (2023, 2024)]
     measures: dict[str, object] = {
@@ -228,8 +228,7 @@ def test_an_earlier_period_needs_levels_that_are_computed_from_the_date() -> Non
             return [row[-1] for row in cube.query_sync(CubeQuery([measure], levels, totals="grand")).rows]
 
         assert before("before", ["year", "day"]) == [None, 23, 23]
-        with pytest.raises(QueryError, match="level 'year' is not computed from 'day'; define it as a part of this"):
-            before("before", ["year"])
+        assert before("before", ["year"]) == [None, 23, 23]
         with pytest.raises(QueryError, match=r"avg\(path\) cannot be merged over several dates"):
             before("path_before", [])
 

@@ -1,16 +1,13 @@
-"""While a node of the cluster does not know a new meaning of queries, all nodes use the former one."""
+"""Answers that release 0.1 got wrong are right, whatever releases the other nodes of a cluster run."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable
 from decimal import Decimal
 from typing import Any
 
 from app_framework._internal.features import ClusterFeatures, Feature
 from app_framework.database import Database, Insert, Table
-from app_framework.olap import Catalog, CubeDefinition, CubeQuery, Manager
-from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage
+from app_framework.olap import CubeDefinition, CubeQuery
 from app_framework.olap.modeler import build_cubes
 from app_framework.testing import DistributionTestHelper
 
@@ -27,7 +24,6 @@ MEASURES: dict[str, object] = {
     "everywhere": {"cumulative": "v", "level": "month", "ignore": ["Time"]},
 }
 QUERY: dict[str, Any] = {"levels": ["year", "month"], "where": {"year": 2024}, "totals": "grand"}
-FORMER = [(2024, 1, 40, 40, None, 140), (2024, 2, 1, 41, 40, 141), (None, None, 41, 41, None, 41)]
 PRESENT = [(2024, 1, 40, 140, 100, 140), (2024, 2, 1, 141, 40, 141), (None, None, 41, 141, None, 141)]
 
 
@@ -40,27 +36,17 @@ class Cluster(ClusterFeatures):
     def lacking(self, feature: Feature) -> tuple[str, ...]:
         return self.outdated
 
-    def on_new_meanings(self, listener: Callable[[], None]) -> None:
-        """Call it by hand."""
-        self.listener = listener
 
-
-def test_running_totals_look_past_a_filter_when_all_nodes_do() -> None:
-    """Answers that were kept under the fingerprint of the former meaning do not stay."""
+def test_running_totals_look_past_a_filter() -> None:
     cluster = Cluster("old")
     with Database.open(tables=[Table("sales", columns=COLUMNS["sales"])]) as database:
         database.commit([Insert("sales", ROWS)])
         definition = CubeDefinition.of("sales", base="sales", dimensions=DIMENSIONS, measures=MEASURES)
         (cube,) = build_cubes([definition], database, cluster=cluster)
-        query, former = CubeQuery(measures=[*MEASURES], **QUERY), cube.fingerprint
-        assert [*cube.query_sync(query).rows] == FORMER
-        cluster.outdated = ()
-        assert [*cube.query_sync(query).rows] == PRESENT
-        assert cube.fingerprint != former
+        assert [*cube.query_sync(CubeQuery(measures=[*MEASURES], **QUERY)).rows] == PRESENT
 
 
-def test_a_closing_balance_has_no_former_meaning() -> None:
-    """It is new, so it is the same whatever the other nodes know."""
+def test_a_closing_balance_does_not_depend_on_other_nodes() -> None:
     measures = {
         "v": {"sum": "v"},
         "stock": {"closing": "v", "level": "month"},
@@ -75,8 +61,8 @@ def test_a_closing_balance_has_no_former_meaning() -> None:
             assert [*cube.query_sync(query).rows] == [(2023, 100, 100), (2024, 1, 11), (None, 1, 11)]
 
 
-def test_a_parent_and_an_hour_have_their_former_meaning() -> None:
-    """A parent was that of the finest level. An hour was one of the clock, of which one comes twice in October."""
+def test_a_parent_is_the_row_above_and_an_hour_has_sixty_minutes() -> None:
+    """In October, one hour of the clock comes twice."""
     rows = [
         {"at": at, "kind": kind, "item": item, "v": v}
         for at, kind, item, v in [
@@ -101,46 +87,18 @@ def test_a_parent_and_an_hour_have_their_former_meaning() -> None:
         (cube,) = build_cubes([definition], database, cluster=cluster)
         parents = CubeQuery(measures=["above"], levels=["item", "kind"])
         hours = CubeQuery(measures=["before", "hour", "near"], levels=["at"], time_zone="Europe/Vienna")
-        assert cube.query_sync(parents).column("above") == [11, 100, 11]
-        assert [row[1:] for row in cube.query_sync(hours).rows] == [(None, 11, 11), (None, 11, 11), (10, 100, 111)]
-        cluster.outdated = ()
         assert cube.query_sync(parents).column("above") == [10, 101, 101]
         assert [row[1:] for row in cube.query_sync(hours).rows] == [(None, 1, 1), (1, 10, 11), (10, 100, 110)]
 
 
-def test_formulas_over_decimals_of_different_scale_keep_their_digits_when_all_nodes_do() -> None:
-    """Two nodes with a query cube would otherwise answer one question differently."""
+def test_formulas_over_decimals_of_different_scale_keep_their_digits() -> None:
     measures = {"a": {"sum": "a"}, "b": {"sum": "b"}, "either": {"formula": "coalesce(a, b)"}}
     columns = {"k": "varchar", "a": "decimal(20,2)", "b": "decimal(9,4)"}
     with Database.open(tables=[Table("sales", columns=columns)]) as database:
         database.commit([Insert("sales", [{"k": "x", "b": Decimal("1.2345")}])])
         cluster, definition = Cluster("old"), CubeDefinition.of("s", base="sales", dimensions={}, measures=measures)
         (cube,) = build_cubes([definition], database, cluster=cluster)
-        assert cube.query_sync(CubeQuery(measures=["either"])).rows == [(Decimal("1.23"),)]
-        cluster.outdated = ()
         assert cube.query_sync(CubeQuery(measures=["either"])).rows == [(Decimal("1.2345"),)]
-
-
-def test_a_continuous_query_is_answered_again_with_the_new_meaning() -> None:
-    async def main() -> None:
-        cluster, messages = Cluster("old"), asyncio.Queue[AnswerMessage | FailureMessage]()
-        with Database.open(tables=[Table("sales", columns=COLUMNS["sales"])]) as database:
-            database.commit([Insert("sales", ROWS)])
-            definition = CubeDefinition.of("sales", base="sales", dimensions=DIMENSIONS, measures=MEASURES)
-            manager = Manager([Catalog("all", build_cubes([definition], database, cluster=cluster))])
-            cluster.on_new_meanings(manager.announce_meanings)
-            queries = ContinuousQueries(manager)
-            follow = queries.follow("sales", CubeQuery(measures=[*MEASURES], **QUERY), messages.put_nowait)
-            for expected in (FORMER, PRESENT):
-                message = await messages.get()
-                assert isinstance(message, AnswerMessage)
-                assert [*message.cells.rows] == expected
-                follow.delivered()
-                cluster.outdated = ()
-                cluster.listener()
-            follow.stop()
-
-    asyncio.run(main())
 
 
 def test_a_query_cube_has_the_same_meaning(distribution: DistributionTestHelper) -> None:
@@ -151,5 +109,3 @@ def test_a_query_cube_has_the_same_meaning(distribution: DistributionTestHelper)
         )
     world = distribution.query_node("world", {"app": ["shop"]})
     assert world.query([*MEASURES], **QUERY).rows == PRESENT
-    world.cube._features = world.cube._planner._features = Cluster("old")
-    assert world.query([*MEASURES], **QUERY).rows == FORMER

@@ -1,0 +1,8 @@
+"""Calendars, from which all measures along time are computed.
+
+1. A calendar is a table with one row for each day and one column for each level of time (`table.py`).
+2. A cell is the set of days that have its members and pass the filters on time.
+3. A measure along time turns this set into another one, and reads its measure there (`day_sets.py`).
+
+Start reading at `table.py`. `membership.py` decides which levels belong to a calendar, and `levels.py` compares them.
+"""

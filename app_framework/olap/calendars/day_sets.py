@@ -1,0 +1,198 @@
+"""The days that measures along time read, as SQL over a calendar.
+
+A cell is a set of days. `date_shift` turns it into another set, so it is a table of pairs: a day of the cell, and a day
+that it reads. Shifts inside each other are pairs joined with pairs. `cumulative`, `closing` and `opening` need only one
+day of the set, at which they read their measure.
+"""
+
+# ruff: noqa: S608 - names are quoted, values are bound
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from app_framework.database.model.quoting import literal, quote
+from app_framework.olap.calendars.levels import is_date
+from app_framework.olap.calendars.table import COUNTS, HAS_FACTS, NUMBER, TIME, UNDATED, Calendar
+from app_framework.olap.model.calculation import DateShift, LastMember
+from app_framework.olap.model.dimension import Level
+
+READ = quote("#read")
+"""The column of a pair with the number of the day that is read."""
+PLACE = quote("#first")
+"""The column with the number of the first day of a member, which stands for the member."""
+_LOW, _HIGH, _UNTIL = quote("#low"), quote("#high"), quote("#until")
+_CYCLE_MAX = 366
+"""The largest number that counts within a year. Larger ones, such as 202401, name a single period."""
+
+
+def write_places(calendar: Calendar, days: str, levels: Sequence[Level]) -> str:
+    """Write the days of a calendar, each with the place of its member of some levels."""
+    if calendar.is_exact and {*calendar.clock} <= {*levels}:
+        return f"SELECT *, {NUMBER} AS {PLACE} FROM {days}"
+    members = ", ".join([f"{NUMBER} > {UNDATED}", *map(calendar.column, levels)])
+    known = _write_known(calendar, levels)
+    return f"SELECT *, min({NUMBER}) OVER (PARTITION BY {members}) AS {PLACE} FROM {days} WHERE {known}"
+
+
+def _write_known(calendar: Calendar, levels: Sequence[Level], table: str = "") -> str:
+    """Write the condition that leaves out days without facts whose members are unknown."""
+    members = [f"{calendar.column(level, table)} IS NOT NULL" for level in levels]
+    return f"({table}{HAS_FACTS} OR ({' AND '.join(members)}))" if members else "true"
+
+
+def write_reach(calendar: Calendar, move: DateShift, days: str, counted: str, apart: Sequence[str]) -> str:
+    """Write the first and the last day that a shift reads or leads to: those of the members that have facts.
+
+    Args:
+        calendar: the calendar.
+        move: the shift.
+        days: the table of the calendar.
+        counted: the days with facts, with the columns of the calendar; empty to take them from the calendar itself.
+        apart: the columns of `counted` with the members of slicing hierarchies, each of which has a reach of its own.
+    """
+    ends = f"min(d.{NUMBER}) AS {_LOW}, max(d.{NUMBER}) AS {_HIGH}"
+    if not counted and move.path == calendar.clock:
+        return f"SELECT {ends} FROM {days} AS d WHERE {COUNTS} AND {NUMBER} < {UNDATED}"
+    members = ", ".join([*map(calendar.column, move.path), *apart])
+    source = f"({counted})" if counted else f"{days} WHERE {COUNTS}"
+    same = [f"{calendar.column(each, 'd.')} IS NOT DISTINCT FROM {calendar.column(each, 'm.')}" for each in move.path]
+    return (
+        f"SELECT {', '.join([*apart, ends])} FROM {days} AS d JOIN (SELECT DISTINCT {members} FROM {source}) AS m"
+        f" ON {' AND '.join(same)}"
+        f" WHERE d.{NUMBER} < {UNDATED} AND {_write_known(calendar, move.path, 'd.')} GROUP BY ALL"
+    )
+
+
+def write_pairs(
+    calendar: Calendar, move: DateShift, tables: tuple[str, str], apart: Sequence[str], *, is_single: bool
+) -> str:
+    """Write each day of a calendar with the days that a shift reads for it.
+
+    Args:
+        calendar: the calendar.
+        move: the shift.
+        tables: the table of the calendar, and that of `write_reach`.
+        apart: the columns of the reach with members of slicing hierarchies.
+        is_single: whether cells are single days. 31 March then reads the last day of February, and the last day of
+            February reads only one day of January.
+    """
+    days, reach = tables
+    if move.period is None:
+        days, same = f"({_write_positions(calendar, move, days)})", _match_positions(calendar, move)
+    elif is_single:
+        same = [f"s.{TIME} = {calendar.write_move(f't.{TIME}', move.period, back=True)}"]
+    else:
+        same = [f"t.{TIME} = {calendar.write_move(f's.{TIME}', move.period)}"]
+    if calendar.clock and not calendar.is_exact:  # such as the hours of a day
+        finer = [level for level in calendar.levels if level.timed and level not in calendar.clock]
+        same += [f"{calendar.column(each, 's.')} IS NOT DISTINCT FROM {calendar.column(each, 't.')}" for each in finer]
+    within = " AND ".join(f"{side}.{NUMBER} BETWEEN r.{_LOW} AND r.{_HIGH}" for side in "ts")
+    columns = ", ".join([f"t.{NUMBER}", f"s.{NUMBER} AS {READ}", *(f"r.{name}" for name in apart)])
+    return f"SELECT {columns}\nFROM {days} AS t JOIN {days} AS s ON {' AND '.join(same)}\nJOIN {reach} AS r ON {within}"
+
+
+def chain_pairs(outer: str, inner: str, apart: Sequence[str]) -> str:
+    """Write the pairs of a shift inside another one."""
+    same = [f"i.{NUMBER} = o.{READ}", *(f"i.{name} IS NOT DISTINCT FROM o.{name}" for name in apart)]
+    columns = ", ".join([f"o.{NUMBER}", f"i.{READ}", *(f"o.{name}" for name in apart)])
+    return f"SELECT {columns} FROM {outer} AS o JOIN {inner} AS i ON {' AND '.join(same)}"
+
+
+def _list_between(move: DateShift) -> list[Level]:
+    """Return the levels that tell the place of a day in the member by which a shift moves, coarse ones first."""
+    assert move.members is not None
+    return [level for level in move.path if level.ordinal > move.members[0].ordinal and not is_date(level)]
+
+
+def _write_positions(calendar: Calendar, move: DateShift, days: str) -> str:
+    """Write the days with the number of the member that a shift counts, and with their position in it.
+
+    Members that come again in every year, such as March, are their own position. Others, such as 2024-03, are counted.
+    """
+    assert move.members is not None
+    above = [level for level in move.path if level.ordinal <= move.members[0].ordinal]
+    between, order = _list_between(move), f"OVER (ORDER BY {NUMBER})"
+    known = " AND ".join(f"{calendar.column(level)} IS NOT NULL" for level in move.path)
+    first, last = (f"{end}({NUMBER}) FILTER ({HAS_FACTS}) OVER ()" for end in ("min", "max"))
+    facts = f"{NUMBER} BETWEEN {first} AND {last}"
+    message = literal(" has no rows, so its place in the calendar is unknown. Use a calendar table with all days.")
+    checked = f"CASE WHEN {known} THEN true WHEN NOT {HAS_FACTS} AND {facts} THEN error(concat({TIME}, {message})) END"
+    sql = f"SELECT * FROM {days} WHERE {NUMBER} < {UNDATED} QUALIFY {checked}"
+    for depth in range(len(between) + 1):
+        member = f"row({', '.join(map(calendar.column, [*above, *between[:depth]]))})"
+        sql = f"SELECT *, {member} IS DISTINCT FROM lag({member}) {order} AS begins{depth} FROM ({sql})"
+        sql = f"SELECT *, count(*) FILTER (begins{depth}) {order} AS run{depth} FROM ({sql})"
+    for depth, level in enumerate(between):
+        column, parents = calendar.column(level), f"max(run{depth}) OVER ()"
+        sql = f"SELECT *, count(DISTINCT run{depth}) OVER (PARTITION BY {column}) AS again{depth} FROM ({sql})"
+        repeats = f"max(again{depth}) OVER () > greatest(1, {parents} / 2)"
+        if level.type.family == "integer" and not calendar.clock:
+            repeats += f" OR max({column}) OVER () <= {_CYCLE_MAX}"
+        counted = f"run{depth + 1} - min(run{depth + 1}) OVER (PARTITION BY run{depth})"
+        position = f"CASE WHEN {repeats} THEN CAST({column} AS VARCHAR) ELSE CAST({counted} AS VARCHAR) END"
+        sql = f"SELECT *, {position} AS position{depth} FROM ({sql})"
+    finest = f"OVER (PARTITION BY run{len(between)})"
+    return f"SELECT *, {NUMBER} - min({NUMBER}) {finest} AS day, count(*) {finest} AS days FROM ({sql})"
+
+
+def _match_positions(calendar: Calendar, move: DateShift) -> list[str]:
+    """Write the conditions that a day `s` has the same place as `t`, some members earlier."""
+    assert move.members is not None
+    same = [f"t.run0 = s.run0 + {move.members[1]}"]
+    same += [f"t.position{depth} = s.position{depth}" for depth in range(len(_list_between(move)))]
+    if not calendar.clock:
+        others = [level for level in calendar.levels if level not in move.path]
+        return same + [f"{calendar.column(e, 's.')} IS NOT DISTINCT FROM {calendar.column(e, 't.')}" for e in others]
+    # Along months, a month reads the whole earlier one, also if that has more days.
+    return [*same, "t.day = s.day" if is_date(move.level) else "t.day = least(s.day, t.days - 1)"]
+
+
+def write_cell_days(calendar: Calendar, shown: Sequence[Level], filters: Sequence[str]) -> str:
+    """Write the condition for the days `t` that belong to cells with some levels."""
+    return " AND ".join([_write_known(calendar, shown, "t."), *filters])
+
+
+def write_last_days(
+    last: LastMember, days: str, valued: str, cell: Mapping[str, str], own: Mapping[str, str], same: Sequence[str]
+) -> str:
+    """Write the place of the member at which each cell reads its measure.
+
+    Args:
+        last: which member that is.
+        days: the text after FROM, with the conditions in a subquery: the columns of the cells, and `PLACE` for each
+            member that they read.
+        valued: the table with the places at which the measure has a value, for each account.
+        cell: the SQL of the columns of the cells in `days`, by their names in the result.
+        own: the columns of `valued` that the result has, such as the account, by their names in the result.
+        same: the conditions that a row `v` of `valued` belongs to a row `d` of `days`.
+    """
+    keys = [f"{sql} AS {name}" for name, sql in cell.items()]
+    accounts = [f"v.{quote(f'#own {i}')}" for i in range(len(last.own))]
+    shown = [f"v.{sql} AS {name}" for name, sql in own.items()]
+    dated = f"d.{PLACE} < {UNDATED}"
+    if not last.carried:
+        there = [f"w.{PLACE} = d.{PLACE}", *(f"w.{each[2:]} IS NOT DISTINCT FROM {each}" for each in accounts)]
+        each = (
+            f" JOIN (SELECT DISTINCT {', '.join(accounts)} FROM {valued} AS v) AS v ON {_all(same)}" if accounts else ""
+        )
+        # Rows without a date are the last ones only if the cell has no others.
+        choices = f"max(w.{PLACE}) FILTER ({dated}), max(d.{PLACE}) FILTER ({dated}), max(w.{PLACE}), max(d.{PLACE})"
+        columns = ", ".join([*keys, *shown, f"coalesce({choices}) AS {PLACE}"])
+        return f"SELECT {columns}\nFROM {days} AS d{each} LEFT JOIN {valued} AS w ON {_all(there)} GROUP BY ALL"
+    end = f"coalesce(max(d.{PLACE}) FILTER ({dated}), max(d.{PLACE}))"
+    end = f"min(d.{PLACE}) FILTER ({dated}) - 1" if last.before else end
+    ends = f"SELECT {', '.join([*dict.fromkeys(cell.values()), f'{end} AS {PLACE}'])} FROM {days} AS d GROUP BY ALL"
+    # A value holds until the next one of its account. One without a date holds only for itself.
+    partition = f"PARTITION BY {', '.join(accounts)} " if accounts else ""
+    following = f"least(lead({PLACE}) OVER ({partition}ORDER BY {PLACE}), {UNDATED})"
+    until = f"CASE WHEN {PLACE} < {UNDATED} THEN {following} ELSE {PLACE} + 1 END AS {_UNTIL}"
+    valid = [f"v.{PLACE} <= d.{PLACE}", f"d.{PLACE} < v.{_UNTIL}", *same]
+    return (
+        f"SELECT {', '.join([*keys, *shown, f'max(v.{PLACE}) AS {PLACE}'])}\nFROM ({ends}) AS d"
+        f"\nJOIN (SELECT *, {until} FROM {valued} AS v) AS v ON {_all(valid)} GROUP BY ALL"
+    )
+
+
+def _all(conditions: Sequence[str]) -> str:
+    return " AND ".join(conditions) or "true"

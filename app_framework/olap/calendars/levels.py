@@ -1,0 +1,105 @@
+"""Relations between levels of time: which ones share a calendar, and which ones decide the members of others."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from app_framework.olap.model.calendar import ABOVE, PARTS, TIMES
+from app_framework.olap.model.dimension import NATURAL, Condition, Level, LevelOrder, place_of, read_by
+
+
+def is_date(level: Level) -> bool:
+    """Return whether the members of a level are the dates or times of a calendar, not something derived from them."""
+    return level.role == "date"
+
+
+def is_above(level: Level, other: Level) -> bool:
+    """Return whether a level stands above another one in its hierarchy."""
+    return place_of(level) == place_of(other) and level.ordinal < other.ordinal
+
+
+def is_along(level: Level, way: Level) -> bool:
+    """Return whether a level says where a row is along another level, as a fiscal year does beside a date."""
+    if place_of(level) == place_of(way):
+        return True
+    return level.date == way.date if level.date and way.date else level.dimension == way.dimension
+
+
+def is_in_calendar(level: Level, way: Level) -> bool:
+    """Return whether a level is a column of the calendar along which a measure moves.
+
+    The hour is not part of a calendar of days: every day has all hours, as it has all shops.
+    """
+    if level == way or not way.date:
+        return level.dimension == way.dimension
+    if level.date != way.date:
+        return is_above(level, way) and bool(level.date)
+    return way.timed or not level.timed or is_date(level)
+
+
+def filters_calendar(condition: Condition, way: Level) -> bool:
+    """Return whether a condition selects days of a calendar, and reads nothing else."""
+    return all(is_in_calendar(level, way) for level in read_by(condition))
+
+
+def holds_along(condition: Condition, way: Level) -> bool:
+    """Return whether a condition also applies to the rows among which the last day with a value is found.
+
+    Those on time do, and those on slicing hierarchies, because the days of a plan are not those of the actual rows.
+    """
+    levels = read_by(condition)
+    return any(level.slicing for level in levels) or all(is_along(level, way) for level in levels)
+
+
+def find_civil_parts(levels: Iterable[Level]) -> tuple[Level, ...]:
+    """Return the finest year, quarter, month or day among some levels that has the parts it needs, and these parts."""
+    parts = {level.part[0]: level for level in levels if level.part is not None}
+    for name in reversed([*ABOVE]):
+        if {*ABOVE[name], name} <= parts.keys():
+            return tuple(parts[each] for each in (*ABOVE[name], name))
+    return ()
+
+
+def tells_time(path: Sequence[Level]) -> bool:
+    """Return whether the time of a member of a path can be computed from the member itself."""
+    return path[-1].type.family in TIMES or path[-1] in find_civil_parts(path)[-1:]
+
+
+def is_placed(path: Sequence[Level]) -> bool:
+    """Return whether each member of a path is one period of a calendar. A month is not without its year."""
+    from_top = any(not each.ordinal for each in path)
+    return bool(path[-1].date) and (tells_time(path) or from_top)
+
+
+def decides(path: Sequence[Level], level: Level) -> bool:
+    """Return whether the members of a path decide that of another level, as a date decides its year and its weekday.
+
+    The last level of the path is the finest one.
+    """
+    if not path or not path[-1].date or level in path or not is_in_calendar(level, path[-1]):
+        return False
+    if is_above(level, path[-1]) and is_placed(path):
+        return True
+    dates = [each for each in path if is_date(each)]
+    if dates or len(find_civil_parts(path)) > len(ABOVE["day"]):
+        return not level.timed or any(each.timed for each in dates)
+    parts, name = {each.part[0] for each in path if each.part is not None}, level.part[0] if level.part else ""
+    return name in parts or (name in ("quarter", "monthname") and "month" in parts)
+
+
+def divides(level: Level, way: Level) -> bool:
+    """Return whether a level of times is finer than another level, in its hierarchy or in another one."""
+    if level.type.family not in TIMES or level == way:
+        return False
+    if place_of(level) == place_of(way):
+        return level.ordinal > way.ordinal
+    return level.date != "" and level.date == way.date and not decides((way,), level)
+
+
+def order_in_time(level: Level, path: Sequence[Level] = ()) -> LevelOrder:
+    """Return the order in which measures move along a level of a path. Time runs forward, however it is shown."""
+    if level.type.family in TIMES or level in find_civil_parts(path):
+        return NATURAL
+    is_time = bool(level.date) or (level.type.family == "integer" and level.name.casefold() in PARTS)
+    return replace(level.order, descending=False) if is_time else level.order

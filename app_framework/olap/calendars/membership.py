@@ -1,0 +1,250 @@
+"""The levels that belong to the calendars of a cube, decided by what they read and never by how they are written.
+
+| a level reads                                       | its role   | its members on days without rows come from |
+| --------------------------------------------------- | ---------- | ------------------------------------------ |
+| a column with dates or times, as it is or as a date | `date`     | the day itself                             |
+| only such a column                                  | `computed` | its expression                             |
+| only a calendar table                               | `listed`   | that table                                 |
+| anything else, and stands above a date              | `stored`   | the days around them                       |
+"""
+
+# ruff: noqa: S608 - names are quoted, expressions are checked
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import EngineError, ExpressionError
+from app_framework.database.expressions.parser import Name
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.quoting import quote
+from app_framework.olap.calendars.levels import is_date
+from app_framework.olap.model.calendar import ABOVE, CALENDAR, DAY, TIMES, read_date, read_part
+from app_framework.olap.model.dimension import Dimension, Hierarchy, Join, JoinTree, Level, Path
+
+if TYPE_CHECKING:
+    from app_framework.database import Database
+    from app_framework.olap.model.definition import LevelDefinition
+
+_SAMPLE = (
+    f'(SELECT CAST(day + to_minutes(minute) AS {{}}) AS "#day"'
+    " FROM generate_series(TIMESTAMP '1950-01-01', TIMESTAMP '2060-01-01', INTERVAL 97 DAY) AS days(day),"
+    f" (VALUES (0), (331), (720), (1439)) AS times(minute)) AS {CALENDAR}"
+)
+"""Some times of each of some days, on which an expression shows what it computes."""
+_TIMESTAMP = DataType.parse("timestamp")
+
+
+@dataclass(eq=False, repr=False)
+class CalendarFinder:
+    """Finds the calendars of one cube."""
+
+    database: Database
+    tree: JoinTree
+    definitions: Mapping[str, LevelDefinition]  # the definitions of the levels, by their full names
+
+    def assign_roles(self, dimensions: Sequence[Dimension]) -> tuple[Dimension, ...]:
+        """Return dimensions whose levels know their calendar."""
+        hierarchies = [hierarchy for dimension in dimensions for hierarchy in dimension.hierarchies]
+        levels = {level.full_name: level for each in hierarchies for level in each.levels if not level.measured}
+        columns = {name: self._read_only_column(level) for name, level in levels.items()}
+        types = self._find_dates(levels, columns)
+        for name, level in levels.items():
+            if columns[name] in types:
+                levels[name] = self._compute_from_date(level, columns[name], types[columns[name]])
+        for hierarchy in hierarchies:
+            levels |= _store_above_date([levels[each.full_name] for each in hierarchy.levels if not each.measured])
+        for name in [*levels]:
+            if is_date(levels[name]):
+                levels |= self._list_in_table(levels[name], [*levels.values()])
+        dates = [level for level in levels.values() if is_date(level)]
+        levels = {name: replace(level, day=_find_day(level, dates)) for name, level in levels.items() if level.date}
+
+        def assign(hierarchy: Hierarchy) -> Hierarchy:
+            return replace(hierarchy, levels=tuple(levels.get(each.full_name, each) for each in hierarchy.levels))
+
+        return tuple(replace(each, hierarchies=tuple(map(assign, each.hierarchies))) for each in dimensions)
+
+    def _read_only_column(self, level: Level) -> str:
+        """Return the name of the column that a level reads, "" if it reads several."""
+        origin = self.definitions[level.full_name].origin
+        names = {".".join((*key[0], key[1])) for key in level.expression.names if isinstance(key, tuple)}
+        if origin:  # a query cube knows only the text
+            names = set()
+
+            def collect(parts: tuple[str, ...]) -> Name:
+                names.add(".".join(parts))
+                return Name(parts, parts)
+
+            try:
+                self.database.expressions.read(origin, collect)
+            except (ExpressionError, EngineError):
+                return ""
+        return min(names) if len(names) == 1 else ""
+
+    def _find_dates(self, levels: Mapping[str, Level], columns: Mapping[str, str]) -> dict[str, DataType]:
+        """Return the columns with dates or times that levels read, with their types."""
+        known = {
+            ".".join((*path, name)): column.type
+            for path in {(), *(path for level in levels.values() for path in level.joins)}
+            for name, column in self.tree.joins[path].table.columns.items()
+        }
+        # A query cube has only some columns of the data cubes. The levels tell the types of the others.
+        for name, level in sorted(levels.items(), key=lambda item: not self._is_plain(item[1])):
+            text = self._text_of(level)
+            if self._is_plain(level):
+                known.setdefault(columns[name], level.type)
+            elif read_part(text) is not None or (level.type.family in TIMES and read_date(text)):
+                known.setdefault(columns[name], _TIMESTAMP)
+        return {name: kind for name, kind in known.items() if name and kind.family in TIMES}
+
+    def _text_of(self, level: Level) -> str:
+        definition = self.definitions[level.full_name]
+        return definition.origin or definition.text
+
+    def _is_plain(self, level: Level) -> bool:
+        """Return whether a level is a column as it is."""
+        if origin := self.definitions[level.full_name].origin:
+            return read_date(origin) == origin.strip().replace('"', "")
+        return level.expression.tree.get("class") == "COLUMN_REF"
+
+    def _compute_from_date(self, level: Level, date: str, kind: DataType) -> Level:
+        """Return a level that reads only a date, with its expression over the days of the calendar."""
+        text, expressions = self._text_of(level), self.database.expressions
+        if self._is_plain(level):
+            of_day = f"CAST({DAY} AS {level.type.sql})"
+            return replace(level, date=date, role="date", of_day=of_day, timed=kind.family != "date")
+        if (part := read_part(text)) is not None and read_date(text):
+            return replace(level, date=date, role="computed", of_day=f"{part[0]}({DAY})", part=(part[0], date))
+        day = expressions.read(f"CAST(day AS {kind.sql})", lambda _: Name("day", (CALENDAR, "#day")))
+        read = expressions.read(text, lambda parts: Name(parts, expression=day))
+        return probe_level(self.database, replace(level, date=date), kind, (read.sql, read.narrow_sql))
+
+    def _list_in_table(self, date: Level, levels: Sequence[Level]) -> dict[str, Level]:
+        """Return the levels that read only the calendar table of a date, if it has one."""
+        table, found = self._find_table(date, levels), {}
+        # The dates of a calendar table that is joined by date are the same as those of the facts.
+        same = {date.date, "" if table is None else self._name_joined_date(date, table)} - {""}
+        same |= {each.date for each in levels if is_date(each) and self._is_told(each, date)}
+        for level in levels:
+            is_listed = self._is_told(level, date) or (
+                table is not None and _reads_only(level, table) and not level.slicing
+            )
+            if is_listed and not (level.of_day and level.date in same):
+                found[level.full_name] = replace(
+                    level, date=date.date, role="listed", of_day="", part=None, timed=False
+                )
+            elif level.date in same:
+                found[level.full_name] = replace(level, date=date.date)
+        return found
+
+    def _is_told(self, level: Level, date: Level) -> bool:
+        return self.definitions[level.full_name].calendar == date.full_name
+
+    def _name_joined_date(self, date: Level, table: Path) -> str:
+        """Return the name of the date on the other side of the reference to a calendar table, "" if it has none."""
+        reference = self.tree.joins[table].reference
+        if reference is None or len(reference.source_columns) != 1:
+            return ""
+        if self.tree.joins[table].table.columns[reference.target_columns[0]].type.family != "date":
+            return ""
+        sides = {".".join((*table[:-1], *reference.source_columns)), ".".join((*table, *reference.target_columns))}
+        return min(sides - {date.date}) if date.date in sides else ""
+
+    def _find_table(self, date: Level, levels: Sequence[Level]) -> Path | None:
+        """Return the path of the table with one row for each day of a date, None if there is none."""
+        joins = [join for join in self.tree.joins.values() if join.reference and not join.reference.latest]
+        if by_date := [join.path for join in joins if not date.timed and self._name_joined_date(date, join.path)]:
+            read = [path for path in by_date if any(path in level.joins for level in levels)]
+            return (read or by_date)[0]
+        own = next((join for join in joins if date.joins == {join.path}), None)
+        if own is None or date.timed:
+            return None
+        # A table of orders has a key and a date, too. Only its rows and the hierarchy tell it from a calendar.
+        above = any(each.role == "stored" and each.date == date.date and each.joins == date.joins for each in levels)
+        return own.path if self._has_one_row_a_day(own, date, is_expected=above) else None
+
+    def _has_one_row_a_day(self, join: Join, date: Level, *, is_expected: bool) -> bool:
+        """Return whether the dates of a table are unique. Unless that is expected, its keys must be like 20240131."""
+        assert join.reference is not None
+        key = f"{quote(join.alias)}.{quote(join.reference.target_columns[0])}"
+        numbered = "true" if is_expected else f"bool_and(CAST({key} AS VARCHAR) = strftime({date.sql}, '%Y%m%d'))"
+        source = f"{quote(join.table.name)} AS {quote(join.alias)}"
+        try:
+            found = self.database.query(
+                f"SELECT count(*) = count(DISTINCT {date.sql}) AND {numbered}"
+                f" FROM {source} WHERE {date.sql} IS NOT NULL"
+            )
+        except EngineError:
+            return False
+        return bool(found[0][0])
+
+
+def probe_level(database: Database, level: Level, kind: DataType, spellings: Sequence[str]) -> Level:
+    """Return a level that is computed from a date, with what its expression does to a sample of times.
+
+    Args:
+        database: computes the expression.
+        level: the level, which knows its date.
+        kind: the type of the date.
+        spellings: the expression over the days of a calendar. The first one that the engine accepts is used.
+    """
+    parts = [*ABOVE] if level.type.family == "integer" else []
+    same = [f"bool_and(member IS NOT DISTINCT FROM {part}(day))" for part in parts]
+    same += ["bool_and(member IS NOT DISTINCT FROM day)" if level.type.family == "date" else "false"]
+    for sql in dict.fromkeys(spellings):
+        sample = f"SELECT CAST({DAY} AS DATE) AS day, {sql} AS member FROM {_SAMPLE.format(kind.sql)}"
+        try:
+            ((timed, *found, is_day),) = database.query(
+                f"SELECT count(*) > count(DISTINCT day), {', '.join(same)} FROM (SELECT DISTINCT * FROM ({sample}))"
+            )
+        except EngineError as error:
+            if error.kind == "interrupted":
+                raise
+            continue
+        part = next(((name, level.date) for name, is_part in zip(parts, found, strict=True) if is_part), None)
+        return replace(level, role="date" if is_day else "computed", of_day=sql, part=part, timed=bool(timed))
+    return replace(level, role="stored", timed=kind.family != "date")  # it fails on some days
+
+
+def list_calendar_tables(levels: Sequence[Level]) -> dict[str, str]:
+    """Return the dates and the listed levels of calendar tables, each with the first level of their dates.
+
+    A query cube cannot find these itself, because it has neither tables nor references.
+    """
+    listed = {level.date for level in levels if level.role == "listed"}
+    dates = {level.date: level.full_name for level in reversed(levels) if is_date(level) and level.date in listed}
+    return {
+        each.full_name: dates[each.date] for each in levels if each.date in dates and each.role in ("date", "listed")
+    }
+
+
+def _store_above_date(levels: Sequence[Level]) -> dict[str, Level]:
+    """Return the levels of a hierarchy that belong to the calendar of a date only because they stand above it."""
+    dates = [level for level in levels if is_date(level)]
+    if not dates:
+        return {}
+    date = dates[-1]
+    # A column of dates above a column of times keeps its own calendar, which has a row for each day.
+    own = {level.date for level in dates if date.timed and not level.timed}
+    # Above the year of the date, a level says whose time it is, as a shop does.
+    years = [level.ordinal for level in levels if level.part == ("year", date.date)]
+    return {
+        level.full_name: replace(level, date=date.date, role="stored", of_day="", part=None, timed=False)
+        for level in levels
+        if min(years, default=0) <= level.ordinal < date.ordinal
+        and level.date not in {date.date, *own}
+        and not level.slicing
+    }
+
+
+def _reads_only(level: Level, table: Path) -> bool:
+    return all(path[: len(table)] == table for path in level.joins)
+
+
+def _find_day(level: Level, dates: Sequence[Level]) -> Level | None:
+    """Return the level with the days of the calendar of a level, preferably from its own hierarchy."""
+    found = [each for each in dates if each.date == level.date and (each.timed or not level.timed)]
+    return min(found, key=lambda each: (each.timed, each.hierarchy != level.hierarchy), default=None)

@@ -1,0 +1,260 @@
+"""The calendar of a query as a table: one row for each day, one column for each level of time that the query reads.
+
+It is made from the members that rows have, so it is the same over rows, aggregates, nodes and engines. The days between
+them are added. If a query reads only years and months, or single times, the calendar has that grain instead of days.
+"""
+
+# ruff: noqa: S608 - names are quoted, dates are written by Python
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import date
+
+from app_framework.database.model.quoting import literal, quote
+from app_framework.olap.calendars.levels import decides, find_civil_parts, is_date, is_in_calendar, order_in_time
+from app_framework.olap.model.calculation import DateShift
+from app_framework.olap.model.calendar import CALENDAR, DAY, Period
+from app_framework.olap.model.dimension import Level
+
+TIME = quote("#time")
+"""The column with the time of a row: its date, or the first day of its month. Null for facts without a date."""
+NUMBER = quote("#number")
+"""The column that numbers the rows in the order of time."""
+UNDATED = 2**40
+"""The number after which the rows without a date begin."""
+HAS_FACTS = quote("#has facts")
+"""The column that says whether facts have the members of a row."""
+COUNTS = quote("#counts")
+"""The column that says whether a row has facts, or is asked for with `all-members`."""
+
+FIRST_DAY, LAST_DAY = date(1800, 1, 1), date(2200, 12, 31)
+"""The limits of the days that are added. Placeholders such as 31 December 9999 would otherwise add millions."""
+_MARGIN_DAYS = 371
+"""The days that complete the first and the last period, which is at most a year of 53 weeks."""
+
+Columns = Callable[[Level], tuple[str, str]]
+"""Returns the SQL of the member of a level and of its sort key in another table."""
+
+
+@dataclass(frozen=True, slots=True)
+class Calendar:
+    """The columns and the extent of a calendar."""
+
+    levels: tuple[Level, ...]  # the columns, coarse ones first
+    clock: tuple[Level, ...]  # those that tell the time of a row: a date, or year and month; none without a date
+    moves: tuple[DateShift, ...] = ()  # the shifts that are applied to its days, the outermost first
+    # With `all-members`, the first and the last day that filters ask for. Without it, None.
+    asked: tuple[date | None, date | None] | None = None
+    forward: bool = False  # whether `descending` is ignored also for levels that are not known to be times
+
+    @staticmethod
+    def of(
+        path: Sequence[Level],
+        others: Iterable[Level],
+        moves: Sequence[DateShift] = (),
+        asked: tuple[date | None, date | None] | None = None,
+        *,
+        forward: bool = False,
+    ) -> Calendar:
+        """Return the calendar with the levels of a path, and with those of `others` that belong to it."""
+        way = path[-1]
+        read = [*(level for move in moves for level in move.path), *(e for e in others if is_in_calendar(e, way))]
+        found = {*path, *(each for level in read for each in (level.of_rows if level.computed else (level,)))}
+        clock = _choose_clock(way, found, by_members=any(move.members for move in moves))
+        rest = sorted({*found, *clock} - {*path}, key=lambda each: (each.ordinal, each.full_name))
+        levels = (*path, *rest)
+        return Calendar(levels, clock, tuple(moves), asked, forward and not way.date)
+
+    @property
+    def is_exact(self) -> bool:
+        """Whether there is one row for each time, so that times can be added and moved."""
+        return bool(self.clock) and all(each in self.clock or decides(self.clock, each) for each in self.levels)
+
+    @property
+    def listed(self) -> tuple[Level, ...]:
+        """The levels that are read from a calendar table, after the date; none if there is no such table."""
+        listed = tuple(level for level in self.levels if level.role == "listed")
+        return (*self.clock, *listed) if listed and self.is_exact and self.clock[0].type.family == "date" else ()
+
+    def has(self, level: Level) -> bool:
+        """Return whether the members of a level are a column, or computed from columns by the query."""
+        return level in self.levels or (level.computed is not None and {*level.of_rows} <= {*self.levels})
+
+    def column(self, level: Level, table: str = "") -> str:
+        """Return the SQL of the member of a level. `table` is the text before the name of a column."""
+        if level.computed is not None and level not in self.levels:
+            return level.computed.over(lambda each: self.column(each, table))
+        return f"{table}{quote(f'#day {level.full_name}')}"
+
+    def sort_column(self, level: Level, table: str = "") -> str:
+        """Return the column with the sort key of a level that has one."""
+        return f"{table}{quote(f'#day order {level.full_name}')}"
+
+    def write_time(self, member: Callable[[Level], str]) -> str:
+        """Return the SQL of the time that the members of the clock stand for."""
+        if not self.clock:
+            return "CAST(NULL AS DATE)"
+        if self.clock[0].part is None:
+            return member(self.clock[0])
+        return write_first_day({level.part[0]: member(level) for level in self.clock if level.part})
+
+    def write_move(self, time: str, period: Period, *, back: bool = False) -> str:
+        """Return the SQL of a time one period later, or earlier."""
+        kind = "DATE" if self.clock[0].part else self.clock[0].type.sql
+        if self.clock[0].type.family == "zoned" and not period.is_exact:
+            time = f"CAST({time} AS TIMESTAMP)"  # days and months are those of the clock on the wall
+        return f"CAST({period.before(time) if back else period.after(time)} AS {kind})"
+
+
+def write_first_day(parts: Mapping[str, str]) -> str:
+    """Return the SQL of the first day of a year, quarter, month or day, given the SQL of its parts."""
+    month = parts.get("month") or (f"3 * {parts['quarter']} - 2" if "quarter" in parts else "1")
+    return f"make_date({parts['year']}, {month}, {parts.get('day', '1')})"
+
+
+def _choose_clock(way: Level, levels: set[Level], *, by_members: bool) -> tuple[Level, ...]:
+    """Return the levels that tell the time. The date is added only if year and month do not decide all others."""
+    if not way.date:
+        return ()
+    dates = [level for level in levels if is_date(level) and level.date == way.date]
+    if dates:
+        return (min(dates, key=lambda each: (not each.timed, each != way, each.full_name)),)
+    parts = find_civil_parts(sorted(levels, key=lambda each: each.full_name))
+    is_enough = bool(parts) and all(each in parts or decides(parts, each) for each in levels)
+    return parts if way.day is None or (is_enough and not by_members) else (way.day,)
+
+
+def write_calendar(calendar: Calendar, facts: tuple[str, Columns], listed: tuple[str, Columns] | None) -> str:
+    """Write the calendar.
+
+    Args:
+        calendar: its columns and extent.
+        facts: the table with the members that facts have, and its columns.
+        listed: the same for the calendar table, if there is one.
+    """
+    tables = {"with_facts": _write_members(calendar, calendar.levels, *facts)}
+    days = f"SELECT *, true AS {HAS_FACTS}, true AS {COUNTS} FROM with_facts"
+    if calendar.is_exact:
+        if listed is not None:
+            tables["in_table"] = _write_members(calendar, calendar.listed, *listed)
+        tables["without_facts"] = _write_days_without_facts(calendar, is_listed=listed is not None)
+        days = _fill_gaps(calendar, f"{days}\nUNION ALL BY NAME\nSELECT * FROM without_facts")
+    order = [TIME] if calendar.clock else []
+    for level in () if calendar.is_exact else calendar.levels:
+        own = order_in_time(level, calendar.levels)
+        reverse = calendar.forward and own.descending
+        order += own.terms(calendar.column(level), calendar.sort_column(level), reverse=reverse)
+    first = calendar.levels[0]
+    undated = f"{TIME} IS NULL" if calendar.clock else f"{calendar.column(first)} IS NULL" if first.date else "false"
+    number = f"row_number() OVER (ORDER BY {', '.join(order)}) + CASE WHEN {undated} THEN {UNDATED} ELSE 0 END"
+    # The names are those of this subquery alone, and it reads no table of the database.
+    named = ", ".join(f"{name} AS ({sql})" for name, sql in tables.items())
+    return f"WITH {named}\nSELECT *, {number} AS {NUMBER}\nFROM ({days}){_check_days(calendar)}"
+
+
+def _write_members(calendar: Calendar, levels: Sequence[Level], table: str, columns: Columns) -> str:
+    """Write the combinations of members in a table, with their time."""
+    found = [f"{columns(level)[0]} AS {calendar.column(level)}" for level in levels]
+    found += [f"min({columns(level)[1]}) AS {calendar.sort_column(level)}" for level in levels if level.order.key]
+    time = calendar.write_time(lambda level: columns(level)[0])
+    return f"SELECT {', '.join(found)}, {time} AS {TIME} FROM {table} GROUP BY ALL"
+
+
+def _write_days_without_facts(calendar: Calendar, *, is_listed: bool) -> str:
+    """Write the other times, with the members that can be computed or read from the calendar table."""
+    clock = calendar.clock[-1]
+    if clock.timed:
+        times, counts = _write_moved_times(calendar), "false"
+    else:
+        times, counts = _write_series(calendar, is_listed=is_listed)
+    computed = [level for level in calendar.levels if _is_computed(level, calendar)]
+    columns = [f"CAST({level.of_day} AS {level.type.sql}) AS {calendar.column(level)}" for level in computed]
+    columns += [f"{DAY} AS {TIME}", f"false AS {HAS_FACTS}", f"{counts} AS {COUNTS}"]
+    join = ""
+    if is_listed:
+        columns += [calendar.column(level, "t.") for level in calendar.listed if level not in computed]
+        columns += [calendar.sort_column(level, "t.") for level in calendar.listed if level.order.key]
+        join = f" LEFT JOIN in_table AS t ON t.{TIME} = {DAY}"
+    join += f"\nANTI JOIN with_facts AS f ON f.{TIME} = {DAY}"
+    return f"SELECT {', '.join(columns)}\nFROM ({times}) AS {CALENDAR}{join}"
+
+
+def _write_series(calendar: Calendar, *, is_listed: bool) -> tuple[str, str]:
+    """Write the days or months from the first to the last one, and the condition for those that a query asks for."""
+    first, last = calendar.asked or (None, None)
+    low = ["min(" + TIME + ")", *([f"DATE '{first.isoformat()}'"] if first else [])]
+    high = ["max(" + TIME + ")", *([f"DATE '{last.isoformat()}'"] if last else [])]
+    high += [f"(SELECT max({TIME}) FROM in_table)"] if is_listed and calendar.asked is not None else []
+    ends = f"SELECT least({', '.join(low)}) AS low, greatest({', '.join(high)}) AS high FROM with_facts"
+    margin = _MARGIN_DAYS if any(move.members or move.level not in calendar.clock for move in calendar.moves) else 0
+    unit = calendar.clock[-1].part[0] if calendar.clock[-1].part else "day"
+    start = f"date_trunc('{unit}', greatest(low, DATE '{FIRST_DAY}') - {margin})"
+    series = f"generate_series({start}, least(high, DATE '{LAST_DAY}') + {margin}, INTERVAL 1 {unit})"
+    times = f'SELECT CAST(unnest({series}) AS DATE) AS "#day", low, high FROM ({ends}) WHERE low IS NOT NULL'
+    return times, "false" if calendar.asked is None else f"{DAY} BETWEEN low AND high"
+
+
+def _write_moved_times(calendar: Calendar) -> str:
+    """Write the times to and from which shifts lead. There are too many times to list those between the facts."""
+    times = f'SELECT {TIME} AS "#day" FROM with_facts WHERE {TIME} IS NOT NULL'
+    for period in (move.period for move in reversed(calendar.moves) if move.period is not None):
+        moved = ", ".join(calendar.write_move('"#day"', period, back=back) for back in (False, True))
+        times = f'SELECT DISTINCT unnest(["#day", {moved}]) AS "#day" FROM ({times})'
+    return times
+
+
+def _is_computed(level: Level, calendar: Calendar) -> bool:
+    return bool(level.of_day) and level.date == calendar.clock[-1].date
+
+
+def _fill_gaps(calendar: Calendar, days: str) -> str:
+    """Write the days with the members that neither facts, an expression nor a calendar table gave them."""
+    known = [
+        f"coalesce({calendar.column(level)}, CASE WHEN NOT {HAS_FACTS} THEN {_guess_member(calendar, level)} END)"
+        f" AS {calendar.column(level)}"
+        for level in calendar.levels
+        if not _is_computed(level, calendar)
+    ]
+    if known:
+        days = f"SELECT * REPLACE ({', '.join(known)})\nFROM ({days})"
+    keys = [
+        f"min({calendar.sort_column(level)}) OVER (PARTITION BY {calendar.column(level)})"
+        f" AS {calendar.sort_column(level)}"
+        for level in calendar.levels
+        if level.order.key
+    ]
+    return f"SELECT * REPLACE ({', '.join(keys)})\nFROM ({days})" if keys else days
+
+
+def _guess_member(calendar: Calendar, level: Level) -> str:
+    """Write the member of a day without facts: that of the days around it if they agree.
+
+    Otherwise it is the year, quarter or month of the day, if the level is that on all days with facts.
+    """
+    column = calendar.column(level)
+    before = f"last_value({column} IGNORE NULLS) OVER (ORDER BY {TIME})"
+    after = f"last_value({column} IGNORE NULLS) OVER (ORDER BY {TIME} DESC NULLS LAST)"
+    cases = [f"WHEN {before} = {after} THEN {before}"]
+    if level.type.family == "integer":
+        parts = ("year", "quarter", "month")
+        same = {part: f"bool_and({column} = {part}({TIME})) OVER ()" for part in parts}
+        # In January, quarter and month cannot be told apart.
+        cases += [f"WHEN {same['quarter']} AND {same['month']} THEN NULL"]
+        cases += [f"WHEN {same[part]} THEN CAST({part}({TIME}) AS {level.type.sql})" for part in parts]
+    return f"CASE {' '.join(cases)} END"
+
+
+def _check_days(calendar: Calendar) -> str:
+    """Write the clause that refuses a day with two members of a level. Such a level is not a level of time."""
+    doubtful = [level for level in calendar.levels if calendar.is_exact and not _is_computed(level, calendar)]
+    cases = []
+    for level in doubtful:
+        member, day = f"coalesce(CAST({calendar.column(level)} AS VARCHAR), 'N/A')", f"OVER (PARTITION BY {TIME})"
+        first, last = f"min({member}) {day}", f"max({member}) {day}"
+        start = literal(f"level {level.name!r} stands above the date, so each day needs one member of it, but ")
+        end = literal(". Correct these rows, or move the level to a hierarchy of its own.")
+        message = f"concat({start}, {TIME}, ' has ', {first}, ' and ', {last}, {end})"
+        cases.append(f"WHEN {TIME} IS NOT NULL AND {first} <> {last} THEN error({message})")
+    return f"\nQUALIFY CASE {' '.join(cases)} ELSE true END" if cases else ""

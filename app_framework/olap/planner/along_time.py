@@ -1,0 +1,175 @@
+"""The cuboids that measures along time read: those from which a calendar is made, and those with the rows of its days.
+
+Rows, aggregates, nodes and engines are asked only for cells by day. None of them has to know a word of time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from datetime import date
+
+from app_framework.olap.calendars.levels import (
+    is_above,
+    is_along,
+    is_date,
+    is_in_calendar,
+    is_placed,
+    tells_time,
+)
+from app_framework.olap.calendars.table import FIRST_DAY, LAST_DAY, Calendar
+from app_framework.olap.model.calculation import AtEnd, DateShift, LastMember
+from app_framework.olap.model.dimension import Condition, Level, Predicate, place_of, read_by
+from app_framework.olap.planner.cuboids import Cuboid, CuboidView, Key
+from app_framework.olap.query import Between, In
+
+
+@dataclass(frozen=True, slots=True)
+class CalendarSource:
+    """A calendar, and the cuboids from which it is made."""
+
+    calendar: Calendar
+    facts: Cuboid  # the members that facts have, for each member of the slicing hierarchies that the cells show
+    listed: Cuboid | None  # the rows of the calendar table, if there is one
+
+
+@dataclass(frozen=True, slots=True)
+class TimePlanner:
+    """Finds the calendars of one query, and the cuboids that go with them."""
+
+    filters: tuple[Condition, ...]  # the filters of the query
+    complete: tuple[Level, ...]  # the levels of which all members are shown
+
+    def find_calendar(self, cuboid: Cuboid, path: Sequence[Level], *, forward: bool = False) -> CalendarSource:
+        """Return the calendar of the cells of a cuboid, for a measure that moves along the last level of a path."""
+        way = path[-1]
+        read = [*(key.level for key in cuboid.keys), *(e for one in cuboid.held(self.filters) for e in read_by(one))]
+        is_complete = any(is_in_calendar(level, way) for level in self.complete)
+        asked = _find_asked_days(self.filters, way) if is_complete else None
+        calendar = Calendar.of(path, read, cuboid.moves_along(way), asked, forward=forward)
+        slicing = [key.level for key in cuboid.keys if key.level.slicing]
+        facts = self._list_members(cuboid, [*calendar.levels, *slicing])
+        if calendar.moves:  # the last day with facts must not depend on the other measures of the query
+            facts = replace(facts, applications=frozenset())
+        listed = Cuboid((), without=self.filters, members=True, only_listed=True).plus(calendar.listed)
+        return CalendarSource(calendar, facts, listed if calendar.listed else None)
+
+    def _list_members(self, cuboid: Cuboid, levels: Iterable[Level]) -> Cuboid:
+        """Return the cuboid of all members of some levels. Only filters on slicing hierarchies apply."""
+        others = tuple(one for one in self.filters if not any(level.slicing for level in read_by(one)))
+        members = Cuboid((), without=others, apart=cuboid.apart + 1, holding=cuboid.holding)
+        ordered = sorted({*levels}, key=lambda level: (place_of(level), level.ordinal))
+        return members.of(cuboid.applications).plus(ordered)
+
+    def find_valued(self, cuboid: Cuboid, last: LastMember) -> tuple[CalendarSource, CuboidView]:
+        """Return the calendar with the last members of cells, and the view that says which have a value."""
+        source = self.find_calendar(cuboid, last.path, forward=last.carried)
+        levels = [level for level in source.calendar.levels if last.decides(level)]
+        return source, CuboidView(self._list_members(cuboid, [*levels, *last.own]), last.context)
+
+    def find_gaps(self, members: Cuboid) -> CalendarSource | None:
+        """Return the calendar with the periods without rows for `all-members`, None if the levels are not times."""
+        levels = sorted((key.level for key in members.keys), key=lambda level: level.ordinal)
+        if not levels[-1].date or any(level.timed or not is_in_calendar(level, levels[-1]) for level in levels):
+            return None
+        source = self.find_calendar(replace(members, without=()), levels)
+        return source if source.calendar.is_exact else None
+
+    def find_order(self, cuboid: Cuboid, level: Level) -> CalendarSource:
+        """Return the calendar that tells the order of the members of a level, and checks the levels above them."""
+        plain = Cuboid((), without=self.filters, apart=cuboid.apart, holding=cuboid.holding).of(cuboid.applications)
+        return self.find_calendar(plain.plus(self.list_stored(cuboid, level)), [e.level for e in cuboid.path(level)])
+
+    def list_stored(self, cuboid: Cuboid, way: Level) -> list[Level]:
+        """Return the levels of the query that are taken for levels of time only because they stand above a date."""
+        read = [*(key.level for key in cuboid.keys), *(level for one in self.filters for level in read_by(one))]
+        return [level for level in read if level.role == "stored" and level != way and is_in_calendar(level, way)]
+
+    def find_moved(self, cuboid: Cuboid) -> tuple[CalendarSource, Cuboid]:
+        """Return the calendar of a cuboid whose days are moved, and the cuboid with the rows of each day."""
+        move = cuboid.windows[-1]
+        assert isinstance(move, DateShift)
+        source = self.find_calendar(cuboid, move.path)
+        calendar = source.calendar
+        held = self.list_moved_filters(cuboid, calendar)
+        kept = tuple(key for key in cuboid.keys if not calendar.has(key.level))
+        rows = replace(cuboid.unmoved(move.level), keys=kept, without=(*cuboid.without, *held), ends=None, reached=None)
+        beside = (level for one in held for level in read_by(one) if not calendar.has(level))
+        return source, rows.plus([*list_grain(calendar), *beside])
+
+    def list_moved_filters(self, cuboid: Cuboid, calendar: Calendar) -> list[Condition]:
+        """Return the filters that read the calendar. They select the days of the cells, not those that are read."""
+        return [one for one in cuboid.held(self.filters) if any(map(calendar.has, read_by(one)))]
+
+    def group_moved(self, cuboid: Cuboid, grouping: int) -> int:
+        """Return the grouping of the cells of single days from which moved cells of a grouping are merged."""
+        source, rows = self.find_moved(cuboid)
+        read = {level for one in self.list_moved_filters(cuboid, source.calendar) for level in read_by(one)}
+        hidden = (key.level for i, key in enumerate(cuboid.keys) if grouping >> i & 1)
+        return rows.bits(level for level in hidden if level not in read and not source.calendar.has(level))
+
+    def explain_fixed(self, cuboid: Cuboid, move: DateShift) -> str:
+        """Return why the days of the cells of a cuboid cannot be moved, "" if they can."""
+        calendar = self.find_calendar(cuboid.over(move), move.path).calendar
+        if not calendar.is_exact and (calendar.clock or move.period is not None):
+            return f"level {move.level.name!r} does not tell the date; add the date itself as a level"
+        read = [*(key.level for key in cuboid.keys), *(e for one in cuboid.held(self.filters) for e in read_by(one))]
+        # Such members would stay where they are while the date moves.
+        for level in read if move.level.date else ():
+            if not level.date and not level.slicing and is_along(level, move.level) and not is_above(move.level, level):
+                return f"level {level.name!r} is not part of the calendar; put it above the date in a hierarchy"
+        return ""
+
+
+def list_grain(calendar: Calendar) -> tuple[Level, ...]:
+    """Return the levels that tell the rows of a calendar apart."""
+    return calendar.clock if calendar.is_exact else calendar.levels
+
+
+def needs_order(cuboid: Cuboid, level: Level) -> bool:
+    """Return whether only the calendar knows the order of a level in time, as of the months of a fiscal year."""
+    path = [key.level for key in cuboid.path(level)]
+    return bool(path) and level.day is not None and is_placed(path) and not tells_time(path)
+
+
+def find_rows_at_ends(cuboid: Cuboid, end: AtEnd) -> Cuboid:
+    """Return the cuboid with the cells of each account and day, from which those of a cuboid are merged."""
+    last = end.last
+    kept = tuple(key for key in cuboid.keys if not last.decides(key.level))
+    others = replace(cuboid, keys=kept, windows=cuboid.windows[:-1], ends=None, reached=None)
+    return others.unmoved(last.level).beyond(end).plus((*last.own, *last.path))
+
+
+def group_at_ends(cuboid: Cuboid, last: LastMember, rows: Cuboid, grouping: int) -> int:
+    """Return the grouping of the cells of each account and day from which the cells of a grouping are merged."""
+    hidden = [key.level for i, key in enumerate(cuboid.keys) if grouping >> i & 1 and key.level not in last.own]
+    return rows.bits(level for level in hidden if not last.decides(level))
+
+
+def list_decided(cuboid: Cuboid, last: LastMember) -> list[Key]:
+    """Return the keys whose members are those of the last member."""
+    return [key for key in cuboid.keys if last.decides(key.level)]
+
+
+def _find_asked_days(filters: Iterable[Condition], way: Level) -> tuple[date | None, date | None]:
+    """Return the first and the last day that filters on the dates or years of a calendar name."""
+    firsts, lasts = list[date](), list[date]()
+    for one in filters:
+        if not isinstance(one, Predicate) or one.level.date != way.date:
+            continue
+        low, high = _find_ends(one)
+        if is_date(one.level) and not one.level.timed:
+            firsts += [low] if isinstance(low, date) else []
+            lasts += [high] if isinstance(high, date) else []
+        elif one.level.part is not None and one.level.part[0] == "year" and isinstance(high, int):
+            lasts.append(date(max(FIRST_DAY.year, min(high, LAST_DAY.year)), 12, 31))
+    return max(firsts, default=None), min(lasts, default=None)
+
+
+def _find_ends(predicate: Predicate) -> tuple[object, object]:
+    filter_ = predicate.filter
+    if isinstance(filter_, Between):
+        return filter_.low, filter_.high
+    members = [member for member in filter_.members if member is not None] if isinstance(filter_, In) else []
+    ordered = sorted(members)  # type: ignore[type-var]  # all have the type of the level
+    return (ordered[0], ordered[-1]) if ordered else (None, None)

@@ -1,0 +1,408 @@
+"""The tables of a statement that join cells with the days of a calendar.
+
+Moved cells are merged from the cells of the days that they read. A running measure is read in a finer cell, at the last
+member of the cell. If an item has no rows there, it gets an empty cell: the seven days up to 31 January also contain an
+item that was last sold on the 28th.
+"""
+
+# ruff: noqa: S608 - names are quoted, values are bound
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from app_framework.database.model.quoting import quote
+from app_framework.olap.calendars.day_sets import (
+    PLACE,
+    READ,
+    chain_pairs,
+    write_cell_days,
+    write_last_days,
+    write_pairs,
+    write_places,
+    write_reach,
+)
+from app_framework.olap.calendars.levels import divides, filters_calendar, is_in_calendar
+from app_framework.olap.calendars.table import HAS_FACTS, NUMBER, Calendar, Columns, write_calendar
+from app_framework.olap.model.calculation import AtEnd, LastMember
+from app_framework.olap.model.dimension import Level, Path, read_by
+from app_framework.olap.planner.along_time import CalendarSource, group_at_ends, list_decided, list_grain
+from app_framework.olap.planner.cells import EMPTY, ConditionWriter, RowSource, sort_key
+from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView, Key, target
+from app_framework.olap.planner.windows import by_grouping, has_value, left_join, order_column
+
+if TYPE_CHECKING:
+    from app_framework.olap.planner.requirements import CalculationPlan
+
+OF = quote("#of")
+"""The column with the grouping of the cells that have a last member."""
+_GROUPING = quote(GROUPING)
+
+
+@dataclass(eq=False, repr=False)
+class TimeStageWriter:
+    """Writes the tables along time of one statement.
+
+    Values are bound in the order of the text. So a method first writes all tables that it reads, and then conditions.
+    """
+
+    plan: CalculationPlan
+    where: ConditionWriter
+    add: Callable[[str, str], str]  # adds a table that is computed only once, and returns its name
+    cells: Callable[[Cuboid], str]  # returns such a table with the cells of a cuboid
+    measures: Callable[[CuboidView], str]  # returns such a table with all measures of a view
+    _written: dict[object, str] = field(default_factory=dict, init=False)
+
+    def _add_once(self, name: str, key: object, write: Callable[[], str]) -> str:
+        if (name, key) not in self._written:
+            self._written[name, key] = self.add(name, write())
+        return self._written[name, key]
+
+    def _write_calendar(self, source: CalendarSource) -> str:
+        def read(cuboid: Cuboid) -> tuple[str, Columns]:
+            names = _name_keys(cuboid)
+            table = f"(SELECT * FROM {self.cells(cuboid)} WHERE {_GROUPING} = 0)"
+            return table, lambda level: (quote(names[level]), quote(sort_key(names[level])))
+
+        def write() -> str:
+            return write_calendar(source.calendar, read(source.facts), read(source.listed) if source.listed else None)
+
+        return self._add_once("days", source, write)
+
+    def _write_pairs(self, source: CalendarSource, shown: Sequence[Level], apart: Sequence[Level]) -> str:
+        """Write each day with those that it reads after all shifts, for cells that show some levels."""
+        calendar, days, pairs = source.calendar, self._write_calendar(source), ""
+        columns, counted = [_apart(i) for i in range(len(apart))], ""
+        if apart and calendar.asked is None:
+            names = _name_keys(source.facts)
+            members = [f"{quote(names[level])} AS {calendar.column(level)}" for level in calendar.levels]
+            members += [f"{quote(names[level])} AS {name}" for level, name in zip(apart, columns, strict=True)]
+            counted = f"SELECT {', '.join(members)} FROM {self.cells(source.facts)} WHERE {_GROUPING} = 0"
+        for move in calendar.moves:
+            is_single = move.level in calendar.clock[-1:] and {*calendar.clock} <= {*shown}
+            reach = f"({write_reach(calendar, move, days, counted, columns)})"
+            own = write_pairs(calendar, move, (days, reach), columns, is_single=is_single)
+            pairs = chain_pairs(f"({pairs})", f"({own})", columns) if pairs else own
+        return self._add_once("pairs", pairs, lambda: pairs)
+
+    def write_moved(self, cuboid: Cuboid, cells: str, columns: Sequence[str], *, is_moved: bool = True) -> str:
+        """Write the cells of a cuboid whose days are moved.
+
+        Args:
+            cuboid: the cuboid.
+            cells: the table with the cells of single days.
+            columns: the merged measures.
+            is_moved: whether to move the days. If not, these are the cells that have rows themselves.
+        """
+        time = self.plan.time
+        source, rows = time.find_moved(cuboid)
+        calendar, names, days = source.calendar, _name_keys(rows), self._write_calendar(source)
+        groupings = sorted(self.plan.needs(cuboid).groupings) if is_moved else [0]
+        read = [f"s.{NUMBER} = p.{READ}"]
+        read += [f"f.{quote(names[e])} IS NOT DISTINCT FROM {calendar.column(e, 's.')}" for e in list_grain(calendar)]
+        joins = {}
+        for grouping in groupings:
+            shown = [key.level for _, key in cuboid.shown(grouping)]
+            apart = [level for level in shown if _is_apart(level, calendar) and is_moved]
+            pairs = f"(SELECT {NUMBER}, {NUMBER} AS {READ} FROM {days})"
+            pairs = self._write_pairs(source, shown, apart) if is_moved else pairs
+            same = [f"f.{quote(names[level])} IS NOT DISTINCT FROM p.{_apart(i)}" for i, level in enumerate(apart)]
+            joins[grouping] = (
+                f"{pairs} AS p JOIN {days} AS t ON t.{NUMBER} = p.{NUMBER} JOIN {days} AS s ON {read[0]}"
+                f"\nJOIN {cells} AS f ON {' AND '.join([*read[1:], *same])}"
+            )
+        members, parts = _CalendarRows(calendar, names), []
+        for grouping, join in joins.items():
+            keys = [key for _, key in cuboid.shown(grouping)]
+            values = [members.level(key.level) for key in keys]
+            found = [f"{value} AS {quote(key.name)}" for key, value in zip(keys, values, strict=True)]
+            found += [
+                f"min({members.sort_key(key.level, '')}) AS {quote(sort_key(key.name))}"
+                for key in keys
+                if key.level.order.key
+            ]
+            filters = [self.where.over(members).write(one) for one in time.list_moved_filters(cuboid, calendar)]
+            filters.append(f"f.{_GROUPING} = {time.group_moved(cuboid, grouping)}")
+            kept = write_cell_days(calendar, [key.level for key in keys if calendar.has(key.level)], filters)
+            by = f"GROUP BY {', '.join(values)}" if values else "HAVING count(*) > 0"
+            parts.append(
+                f"SELECT {', '.join([*found, *columns, f'{grouping} AS {_GROUPING}'])}\nFROM {join}\nWHERE {kept}\n{by}"
+            )
+        return "\nUNION ALL BY NAME\n".join(parts)
+
+    def write_last_members(self, cuboid: Cuboid, last: LastMember, groupings: Iterable[int]) -> str:
+        """Write the member at which the cells of a cuboid read a measure, unless that table exists."""
+        groupings = tuple(sorted(groupings))
+        return self._add_once("last", (cuboid, last, groupings), lambda: self._find_last(cuboid, last, groupings))
+
+    def _find_last(self, cuboid: Cuboid, last: LastMember, groupings: Sequence[int]) -> str:
+        source, view = self.plan.time.find_valued(cuboid, last)
+        calendar, days = source.calendar, self._write_calendar(source)
+        levels = [level for level in calendar.levels if last.decides(level)]
+        places = f"({write_places(calendar, days, levels)})"
+        valued = self.add("valued", self._write_valued(calendar, last, view, places))
+        times = _list_times(cuboid, last)
+        alike: dict[tuple[Key, ...], list[int]] = {}
+        for grouping in groupings:
+            alike.setdefault(tuple(key for _, key in cuboid.shown(grouping) if key in times), []).append(grouping)
+        apart = {
+            keys: [key.level for key in keys if key.level in last.own and _is_apart(key.level, calendar)]
+            for keys in alike
+        }
+        pairs = {
+            keys: self._write_pairs(source, [key.level for key in keys], apart[keys])
+            for keys in alike
+            if calendar.moves
+        }
+        found = [f"{calendar.column(level, 'm.')} AS {_at(level)}" for level in last.path]
+        decided = [key.level for key in list_decided(cuboid, last) if key.level not in last.path]
+        found += [f"{calendar.column(level, 'm.')} AS {_at(level)}" for level in decided]
+        found += [
+            f"{calendar.sort_column(e, 'm.')} AS {_at(e, 'order ')}" for e in (*last.path, *decided) if e.order.key
+        ]
+        filters = [one for one in cuboid.held(self.plan.filters) if filters_calendar(one, last.level)]
+        parts = []
+        for keys, of in alike.items():
+            cell_days = _CellDays(calendar, last, keys, apart[keys] if calendar.moves else [])
+            conditions = [self.where.over(_CalendarRows(calendar, {})).write(one) for one in filters]
+            # A weekday is not a period: along years, it ends with the last year in which it has facts.
+            read = [
+                *(key.level for key in keys if key.level not in last.own),
+                *(e for one in filters for e in read_by(one)),
+            ]
+            if not calendar.moves and any(not last.decides(each) and not divides(each, last.level) for each in read):
+                conditions.append(f"t.{HAS_FACTS}")
+            ends = cell_days.write_ends((days, pairs.get(keys, ""), places, valued), conditions)
+            columns = [f"e.{quote(key.name)}" if key in keys else f"NULL AS {quote(key.name)}" for key in times]
+            columns += [f"unnest({of}) AS {OF}", *found]
+            parts.append(f"SELECT {', '.join(columns)}\nFROM ({ends}) AS e JOIN {days} AS m ON m.{NUMBER} = e.{PLACE}")
+        return "\nUNION ALL\n".join(parts)
+
+    def _write_valued(self, calendar: Calendar, last: LastMember, view: CuboidView, places: str) -> str:
+        """Write the places of the members at which a measure has a value, for each account."""
+        names = _name_keys(view.cuboid)
+        own = [f"v.{quote(names[level])} AS {quote(f'#own {i}')}" for i, level in enumerate(last.own)]
+        same = [
+            f"v.{quote(names[level])} IS NOT DISTINCT FROM {calendar.column(level, 'm.')}"
+            for level in calendar.levels
+            if last.decides(level)
+        ]
+        return (
+            f"SELECT {', '.join([*own, f'm.{PLACE}'])} FROM {self.measures(view)} AS v"
+            f"\nJOIN {places} AS m ON {' AND '.join(same)} AND m.{NUMBER} = m.{PLACE}"
+            f"\nWHERE v.{_GROUPING} = 0 AND {has_value(self.plan.valued(last.base))}"
+        )
+
+    def write_gaps(self, members: Cuboid, cells: str) -> str:
+        """Return the table with the members of a hierarchy and, if they are times, with those that have no rows."""
+        if (source := self.plan.time.find_gaps(members)) is None:
+            return cells
+        calendar, days = source.calendar, self._write_calendar(source)
+        levels, rows = [key.level for key in members.keys], _CalendarRows(source.calendar, {})
+        filters = [one for one in self.plan.filters if filters_calendar(one, calendar.levels[len(levels) - 1])]
+        columns = [f"{rows.level(key.level)} AS {quote(key.name)}" for key in members.keys]
+        ordered = [key for key in members.keys if key.level.order.key]
+        columns += [f"{rows.sort_key(key.level, '')} AS {quote(sort_key(key.name))}" for key in ordered]
+        kept = write_cell_days(calendar, levels, [self.where.over(rows).write(one) for one in filters])
+        both = f"SELECT * FROM {cells}\nUNION ALL BY NAME\nSELECT {', '.join(columns)} FROM {days} AS t WHERE {kept}"
+        names = [quote(key.name) for key in members.keys]
+        names += [f"min({quote(sort_key(key.name))}) AS {quote(sort_key(key.name))}" for key in ordered]
+        return self.add("members", f"SELECT {', '.join(names)}, 0 AS {_GROUPING} FROM ({both}) GROUP BY ALL")
+
+    def write_order(self, cuboid: Cuboid, level: Level, cells: str) -> str:
+        """Write cells with the place that their member of a level has in the calendar."""
+        source, path = self.plan.time.find_order(cuboid, level), cuboid.path(level)
+        members = [source.calendar.column(key.level) for key in path]
+        days = self._write_calendar(source)
+        first = f"(SELECT {', '.join(members)}, min({NUMBER}) AS {PLACE} FROM {days} GROUP BY ALL)"
+        same = [f"m.{member} = c.{quote(key.name)}" for member, key in zip(members, path, strict=True)]
+        checked = f"(SELECT count(*) FROM {days}) >= 0"  # the engine must not skip the calendar, which checks its days
+        join = left_join(first, "m", same)
+        return f"SELECT c.*, m.{PLACE} AS {order_column(level)} FROM {cells} AS c\n{join}\nWHERE {checked}"
+
+
+@dataclass(frozen=True, slots=True)
+class _CellDays:
+    """The days of the cells that show some keys of time."""
+
+    calendar: Calendar
+    last: LastMember
+    keys: tuple[Key, ...]  # the keys of time, and the accounts
+    apart: Sequence[Level]  # the levels of slicing hierarchies whose members have moved days of their own
+
+    def write_ends(self, tables: tuple[str, str, str, str], filters: Sequence[str]) -> str:
+        """Write the place of the last member of each cell, given the calendar, its pairs, places and valued places."""
+        days, pairs, places, valued = tables
+        own = self.last.own
+        times = [key for key in self.keys if key.level not in own]
+        columns = [f"{self.calendar.column(key.level, 't.')} AS {quote(key.name)}" for key in times]
+        columns += [f"p.{_apart(i)}" for i in range(len(self.apart))]
+        source = f"{days} AS t JOIN {places} AS m ON m.{NUMBER} = t.{NUMBER}"
+        if pairs:
+            source = (
+                f"{days} AS t JOIN {pairs} AS p ON p.{NUMBER} = t.{NUMBER} JOIN {places} AS m ON m.{NUMBER} = p.{READ}"
+            )
+        kept = write_cell_days(self.calendar, [key.level for key in times], filters)
+        read = f"(SELECT {', '.join([*columns, f'm.{PLACE}'])}\nFROM {source}\nWHERE {kept})"
+        names = [*(quote(key.name) for key in times), *map(_apart, range(len(self.apart)))]
+        accounts = {quote(key.name): quote(f"#own {own.index(key.level)}") for key in self.keys if key.level in own}
+        same = [
+            f"d.{_apart(i)} IS NOT DISTINCT FROM v.{quote(f'#own {own.index(level)}')}"
+            for i, level in enumerate(self.apart)
+        ]
+        return write_last_days(self.last, read, valued, {name: f"d.{name}" for name in names}, accounts, same)
+
+
+class _CalendarRows(RowSource):
+    """The days `t` of a calendar as a row source, joined with cells `f` that have the other levels."""
+
+    def __init__(self, calendar: Calendar, others: Mapping[Level, str]) -> None:
+        self._calendar = calendar
+        self._others = others
+
+    def level(self, level: Level) -> str:
+        """Return the SQL of a level's member."""
+        return self._calendar.column(level, "t.") if self._calendar.has(level) else f"f.{quote(self._others[level])}"
+
+    def sort_key(self, level: Level, member: str) -> str:
+        """Return the SQL of a level's sort key."""
+        if self._calendar.has(level):
+            return self._calendar.sort_column(level, "t.")
+        return f"f.{quote(sort_key(self._others[level]))}"
+
+    def source(self, joins: Iterable[Path]) -> str:
+        """Return the alias of the days."""
+        return "t"
+
+
+def write_empty_ends(
+    last: LastMember, coarse: Cuboid, groupings: Sequence[int], finer: Cuboid, tables: tuple[str, str, str]
+) -> str:
+    """Write finer cells with an empty one at the last member of each coarse cell that has none there.
+
+    Args:
+        last: the last member.
+        coarse: the cuboid of the coarse cells.
+        groupings: the groupings of the coarse cells.
+        finer: the cuboid of the finer cells.
+        tables: the tables with the finer cells, the coarse cells and the last members.
+    """
+    cells, rough, ends = tables
+    if not groupings:
+        return f"SELECT * FROM {cells}"
+    values = _write_finer_cell(last, coarse, groupings, finer, "l")
+    same = [f"f.{name} IS NOT DISTINCT FROM {sql}" for name, sql in values.items()]
+    columns = [f"{sql} AS {name}" for name, sql in values.items()]
+    ordered = (key for key in list_decided(finer, last) if key.level.order.key)
+    columns += [
+        f"CASE WHEN {values[quote(key.name)]} IS NOT NULL THEN l.{_at(key.level, 'order ')} END"
+        f" AS {quote(sort_key(key.name))}"
+        for key in ordered
+    ]
+    return (
+        f"SELECT * FROM {cells}\nUNION ALL BY NAME\n(SELECT DISTINCT {', '.join(columns)}, true AS {quote(EMPTY)}"
+        f"\nFROM {rough} AS c JOIN {ends} AS l ON {_match_time(last, coarse, 'l')}"
+        f"\nANTI JOIN {cells} AS f ON {' AND '.join(same)}"
+        f"\nWHERE c.{_GROUPING} IN ({', '.join(map(str, groupings))}))"
+    )
+
+
+def join_last_cell(
+    last: LastMember, tables: tuple[str, str], alias: str, cuboid: Cuboid, finer: Cuboid, groupings: Sequence[int]
+) -> str:
+    """Write the joins of a cell with its last member and with the finer cell there, given the tables of both."""
+    ends, cells = tables
+    values = _write_finer_cell(last, cuboid, groupings, finer, f"{alias}l")
+    values[_GROUPING] = f"CASE WHEN {alias}l.{OF} IS NOT NULL THEN {values[_GROUPING]} END"
+    same = [f"{alias}.{name} IS NOT DISTINCT FROM {sql}" for name, sql in values.items()]
+    return f"{left_join(ends, f'{alias}l', [_match_time(last, cuboid, f'{alias}l')])}\n{left_join(cells, alias, same)}"
+
+
+def _write_finer_cell(
+    last: LastMember, coarse: Cuboid, groupings: Sequence[int], finer: Cuboid, ends: str
+) -> dict[str, str]:
+    """Write the grouping and the members of the finer cell at the last member of a cell `c`, by their columns."""
+    targets = {grouping: target(AtEnd("", "", last), coarse, grouping) for grouping in groupings}
+    values = {_GROUPING: by_grouping(targets, lambda one: str(targets[one]), "c.")}
+    decided = list_decided(finer, last)
+    for i, key in enumerate(finer.keys):
+        shown = [grouping for grouping, to in targets.items() if not to >> i & 1]
+        value = f"{ends}.{_at(key.level)}" if key in decided else f"c.{quote(key.name)}"
+        if key in decided and len(shown) < len(targets):
+            value = f"CASE WHEN c.{_GROUPING} IN ({', '.join(map(str, shown)) or 'NULL'}) THEN {value} END"
+        values[quote(key.name)] = value
+    return values
+
+
+def write_cells_at_ends(
+    cuboid: Cuboid,
+    last: LastMember,
+    rows: Cuboid,
+    groupings: Iterable[tuple[int, int]],
+    columns: Sequence[str],
+    tables: tuple[str, str],
+) -> str:
+    """Write the cells of a cuboid that have the rows of each account on its last day.
+
+    So a distinct count or a mean is computed over the rows of all accounts together.
+
+    Args:
+        cuboid: the cuboid.
+        last: the last members.
+        rows: the cuboid with the cells of each account and day.
+        groupings: the groupings of the cells, each with that of the last members.
+        columns: the merged measures.
+        tables: the tables with the cells of each account and day, and with the last members.
+    """
+    names, times = _name_keys(rows), _list_times(cuboid, last)
+    accounts = [key for key in cuboid.plus(last.own).keys if key.level in last.own]
+    same = [f"f.{quote(names[level])} IS NOT DISTINCT FROM l.{_at(level)}" for level in last.path]
+    parts = []
+    for grouping, of in groupings:
+        shown = [key for _, key in cuboid.shown(grouping)]
+        values = [f"{'l' if key in times else 'f'}.{quote(key.name)}" for key in shown]
+        keys = [f"{value} AS {quote(key.name)}" for key, value in zip(shown, values, strict=True)]
+        matched = dict.fromkeys([*accounts, *(key for key in shown if key in times and not last.decides(key.level))])
+        own = [f"l.{quote(key.name)} IS NOT DISTINCT FROM f.{quote(names[key.level])}" for key in matched]
+        by = f"\nGROUP BY {', '.join(values)}" if values else "\nHAVING count(*) > 0"
+        parts.append(
+            f"SELECT {', '.join([*keys, *columns, f'{grouping} AS {_GROUPING}'])}"
+            f"\nFROM {tables[0]} AS f JOIN {tables[1]} AS l ON {' AND '.join([f'l.{OF} = {of}', *own, *same])}"
+            f"\nWHERE f.{_GROUPING} = {group_at_ends(cuboid, last, rows, grouping)}{by}"
+        )
+    return "\nUNION ALL BY NAME\n".join(parts)
+
+
+def keep_last_rows(last: LastMember, member: str, ends: str) -> str:
+    """Write the condition that keeps only the rows of last members. `member` is the SQL of the level over a row."""
+    return f"({member} IS NULL OR {member} IN (SELECT {_at(last.level)} FROM {ends}))"
+
+
+def _list_times(cuboid: Cuboid, last: LastMember) -> list[Key]:
+    """Return the keys on which the last member of a cell depends."""
+    return [key for key in cuboid.keys if is_in_calendar(key.level, last.level) or key.level in last.own]
+
+
+def _match_time(last: LastMember, coarse: Cuboid, alias: str) -> str:
+    same = [f"{alias}.{OF} = c.{_GROUPING}"]
+    same += [f"{alias}.{quote(key.name)} IS NOT DISTINCT FROM c.{quote(key.name)}" for key in _list_times(coarse, last)]
+    return " AND ".join(same)
+
+
+def _is_apart(level: Level, calendar: Calendar) -> bool:
+    """Return whether each member of a level has a first and a last day of its own, as actual and plan do."""
+    return level.slicing and not calendar.has(level) and calendar.asked is None
+
+
+def _name_keys(cuboid: Cuboid) -> dict[Level, str]:
+    return {key.level: key.name for key in cuboid.keys}
+
+
+def _at(level: Level, what: str = "") -> str:
+    return quote(f"#at {what}{level.full_name}")
+
+
+def _apart(position: int) -> str:
+    return quote(f"#apart {position}")
