@@ -42,8 +42,11 @@ A short text could fill the memory with them.
 """
 
 
-JOINING = frozenset({"||", "concat", "concat_ws", "split", "str_split", "string_split"})
-"""Functions that join or split texts. A defined level cannot use another one, so its own expression bounds its size."""
+JOINING = frozenset({
+    "||", "concat", "concat_ws", "split", "str_split", "string_split", "replace", "regexp_replace", "lpad", "rpad",
+    "overlay",
+})  # fmt: skip
+"""Functions that build texts. A defined level cannot use another one, so its own expression bounds its size."""
 
 
 @dataclass(eq=False, repr=False)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from app_framework._internal.format import Format, FormatError, NumberFormat, time_format
@@ -31,13 +32,13 @@ class ExpressionReader:
 
     def read(self, text: str, resolve: Resolve, path: ConfigurationPath) -> Expression | None:
         """Return the parsed expression, None if the text is not an expression."""
-        try:
-            # Only the expressions of queries go without some functions.
-            read = (self._expressions.read_bounded if self.without else self._expressions.read)(text, resolve)
+        with suppress(ExpressionError, EngineError, RecursionError):  # reading the expression explains these
             if refused := self.without and sorted(self.without & self._expressions.functions(text)):
                 self.add(path, "INVALID_EXPRESSION", f"only the model of a cube may use {refused[0]}. In: {text}")
                 return None
-            return read
+        try:
+            # Only the expressions of queries go without some functions.
+            return (self._expressions.read_bounded if self.without else self._expressions.read)(text, resolve)
         except ExpressionError as error:
             code = "UNKNOWN_COLUMN" if "no column" in error.reason else "INVALID_EXPRESSION"
             # Without a wrong word that could be replaced, the message already names the choices.
