@@ -14,6 +14,7 @@ from pathlib import Path
 
 from benchmarks.aggregates import covered_queries
 from benchmarks.answers import drillthrough_memory, large_answers
+from benchmarks.calendar_table import compare_with_sums
 from benchmarks.cluster import TRIALS
 from benchmarks.comparison import Case, Line, Opening, measure
 from benchmarks.concurrency import dashboard, kept_answers, many_clients
@@ -87,6 +88,7 @@ ENGINE: Mapping[str, Callable[[Ground], AbstractContextManager[Sequence[Case]]]]
     "totals": subtotals_and_distinct,
     "covered": covered_queries,
     "along-time": along_time,
+    "calendar-table": lambda ground: compare_with_sums(ground.rows),
     "answers": large_answers,
     "ingest": ingestion,
     "suite": engine_suite,
