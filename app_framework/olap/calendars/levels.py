@@ -68,8 +68,13 @@ def tells_time(path: Sequence[Level]) -> bool:
 
 def is_placed(path: Sequence[Level]) -> bool:
     """Return whether each member of a path is one period of a calendar. A month is not without its year."""
-    from_top = any(not each.ordinal for each in path)
-    return bool(path[-1].date) and (tells_time(path) or from_top)
+    top, way = path[0], path[-1]
+    if not way.date or tells_time(path):
+        return bool(way.date)
+    comes_again = top.part is not None and top.part[0] not in ("year", "isoyear")
+    # A level that is alone in its hierarchy, such as the weekday of a calendar table, may come again as well.
+    is_step = len(path) > 1 or (way.day is not None and is_above(way, way.day))
+    return not top.ordinal and not comes_again and is_step
 
 
 def decides(path: Sequence[Level], level: Level) -> bool:

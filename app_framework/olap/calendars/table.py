@@ -57,12 +57,16 @@ class Calendar:
         asked: tuple[date | None, date | None] | None = None,
         *,
         forward: bool = False,
+        in_time: bool = True,
     ) -> Calendar:
-        """Return the calendar with the levels of a path, and with those of `others` that belong to it."""
+        """Return the calendar with the levels of a path, and with those of `others` that belong to it.
+
+        Without `in_time`, its rows are the members that facts have, in the order of their levels.
+        """
         way = path[-1]
         read = [*(level for move in moves for level in move.path), *(e for e in others if is_in_calendar(e, way))]
         found = {*path, *(each for level in read for each in (level.of_rows if level.computed else (level,)))}
-        clock = _choose_clock(way, found, by_members=any(move.members for move in moves))
+        clock = _choose_clock(way, found, by_members=any(move.members for move in moves)) if in_time else ()
         rest = sorted({*found, *clock} - {*path}, key=lambda each: (each.ordinal, each.full_name))
         levels = (*path, *rest)
         return Calendar(levels, clock, tuple(moves), asked, forward and not way.date)

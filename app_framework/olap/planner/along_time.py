@@ -46,7 +46,10 @@ class TimePlanner:
         read = [*(key.level for key in cuboid.keys), *(e for one in cuboid.held(self.filters) for e in read_by(one))]
         is_complete = any(is_in_calendar(level, way) for level in self.complete)
         asked = _find_asked_days(self.filters, way) if is_complete else None
-        calendar = Calendar.of(path, read, cuboid.moves_along(way), asked, forward=forward)
+        moves = cuboid.moves_along(way)
+        # Weekdays come again, so a measure follows them in their own order.
+        in_time = bool(moves) or is_complete or is_placed(path)
+        calendar = Calendar.of(path, read, moves, asked, forward=forward, in_time=in_time)
         slicing = [key.level for key in cuboid.keys if key.level.slicing]
         facts = self._list_members(cuboid, [*calendar.levels, *slicing])
         if calendar.moves:  # the last day with facts must not depend on the other measures of the query

@@ -117,6 +117,15 @@ def test_a_shift_by_members_reads_the_same_retail_week() -> None:
         assert cube.query(["same"], [], {"date": days[371 + 9]["d"]}).value == 9
 
 
+def test_weekdays_follow_each_other_in_their_own_order() -> None:
+    """The calendar begins on a Tuesday, but a week does not."""
+    dimensions = {"Time": {"levels": {"date": "day"}}, "Week": {"levels": {"weekday": "isodow(day)"}}}
+    measures = {"v": {"sum": "v"}, "so_far": {"cumulative": "v", "level": "weekday"}}
+    with CubeTester.of({"sales": SALES}, dimensions=dimensions, measures=measures, derive=False) as cube:
+        found = cube.query(["so_far"], ["weekday"], totals="grand").column("so_far")
+        assert found == [10000, 10001, 110011, 111011, 111111, 111111]
+
+
 def test_a_day_with_two_years_is_refused() -> None:
     rows = [*SALES, {**SALES[0], "y": 2022}]
     with CubeTester.of({"sales": rows}, **model_of(SPELLINGS["columns"][0])) as cube:
