@@ -76,6 +76,11 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         future.add_done_callback(self._returned)
         return future
 
+    async def shutdown_default_executor(self, timeout: float | None = None) -> None:  # noqa: ASYNC109
+        """Wait for the threads of the executor. The clock would jump past a time limit at once, so there is none."""
+        with self.real_work():
+            await super().shutdown_default_executor()
+
     def __repr__(self) -> str:
         return f"<VirtualLoop at {self._now_s:g} s>"
 
