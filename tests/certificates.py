@@ -22,7 +22,7 @@ class Certificates:
         if shutil.which("openssl") is None:
             pytest.skip("needs openssl: apt-get install openssl")
         made = cls(folder)
-        made._request("ca", "-subj", "/CN=test authority")
+        made._request("ca", "-subj", "/CN=test authority", "-addext", "keyUsage=keyCertSign")
         made.sign("node")
         return made
 

@@ -43,7 +43,7 @@ DEFAULT = "default of ServerProperties"
 """Where the page really means 8080."""
 
 _FENCES = RawFencedCodeBlockLexer(re.compile(r"(?P<info>[^\n]*)$\n", re.MULTILINE))
-_TARGET = re.compile(r"make (?P<target>[a-z]+)")
+_TARGET = re.compile(r"make (?P<target>[a-z]+)(?: +#.*)?")
 _SECTION = re.compile(r"^## (?P<heading>.+)$", re.MULTILINE)
 
 

@@ -14,7 +14,7 @@ from websockets.sync.client import connect
 
 from app_framework import client
 from app_framework.boot import Clock
-from app_framework.cli.commands.query import command
+from app_framework.cli.program import program
 from app_framework.mcp.autoconfigure import McpAutoConfiguration
 from app_framework.olap.continuous import service
 from app_framework.testing import ContextRunner
@@ -96,7 +96,7 @@ def test_the_client_and_the_command_say_the_days(http: httpx.Client) -> None:
     with client.connect(address, token=token) as connection:
         assert connection.cubes["till"].query("sold", where=TODAY).periods[0]["to"] == "2025-03-12"
     arguments = ["till", "--url", address, "--measure", "sold", "--where", "day=last 2 days"]
-    shown = CliRunner().invoke(command, arguments, env={"AF_TOKEN": token}).output
+    shown = CliRunner().invoke(program, ["query", *arguments], env={"AF_TOKEN": token}).output
     assert ("23" in shown.split(), "last 2 days: 2025-03-11 to 2025-03-12" in shown) == (True, True), shown
 
 
