@@ -13,6 +13,7 @@ from tests.sql_endpoint.differential.comparison import (
     EQUAL,
     FAULTS,
     INVALID,
+    OTHER_SCALE,
     REFUSED,
     WRONG_ROWS,
     WRONG_TYPES,
@@ -33,17 +34,16 @@ def comparison() -> Iterator[Comparison]:
 
 
 @pytest.mark.parametrize(
-    ("count", "seed", "refused_share"),
-    [(60, 1, 0.05), pytest.param(10_000, None, 0.02, marks=pytest.mark.soak, id="fresh seed")],
+    ("count", "seed"),
+    [(60, 1), pytest.param(10_000, None, marks=pytest.mark.soak, id="fresh seed")],
 )
-def test_generated_statements_get_the_same_answers(
-    comparison: Comparison, count: int, seed: int | None, refused_share: float
-) -> None:
+def test_generated_statements_get_the_same_answers(comparison: Comparison, count: int, seed: int | None) -> None:
     seed = seed or secrets.randbelow(1_000_000)
     report = Report.of(comparison.compare(generate(seed, number)) for number in range(count))
     summary = f"python -m tests.sql_endpoint.differential {count} {seed}\n{report.summarize()}"
     assert report.faults == 0, "\n".join([summary, *report.explain(comparison, FAULTS, 5)])
-    assert report.refused_share <= refused_share, "\n".join([summary, *report.explain(comparison, [REFUSED], 0)])
+    assert report.refused_share <= 0.02, "\n".join([summary, *report.explain(comparison, [REFUSED], 0)])
+    assert report.counts[OTHER_SCALE] <= count / 200, summary
     assert report.counts[INVALID] <= count / 20, "the grammar writes too much that PostgreSQL refuses"
 
 

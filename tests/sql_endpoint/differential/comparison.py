@@ -20,6 +20,8 @@ from tests.sql_endpoint.differential.servers import Connection, connect_to_both
 EQUAL, INVALID, REFUSED = "equal", "refused by PostgreSQL", "refused"
 WRONG_ROWS, WRONG_TYPES, WRONG_NAMES, INTERNAL = "wrong rows", "wrong types", "wrong names", "internal errors"
 FAULTS = (WRONG_ROWS, WRONG_TYPES, WRONG_NAMES, INTERNAL)
+OTHER_SCALE = "with another scale in a text"
+"""A documented difference: PostgreSQL has a scale for each numeric value, and the endpoint one for each column."""
 
 TOLERANCES = {"int2": 0.0, "int4": 0.0, "int8": 0.0, "numeric": 1e-11, "float8": 1e-11, "float4": 1e-6}
 """The relative difference up to which numbers are equal. All other values must have the same text."""
@@ -73,6 +75,14 @@ class Comparison(logging.Handler):
             self._logged = f"{Path(place.filename).name}:{place.lineno} {type(error).__name__}: {error}"
 
     def compare(self, statement: Statement) -> Outcome:
+        outcome = self._compare(statement)
+        if outcome.kind == WRONG_ROWS:
+            fixed = statement.fix_scales()
+            if str(fixed) != str(statement) and self._compare(fixed).kind == EQUAL:
+                outcome.kind = OTHER_SCALE
+        return outcome
+
+    def _compare(self, statement: Statement) -> Outcome:
         try:
             expected = _ask(self.reference, statement, for_cubes=False)
         except psycopg.Error as error:
@@ -132,7 +142,7 @@ class Report:
         return self.counts[REFUSED] / max(1, self.counts.total() - self.counts[INVALID])
 
     def summarize(self) -> str:
-        counts = ", ".join(f"{self.counts[kind]} {kind}" for kind in (INVALID, EQUAL, *FAULTS, REFUSED))
+        counts = ", ".join(f"{self.counts[kind]} {kind}" for kind in (INVALID, EQUAL, *FAULTS, OTHER_SCALE, REFUSED))
         return f"{self.counts.total()} statements: {counts} ({self.refused_share:.1%})"
 
     def explain(self, comparison: Comparison, kinds: Iterable[str], shrunk: int) -> Iterator[str]:
