@@ -78,7 +78,9 @@ def test_explain_shows_each_step(client: Client) -> None:
 
 
 def test_a_walk_without_its_levels_is_refused_with_what_is_missing(client: Client) -> None:
-    answer = client.post("/cubes/sales/query", json={"measures": ["amount", "this_year"], "levels": ["day"]})
+    define = {"years": {"cumulative": "amount", "level": "year"}}
+    query = {"measures": ["amount", "years"], "levels": ["day"], "define": define}
+    answer = client.post("/cubes/sales/query", json=query)
     problem = answer.json()
     assert (answer.status_code, problem["code"]) == (400, "INVALID_QUERY")
     assert [(each["field"], each["near"]) for each in problem["errors"]] == [("measures[1]", ["year"])]
