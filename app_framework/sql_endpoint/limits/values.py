@@ -48,6 +48,16 @@ def bounded_sql(connection: duckdb.DuckDBPyConnection, statement: Node) -> str:
             node.update(original)
 
 
+def check_sizes(statement: Node) -> None:
+    """Refuse a tree whose values are too large by the constants in it.
+
+    Raises:
+        SqlError: its values can take too much memory.
+    """
+    with limited_nesting(), bound_errors():
+        check_values(statement["statements"][0]["node"])
+
+
 def _checked_node(check: RunTimeCheck) -> Node:
     """Return the node to wrap. A series is checked in an argument, because DuckDB computes constant calls early."""
     if check.kind != "series":

@@ -17,6 +17,7 @@ from app_framework.sql_endpoint.catalogue.catalog import CatalogCursor, SqlCatal
 from app_framework.sql_endpoint.errors import INTERRUPTED, INVALID_VALUE, UNSUPPORTED, SqlError
 from app_framework.sql_endpoint.limits.statements import TOKEN_BYTES, check_parameter_numbers, memory_of
 from app_framework.sql_endpoint.limits.threads import LONG_CHARS
+from app_framework.sql_endpoint.limits.values import check_sizes
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, name_of, nodes, place_of
 from app_framework.sql_endpoint.tables import CubeTable
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
@@ -41,6 +42,9 @@ KEPT_BYTES_MAX = 64 * 1024
 
 UNSTEADY = ("now", *RANDOM)
 """Functions with another result each time."""
+
+PADDING = ("lpad", "rpad", "replace", "regexp_replace")
+"""Functions with which a short expression makes long members."""
 
 LENIENT = "lenient"
 """The value of the setting `measures` with which `sum` returns any measure as it is."""
@@ -279,6 +283,8 @@ class CubeStatement:
             self._cursor.limits.check_arguments(tree, arguments)
         typed = self._typed(tree, arguments)
         called = {name_of(node)[-1] for node in nodes(typed.tree) if node.get("class") == "FUNCTION"}
+        if not called.isdisjoint(PADDING):  # afterwards, the groups of a cube count as short stored values
+            check_sizes(typed.tree)
         reads = translate(typed, self._cubes, is_lenient=self._is_lenient)
         try:
             for read in reads:

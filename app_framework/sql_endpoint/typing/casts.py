@@ -140,6 +140,9 @@ class Casts:
             return TypedValue(call_catalogue(f"{kind.name}_name", node), TEXT)
         if kind == UNTYPED:
             return TypedValue(call_catalogue("text", node), TEXT)
+        if kind.is_inexact and not value.is_from_float:
+            text = "The text of a quotient or an average would have other digits than in PostgreSQL."
+            raise SqlError(text, UNSUPPORTED, "Round it first, for example with round(value, 2).")
         family = "float8" if kind.is_inexact else kind.family
         return TypedValue(self.templates.fill(text_template(family), node), TEXT)
 
@@ -199,7 +202,7 @@ class Casts:
         if family in INTEGERS:
             return self.convert(value, numeric(0))
         node = tree.cast(value.node, "VARCHAR") if family == "float4" else value.node
-        return self.from_double(node if family == "float8" else tree.cast(node, "DOUBLE"))
+        return replace(self.from_double(node if family == "float8" else tree.cast(node, "DOUBLE")), is_from_float=True)
 
     def _limit_digits(self, value: TypedValue, precision: int, scale: int) -> TypedValue:
         if not 0 <= scale <= min(precision, DIGITS_MAX):

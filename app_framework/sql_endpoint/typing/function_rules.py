@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 
 from app_framework.sql_endpoint.errors import INVALID_VALUE, UNSUPPORTED, SqlError
@@ -157,6 +157,14 @@ def _shift_to_zone(call: RuleCall) -> TypedValue:
     return call.write("timezone('UTC', $2) + $3" if is_local else "timezone('UTC', $2 - $3)", offset)
 
 
+def _truncate_in_zone(call: RuleCall) -> TypedValue:
+    field, moment, zone = call.arguments
+    local = _shift_to_zone(replace(call, arguments=[zone, moment], result=SqlType("timestamp")))
+    start = TypedValue(tree.call("date_trunc", arguments=[field.node, local.node]), local.type)
+    same_zone = replace(zone, node=call.casts.templates.budget.copy(zone.node))
+    return _shift_to_zone(replace(call, arguments=[same_zone, start]))
+
+
 def _read_time(call: RuleCall) -> TypedValue:
     pattern, value = call.constant(1, "format", "YYYY"), call.arguments[0]
     codes = time_format(pattern)
@@ -194,6 +202,7 @@ RULES: Mapping[str, Callable[[RuleCall], TypedValue]] = {
     "@read_time": _read_time,
     "@replace_matches": _replace_matches,
     "@similar": _match_similar,
+    "@start_in_zone": _truncate_in_zone,
     "@substring": _cut_text,
     "@write_number": _write_number,
     "@write_time": _write_time,

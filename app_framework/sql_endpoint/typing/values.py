@@ -25,6 +25,7 @@ class TypedValue:
     text: str | None = None  # the value of a constant
     items: tuple[TypedValue, ...] | None = None  # the values of an array or a row that lists them
     unrounded: Node | None = None  # for an inexact numeric, the double with which arithmetic goes on
+    is_from_float: bool = False  # whether an inexact numeric is the cast of a float, whose digits are all known
     parameter: int = 0  # the number of a parameter that has no value yet
 
 

@@ -80,6 +80,7 @@ REFUSED = {
     "computed count": ("SELECT length(lpad('x', (SELECT 20000000)))", "the count of lpad is above"),
     "in a condition": ("SELECT count(*) FROM sales WHERE city = repeat('x', 20000000)", "repeat can have"),
     "in a group": ("SELECT lpad(city, 20000000, 'x') FROM sales GROUP BY 1", "lpad can have"),
+    "of a group": ("SELECT repeat(lpad(city, 9000, 'x'), 3000) FROM sales GROUP BY lpad(city, 9000, 'x')", "can have"),
     "many rows": (f"SELECT max(repeat('x', 200000) || i) FROM {ROWS}", "131,072 bytes for each row"),
     "replace": ("SELECT length(replace(repeat('x', 5000), 'x', repeat('y', 5000)))", "replace can have"),
     "nested replace": (f"SELECT {nested('''replace(@, 'x', 'xxxxx')''', 11, 'chr(120)')}", "replace can have"),

@@ -36,6 +36,7 @@ CONSTANTS: dict[tuple[str, int], Sequence[str]] = {
         *("""'YYYY-"Q"Q MON Month dy FMDay D W WW IYYY-IW'""", "'HH12:MI:SS.MS am DDD'"),
         *("'FM9,990.09'", "'999D99'", "'000'", "'FM9.99'", "'9'"),
     ],
+    ("date_trunc", 2): ["'Asia/Kolkata'", "'America/New_York'"],
     ("to_date", 0): ["'29.02.2024'"],
     ("to_date", 1): ["'DD.MM.YYYY'"],
     ("to_timestamp", 0): ["'2024-07-01 13:05'"],
