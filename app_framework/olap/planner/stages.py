@@ -202,7 +202,7 @@ class StageWriter:
             plan,
             where,
             lambda name, sql: self._share(self._table(name, sql)),
-            lambda cuboid: self._share(self._cells(cuboid)),
+            lambda cuboid: self._share(self._with_arrays(cuboid)),
             lambda view: self._read(self._end(view)),
         )
         self._states: dict[tuple[Cuboid, str], PartialState] = {}
@@ -300,7 +300,7 @@ class StageWriter:
             return self._with_others(cuboid)
         if (moved := self._plan.find_moved_twin(cuboid)) is not None:
             cells = self._time.write_moved(
-                moved, self._read(self._cells(self._plan.rows_of(moved))), [], is_moved=False
+                moved, self._read(self._with_arrays(self._plan.rows_of(moved))), [], is_moved=False
             )
             self._cells_of[cuboid] = self._table("cells", cells)
             return self._with_others(cuboid)
@@ -354,7 +354,7 @@ class StageWriter:
         if cuboid.ends is not None and cuboid.has_ends and not rows_have_them:
             self._cells_of[cuboid] = self._table("with_ends", self._with_ends(cuboid, *cuboid.ends))
         if cuboid.beside_of is not None and not rows_have_them:
-            own, shown = self._share(self._cells_of[cuboid]), self._share(self._cells(cuboid.beside_of))
+            own, shown = self._share(self._cells_of[cuboid]), self._share(self._with_arrays(cuboid.beside_of))
             asked = (
                 f"(SELECT * FROM {shown} WHERE {quote(GROUPING)} IN ({_numbers(self._plan.needs(cuboid).groupings)}))"
             )
