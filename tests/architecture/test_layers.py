@@ -56,6 +56,21 @@ def test_a_large_package_shows_its_stages(package: str) -> None:
     assert tested <= set(layers.SUB_PACKAGES[package])
 
 
+def test_the_diagram_matches_the_tree() -> None:
+    """It has every package below those that may import it, and the sub-packages in their order."""
+    page = (ROOT / "docs" / "internals" / "architecture.md").read_text(encoding="utf-8")
+    rows = page.split("```text\n")[1].partition("```")[0].splitlines()
+    drawn = {
+        package: (number, tuple(stages.split(" < ")) if stages else ())
+        for number, row in enumerate(rows)
+        for package, _, stages in (cell.partition(": ") for cell in row.split("   "))
+    }
+    assert {package: stages for package, (_, stages) in drawn.items()} == {
+        package: layers.SUB_PACKAGES.get(package, ()) for package in set(packages()) - {"__main__"}
+    }
+    assert all(drawn[each][0] > drawn[package][0] for package, targets in layers.MAY_IMPORT.items() for each in targets)
+
+
 def test_no_modules_import_each_other() -> None:
     assert layers.cycles() == []
 
