@@ -193,6 +193,8 @@ def by_grouping(groupings: Iterable[int], write: Callable[[int], str], table: st
 
 def in_order(path: Sequence[Key]) -> str:
     """Write the order in which measures move along the levels of a path, null last."""
+    if path and path[-1].level.date and path[-1].level.type.family in TIMES:
+        path = path[-1:]  # the levels above a date, such as the names of months, need not sort in the order of time
     levels = [key.level for key in path]
     orders = ((order_in_time(key.level, levels), key.name) for key in path)
     return ", ".join(term for order, name in orders for term in order.terms(quote(name), quote(sort_key(name))))
