@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.columns import NaiveColumns
 from app_framework.verify.comparison import same
+from app_framework.verify.naive_model import TIMES
 from app_framework.verify.names import ROWS, named
 from app_framework.verify.statement import NaiveStatement
 
@@ -33,10 +34,10 @@ DAYS_MIN, ONCE_MIN, CHANGE_MAX = 4, 0.98, 0.25
 def advise(raw: RawRows) -> Iterator[str]:
     """Yield advice on the model of a cube whose rows are loaded."""
     yield from _missing_matches(raw)
-    statement = NaiveStatement(raw.model, {})
+    statement = NaiveStatement(raw, {})
     levels = [level for level in raw.model.levels.values() if not level.reason]
     members = {level: found for level in levels if len(found := raw.members(level, 2)) > 1}
-    snapshots = [*_daily(raw, [level for level in members if not level.date])]
+    snapshots = [*_daily(raw, [level for level in members if not any(map(raw.model.is_time, level.reads))])]
     for measure in raw.model.measures.values():
         try:
             yield from _mean_of_means(statement, measure)
@@ -88,7 +89,7 @@ def _never_filtered(
 
 def _daily(raw: RawRows, items: Sequence[NaiveLevel]) -> Iterator[tuple[NaiveLevel, tuple[NaiveLevel, ...]]]:
     """Yield a date with the levels of which every item has one row a day."""
-    for day in [level for level in raw.model.levels.values() if level.date and not level.part][:1]:
+    for day in [level for level in raw.model.levels.values() if level.family in TIMES][:1]:
         groups: list[tuple[NaiveLevel, ...]] = [*((item,) for item in items), *combinations(items, 2)]
         for group in groups[:GROUPS_MAX]:
             item = ", ".join(level.column for level in group)
@@ -120,5 +121,5 @@ def _summed_snapshot(
 
 
 def _number(raw: RawRows, measure: str, cell: dict[NaiveLevel, object]) -> object:
-    sql = NaiveStatement(raw.model, {"measures": [measure]}).number(measure, cell)
+    sql = NaiveStatement(raw, {"measures": [measure]}).number(measure, cell)
     return next(iter(raw.run(sql)), (None,))[0]

@@ -1,136 +1,378 @@
-"""Dates, periods of ISO 8601 and windows of time as SQL."""
+"""The calendar of a level of time, as a table: one row for each day, and one column for each level of time.
+
+A level belongs to the calendar because of what it reads, never because of how it is written:
+
+- only the date: its expression is computed for every day.
+- only a table in which the date is unique: that table has its members.
+- other columns, if it stands above the date: a day has the member of its rows. A day without rows has the member that
+  the days before and after it agree on, or else its year, quarter or month if the level is always that.
+
+Rows without a date are on the day ``infinity``, which comes last and which no period moves.
+"""
+
+# ruff: noqa: S608 - names are quoted
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from app_framework.verify.aggregations import NotVerifiedError
-from app_framework.verify.names import named
+from app_framework.verify.columns import NaiveColumns
+from app_framework.verify.conditions import written
+from app_framework.verify.naive_model import TIMES, NaiveLevel
+from app_framework.verify.names import ROWS, is_mentioned, named, with_replaced
 
 if TYPE_CHECKING:
-    from app_framework.verify.cell import Cell
-    from app_framework.verify.naive_model import NaiveLevel
+    from app_framework.verify.periods import NaivePeriod
+    from app_framework.verify.raw_rows import RawRows
 
-ABOVE: Mapping[str, Collection[str]] = {"year": (), "quarter": ("year",), "month": ("year",), "day": ("year", "month")}
-"""The parts of a date that determine a time, each with the parts that it needs for that."""
+DAY, START = "calendar_day", "calendar_start"
+"""The columns with the day, and with the beginning of the member of the measure's level to which the day belongs."""
 
-_PERIOD = re.compile(r"(-?)P(?:(\d+)Y)?(?:(\d+)M)?(?:(\d+)W)?(?:(\d+)D)?")
+UNDATED = "'infinity'"
+PREFIX = "calendar of "
+"""The beginning of the names of the tables."""
+
+PARTS = ("year", "quarter", "month", "monthname")
+
+DAYS_MAX = 40_000
+"""The most days between the first and the last row."""
+
+DAYS_BEFORE, DAYS_AFTER = 800, 1_200
+"""The days around the rows, so that the first and the last year are whole, and `all-members` can show later ones."""
 
 
 @dataclass(frozen=True, slots=True)
-class NaivePeriod:
-    """A period of the calendar.
+class NaiveCalendar:
+    """A calendar, as measures along one of its levels see it."""
 
-    >>> NaivePeriod.read("P1Y6M"), NaivePeriod.read("-P2W").before("day")
-    (NaivePeriod(months=18, days=0), "day + INTERVAL '14' DAY")
+    table: str  # the name of its table
+    level: NaiveLevel
+    day: str  # the SQL for the day of a row; for its time, if the table has times of the day
+    levels: frozenset[NaiveLevel]  # the columns of the table
+    decided: frozenset[NaiveLevel]  # the levels of which each member of `level` has one member, such as its year
+    listed: frozenset[NaiveLevel]  # the levels that a calendar table has
+    path: tuple[NaiveLevel, ...]  # `level`, and the levels above it that tell its members apart
+    first: str  # the first day with rows, as SQL
+    last: str  # the same for the last one
+    last_listed: str  # the same for the last one that a calendar table has; NULL without one
+    is_daily: bool  # whether each member of `level` is one row of the table
+    is_start: bool  # whether the members of `level` are their own beginnings, as dates are
+    date: str  # the SQL for the date of a row. Calendars with the same date have the same days.
+
+
+@dataclass(frozen=True, slots=True)
+class _Date:
+    """A date of the rows, with the levels that belong to it."""
+
+    sql: str
+    computed: dict[NaiveLevel, str]  # the levels that read only the date, each as SQL over `DAY`
+    timed: frozenset[NaiveLevel]  # those of them that change within a day
+    listed: tuple[NaiveLevel, ...]  # the levels that read only the table that has the date
+    above: tuple[NaiveLevel, ...]  # the other levels above the date
+
+
+class NaiveCalendars:
+    """Builds the calendars of some rows when they are first needed.
+
+    Args:
+        raw: the rows.
+
+    Attributes:
+        fetch_days: called with the columns that `rows` needs next, if it is not loaded completely.
+        fetch_table: makes a table from a statement over the tables of the cube; None if only drillthroughs give rows.
     """
 
-    months: int
-    days: int
+    def __init__(self, raw: RawRows) -> None:
+        self._raw, self._model = raw, raw.model
+        self.fetch_days: Callable[[Collection[str]], None] = lambda _: None
+        self.fetch_table: Callable[[str, str], None] | None = None
+        self._joined: list[list[str]] = []
+        if isinstance(raw.columns, NaiveColumns):
+            self.fetch_table = raw.create
+            self._joined = [raw.model.read(*pair) for pair in raw.columns.joined_dates()]
+        self._dates: dict[str, _Date] = {}
+        self._days: dict[str, tuple[str, list[NaiveLevel]]] = {}
+        self._built: dict[tuple[object, ...], NaiveCalendar | None] = {}
+        self._stretches: dict[tuple[object, ...], bool] = {}
 
-    @classmethod
-    def read(cls, text: str) -> NaivePeriod:
-        """Return the period in a text such as ``P1M``."""
-        found = _PERIOD.fullmatch(text.strip())
-        if found is None:
-            raise NotVerifiedError(f"the period {text} has no naive statement")
-        sign = -1 if found[1] else 1
-        years, months, weeks, days = (int(number or 0) for number in found.groups()[1:])
-        return cls(sign * (12 * years + months), sign * (7 * weeks + days))
+    def forget(self) -> None:
+        """Forget the tables, because the rows have changed."""
+        for known in (self._dates, self._days, self._built, self._stretches):
+            known.clear()
 
-    @property
-    def is_later(self) -> bool:
-        """Whether the period leads into the future."""
-        return self.months + self.days > 0
+    def find(
+        self, level: NaiveLevel, used: Collection[NaiveLevel] = (), periods: Sequence[NaivePeriod] = ()
+    ) -> NaiveCalendar | None:
+        """Return the calendar of a level; None if its members are not stretches of time.
 
-    def before(self, day: str) -> str:
-        """Return the day that is one period earlier. A month that is too short has its last day."""
-        return NaivePeriod(-self.months, -self.days).after(day)
+        Args:
+            level: the level along which a measure moves.
+            used: the other levels of the question. If one is finer than a day, the table has the times of the rows.
+            periods: the periods by which these times may be moved.
+        """
+        date = self._find_date(level, level)
+        if date is None:
+            return None
+        is_timed = bool(date.timed & {level, *used})
+        key = (level, is_timed, *(periods if is_timed else ()))
+        if key not in self._built:
+            self._built[key] = self._build(level, date, periods if is_timed else None)
+        return self._built[key]
 
-    def after(self, day: str) -> str:
-        """Return the day that is one period later."""
-        for number, unit in ((self.months, "MONTH"), (self.days, "DAY")):
-            if number:
-                day = f"{day} {'+' if number > 0 else '-'} INTERVAL '{abs(number)}' {unit}"
-        return day
+    def is_dated(self, level: NaiveLevel) -> bool:
+        """Return whether a level belongs to a date, even if its members come back, as seasons do."""
+        return any(self._find_date(each, level) for each in self._model.levels.values() if each.family in TIMES)
 
+    def is_stretch(self, table: str, levels: Iterable[NaiveLevel]) -> bool:
+        """Return whether the members of some levels never come back, unlike the months without their year."""
+        members = ", ".join(sorted(level.column for level in levels))
+        if (table, members) not in self._stretches:
+            known = f"NOT list_contains([{members.replace(', ', ' IS NULL, ')} IS NULL], true)"
+            numbered = f"SELECT *, row_number() OVER (ORDER BY {DAY}) AS calendar_row FROM {named(table)}"
+            self._stretches[table, members] = not self._raw.run(
+                f"SELECT 1 FROM ({numbered} WHERE isfinite({DAY}) AND {known}) GROUP BY {members}"
+                " HAVING max(calendar_row) - min(calendar_row) >= count(*) LIMIT 1"
+            )
+        return self._stretches[table, members]
 
-@dataclass(frozen=True, slots=True)
-class Window:
-    """The members that count for a cell. Its ends are numbers of members, periods, or None for no end."""
-
-    first: int | NaivePeriod | None
-    last: int | NaivePeriod | None
-    leaves_out_first: bool = False  # whether the first time is not in the window
-
-    @classmethod
-    def read(cls, written: object) -> Window:
-        """Return the window in a model: ``[-2, 0]``, ``P7D`` or ``[-P1M, P1D]``."""
-        if isinstance(written, str):
-            period = NaivePeriod.read(written)
-            return cls(NaivePeriod(-period.months, -period.days), 0, leaves_out_first=True)
-        assert isinstance(written, list | tuple)
-        first, last = (NaivePeriod.read(end) if isinstance(end, str) else end for end in written)
-        return cls(first, last)
-
-    @property
-    def is_until_here(self) -> bool:
-        """Whether it has all members up to that of the cell."""
-        return (self.first, self.last) == (None, 0)
-
-    @property
-    def counts_members(self) -> bool:
-        """Whether its ends are numbers of members."""
-        return not self.is_until_here and not any(isinstance(end, NaivePeriod) for end in (self.first, self.last))
-
-    @property
-    def looks_ahead(self) -> bool:
-        """Whether it has members after that of the cell."""
-        return self.last is None or (self.last.is_later if isinstance(self.last, NaivePeriod) else self.last > 0)
-
-    def holds(self, steps: str) -> str:
-        """Return the condition that a number of members from the cell is in the window."""
-        ends = [f"{steps} >= {self.first}"] * (self.first is not None) + [f"{steps} <= {self.last}"] * (
-            self.last is not None
+    def is_sorted(self, table: str, levels: Sequence[NaiveLevel]) -> bool:
+        """Return whether the members of some levels sort in the order of time, unlike the months of a fiscal year."""
+        members = f"ROW({', '.join(level.column for level in levels)})"
+        known = " AND ".join(f"{level.column} IS NOT NULL" for level in levels)
+        return not self._raw.run(
+            f"SELECT 1 FROM {named(table)} WHERE isfinite({DAY}) AND {known}"
+            f" QUALIFY {members} < lag({members}) OVER (ORDER BY {DAY}) LIMIT 1"
         )
-        return " AND ".join(ends) or "true"
 
-    def is_near(self, day: str, here: str) -> str:
-        """Return the condition that a day is in the window of another one."""
-        sign = ">" if self.leaves_out_first else ">="
-        ends = [(sign, self.first), ("<=", self.last)]
-        found = [
-            f"{day} {sign} {end.after(here) if isinstance(end, NaivePeriod) else here}"
-            for sign, end in ends
-            if end is not None
+    # -- the levels of a date ------------------------------------------------------------------------------------------
+
+    def _find_date(self, level: NaiveLevel, having: NaiveLevel) -> _Date | None:
+        """Return the date that a level is computed from, or that stands below it, if a level belongs to it."""
+        model = self._model
+        below = model.hierarchies[level.hierarchy][len(model.path(level)) - 1 :]
+        found = [model.dates.get(level.hierarchy, "")]
+        for each in below:
+            found += [name for name in each.reads if len(each.reads) == 1 and model.is_time(name)]
+            found += [each.sql] if each.family in TIMES else []
+        for sql in dict.fromkeys(filter(None, found)):
+            if sql not in self._dates:
+                self._dates[sql] = self._read_date(sql)
+            date = self._dates[sql]
+            if having in (*date.computed, *date.listed, *date.above):
+                return date
+        return None
+
+    def _read_date(self, sql: str) -> _Date:
+        model = self._model
+        levels = [level for level in model.levels.values() if level.reads]
+        twins = self._find_twins(sql)
+        computed = {}
+        for level in levels:
+            over_day = level.sql
+            for each in twins:
+                over_day = with_replaced(over_day, each, DAY)
+            if not any(is_mentioned(over_day, name) for name in level.reads):
+                computed[level] = over_day
+        tables = {model.columns[name].path for name in twins if name in model.columns} - {()}
+        listed = tuple(
+            level
+            for level in levels
+            if level not in computed
+            and any(all(model.columns[name].path[: len(path)] == path for name in level.reads) for path in tables)
+        )
+        dates = [level for level in computed if level.family in TIMES]
+        above = {each for level in dates for each in model.path(level) if each.reads} - computed.keys()
+        timed = frozenset(level for level in computed if self._is_timed(sql, computed[level]))
+        return _Date(sql, computed, timed, listed, tuple(level for level in levels if level in above))
+
+    def _find_twins(self, date: str) -> list[str]:
+        """Return a date, and the columns that references make equal to it."""
+        return [date, *(name for pair in self._joined if date in pair for name in pair if name != date)]
+
+    def _is_timed(self, date: str, over_day: str) -> bool:
+        """Return whether an expression over a date has several values within a day."""
+        if self._model.family_of(date) == "date":
+            return False
+        times = "range(TIMESTAMP '2024-01-01', TIMESTAMP '2024-01-09', INTERVAL 421 SECOND)"
+        return bool(
+            self._raw.run(
+                f"SELECT 1 FROM {times} AS times({DAY}) GROUP BY CAST({DAY} AS DATE)"
+                f" HAVING count(DISTINCT ROW({over_day})) > 1"
+            )
+        )
+
+    # -- the tables ----------------------------------------------------------------------------------------------------
+
+    def _build(self, level: NaiveLevel, date: _Date, periods: Sequence[NaivePeriod] | None) -> NaiveCalendar | None:
+        """Build the table of a level: of days, or of times if there are `periods` by which they may be moved."""
+        raw = self._raw
+        if date.sql not in self._days:
+            self._days[date.sql] = self._build_days(date)
+        source, levels = self._days[date.sql]
+        if periods is not None:
+            source, levels = self._build_times(date, source, periods), [*levels, *date.timed]
+        path = [each for each in self._model.path(level) if each in levels]
+        if level not in levels or not self.is_stretch(source, path):
+            return None
+        if level.family in TIMES and self.is_stretch(source, [level]):
+            path = [level]
+        day = _day_of(date, is_timed=periods is not None)
+        name = f"{PREFIX}{level.name}"
+        while name in [each.table for each in self._built.values() if each is not None]:
+            name += "+"
+        raw.create(name, f"SELECT {_start_of(level, date, path)} AS {START}, * FROM {named(source)} ORDER BY {DAY}")
+        self._stretches = {key: known for key, known in self._stretches.items() if key[0] != name}
+        dated = f"FROM {named(name)} WHERE isfinite({DAY})"
+        decided = self._find_decided(level, date, levels, dated)
+        (ends,) = raw.run(f"SELECT min({DAY}), max({DAY}) {dated} AND {DAY} IN (SELECT {day} FROM {ROWS})")
+        in_table = " OR ".join(f"{each.column} IS NOT NULL" for each in date.listed if each in levels) or "false"
+        first, last, last_listed = map(written, (*ends, *raw.run(f"SELECT max({DAY}) {dated} AND ({in_table})")[0]))
+        other = f"SELECT 1 FROM {named(name)} WHERE {START} <> coalesce({level.column}, {UNDATED}) LIMIT 1"
+        is_start = level.family in TIMES and not raw.run(other)
+        return NaiveCalendar(
+            table=name,
+            level=level,
+            day=day,
+            levels=frozenset(levels),
+            decided=decided,
+            listed=frozenset(date.listed),
+            path=tuple(path),
+            first=first,
+            last=last,
+            last_listed=last_listed,
+            is_daily=not raw.run(f"SELECT 1 {dated} AND {START} <> {DAY} LIMIT 1"),
+            is_start=is_start,
+            date=date.sql,
+        )
+
+    def _find_decided(
+        self, level: NaiveLevel, date: _Date, levels: Sequence[NaiveLevel], dated: str
+    ) -> frozenset[NaiveLevel]:
+        """Return the levels that a measure along a level looks past. `dated` is the SQL for the days of its table.
+
+        Along days, these are all levels that do not change within a day. Along longer periods, they are the levels
+        above and the parts of the date that contain them. Others, such as a fiscal year, might cut a month in two.
+        """
+
+        def is_decided(sql: str) -> bool:
+            return not self._raw.run(f"SELECT 1 {dated} GROUP BY {START} HAVING count(DISTINCT {sql}) > 1 LIMIT 1")
+
+        def is_part(each: NaiveLevel) -> bool:
+            parts = (f"bool_and(CAST({each.column} AS VARCHAR) = CAST({part}({DAY}) AS VARCHAR))" for part in PARTS)
+            return each in date.computed and bool(self._raw.run(f"SELECT 1 {dated} HAVING {' OR '.join(parts)}"))
+
+        if is_decided(f"CAST({DAY} AS DATE)"):
+            return frozenset(each for each in levels if each not in date.timed or is_decided(each.column))
+        parts = [each for each in levels if is_part(each) and is_decided(each.column)]
+        return frozenset([*(each for each in self._model.path(level) if each in levels), *parts * (level in parts)])
+
+    def _build_days(self, date: _Date) -> tuple[str, list[NaiveLevel]]:
+        """Build the table with all days of a date, and return its name and its levels."""
+        raw, name = self._raw, f"{PREFIX}days {len(self._days) + 1}"
+        read = {column for level in (*date.computed, *date.listed, *date.above) for column in level.reads}
+        self.fetch_days(read | {column for column in self._model.columns if is_mentioned(date.sql, column)})
+        day = _day_of(date, is_timed=False)
+        dated = f"FROM {ROWS} WHERE isfinite({day})"
+        ((first, last, span, count),) = raw.run(
+            f"SELECT min(d), max(d), max(d) - min(d), count(DISTINCT d) FROM (SELECT {day} AS d {dated})"
+        )
+        if cast("int", span or 0) > DAYS_MAX:
+            raise NotVerifiedError(f"its dates span more than {DAYS_MAX:,} days")
+        ends = f"CAST({written(first)} AS DATE) - {DAYS_BEFORE}, CAST({written(last)} AS DATE) + {DAYS_AFTER}"
+        days = f"(SELECT CAST(range AS DATE) AS {DAY} FROM range({ends}, INTERVAL 1 DAY))"
+        moment = DAY if self._model.family_of(date.sql) == "date" else f"CAST({DAY} AS TIMESTAMP)"
+        members = {
+            level: with_replaced(sql, DAY, moment) for level, sql in date.computed.items() if level not in date.timed
+        }
+        members |= self._read_listed(date, name)
+        for level in dict.fromkeys([*date.above, *(() if self.fetch_table else date.listed)]):
+            several = f"SELECT 1 {dated} GROUP BY {day} HAVING count(DISTINCT ROW({level.column})) > 1 LIMIT 1"
+            if level in members or raw.run(several):
+                continue
+            if level in date.listed and not self.fetch_table and cast("int", count) <= cast("int", span or -1):
+                raise NotVerifiedError("its calendar table cannot be read, and has days without rows")
+            members[level] = _observed(level, day)
+        columns = {level.column: sql for level, sql in members.items()}  # two levels may be the same column
+        raw.create(
+            name,
+            f"SELECT {', '.join([DAY, *(f'{sql} AS {column}' for column, sql in columns.items())])} FROM {days} AS days"
+            f" UNION ALL SELECT DISTINCT {', '.join([day, *columns])} FROM {ROWS} WHERE NOT isfinite({day})",
+        )
+        return name, [*members]
+
+    def _read_listed(self, date: _Date, name: str) -> dict[NaiveLevel, str]:
+        """Return the SQL for the members that a calendar table has on a day; nothing if the date is not unique."""
+        columns, known = self._raw.columns, self._model.columns
+        found: dict[NaiveLevel, str] = {}
+        if not isinstance(columns, NaiveColumns) or self.fetch_table is None:
+            return found
+        for twin in (known[each] for each in self._find_twins(date.sql) if each in known and known[each].path):
+            path = twin.path
+            levels = [level for level in date.listed if known[min(level.reads)].path[: len(path)] == path]
+            read = [known[each] for each in sorted({each for level in levels for each in level.reads})]
+            table, day = f"{name} in {twin.name}", f"CAST({named(twin.name)} AS DATE)"
+            if not levels:
+                continue
+            key = columns.find_key(path)
+            self.fetch_table(table, columns.select_from(path, [*dict.fromkeys([twin, key, *read])]))
+            # A table of a few orders may have one a day, too. Its key and the hierarchy tell it from a calendar.
+            is_expected = key == twin or any(level in date.above for level in levels)
+            numbered = is_expected or f"bool_and(CAST({named(key.name)} AS VARCHAR) = strftime({day}, '%Y%m%d'))"
+            if self._raw.run(
+                f"SELECT 1 FROM {named(table)} HAVING count({day}) = count(DISTINCT {day}) AND {numbered}"
+            ):
+                found |= {
+                    level: f"(SELECT {level.sql} FROM {named(table)} WHERE {day} = days.{DAY})" for level in levels
+                }
+        return found
+
+    def _build_times(self, date: _Date, days: str, periods: Sequence[NaivePeriod]) -> str:
+        """Build the table with every midnight and the times of all rows, also when periods have moved them."""
+        name = f"{PREFIX}times {len(self._built) + 1}"
+        times = f"SELECT DISTINCT {_day_of(date, is_timed=True)} AS {DAY} FROM {ROWS}"
+        for period in periods:
+            times = f"SELECT DISTINCT unnest([{DAY}, {period.after(DAY)}]) AS {DAY} FROM ({times})"
+        timed = {
+            level.column: f"CASE WHEN isfinite({DAY}) THEN {date.computed[level]} END AS {level.column}"
+            for level in date.timed
+        }
+        self._raw.create(
+            name,
+            f"SELECT *, {', '.join(timed.values())} FROM (SELECT times.{DAY}, days.* EXCLUDE ({DAY})"
+            f" FROM ({times} UNION SELECT {DAY} FROM {named(days)}) AS times"
+            f" JOIN {named(days)} AS days ON days.{DAY} = CAST(times.{DAY} AS DATE))",
+        )
+        return name
+
+
+def _day_of(date: _Date, *, is_timed: bool) -> str:
+    return f"coalesce(CAST({date.sql} AS {'TIMESTAMP' if is_timed else 'DATE'}), {UNDATED})"
+
+
+def _start_of(level: NaiveLevel, date: _Date, path: Sequence[NaiveLevel]) -> str:
+    """Return the SQL for the beginning of the member of a level that a day has."""
+    members = ", ".join(each.column for each in path)
+    start = f"min({DAY}) OVER (PARTITION BY isfinite({DAY}), {members})"
+    if level in date.timed:  # the table does not have all times, so the first one may be later than the beginning
+        part = re.fullmatch(rf"(hour|minute)\({DAY}\)", date.computed[level])
+        start = f"date_trunc('{part[1]}', {DAY})" if part else level.column if level.family in TIMES else start
+    known = " AND ".join([f"isfinite({DAY})", *(f"{each.column} IS NOT NULL" for each in path)])
+    return f"CASE WHEN {known} THEN {start} WHEN NOT isfinite({DAY}) THEN {DAY} END"
+
+
+def _observed(level: NaiveLevel, day: str) -> str:
+    """Return the SQL for the member that the rows of a day have, or those of the days before and after it."""
+    seen = f"(SELECT DISTINCT {day} AS seen, {level.column} AS member FROM {ROWS} WHERE isfinite({day}))"
+    before = f"(SELECT arg_max_null(member, seen) FROM {seen} WHERE seen <= days.{DAY})"
+    after = f"(SELECT arg_min_null(member, seen) FROM {seen} WHERE seen >= days.{DAY})"
+    cases = [f"WHEN {before} = {after} THEN {before}"]
+    if level.family == "integer":  # a column that always has the month of its date also has it between two months
+        cases += [
+            f"WHEN (SELECT bool_and(member = {part}(seen)) FROM {seen}) THEN {part}(days.{DAY})"
+            for part in ("year", "month", "quarter")
         ]
-        return " AND ".join(found) or f"{day} = {day} AND {here} = {here}"
-
-
-def start_of(level: NaiveLevel, cell: Cell) -> str:
-    """Return the first day of the member of a level of time."""
-    if not level.date:
-        raise NotVerifiedError(f"{level.name} is not computed from a date")
-    if not level.part:
-        return cell.members[level].sql
-    parts = {each.part: member.sql for each, member in cell.members.items() if each.date == level.date}
-    if level.part not in ABOVE or not {*ABOVE[level.part]} <= parts.keys():
-        raise NotVerifiedError(f"{level.name} has no place in time without the levels above it")
-    month = {"year": "1", "quarter": f"{parts.get('quarter')} * 3 - 2"}.get(level.part, parts.get("month", "1"))
-    return f"make_date({parts['year']}, {month}, {parts['day'] if level.part == 'day' else '1'})"
-
-
-def part_of(level: NaiveLevel, day: str) -> str:
-    """Return the member of a level of time that a day has."""
-    if level.part == "expression":
-        raise NotVerifiedError(f"an earlier {level.name} has no naive statement")
-    return f"{named(level.part)}({day})" if level.part else f"CAST({day} AS DATE)"
-
-
-def has_place(level: NaiveLevel, shown: Iterable[NaiveLevel]) -> bool:
-    """Return whether the members of a level, with other levels that a cell shows, have a place in time."""
-    parts = {each.part for each in shown if each.date == level.date}
-    return bool(level.date) and (not level.part or (level.part in ABOVE and {*ABOVE[level.part]} <= parts))
+    return f"CASE {' '.join(cases)} END"

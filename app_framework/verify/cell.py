@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from app_framework.verify.conditions import NaiveCondition, same
 from app_framework.verify.naive_model import NaiveLevel
-from app_framework.verify.names import ROWS
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,18 +23,34 @@ class LevelMember:
 
 
 @dataclass(frozen=True, slots=True)
+class Days:
+    """The days that a measure along time has put in place of the time of a cell."""
+
+    sql: str  # the condition that a row is on one of them
+    table: str  # the table with them; "" if each account has its own
+    is_constant: bool  # whether they are the same for the whole statement
+
+
+@dataclass(frozen=True, slots=True)
 class Cell:
     """The members that a cell shows, and the conditions that its rows also pass."""
 
     members: Mapping[NaiveLevel, LevelMember]  # the member of each shown level, in the order of the question
     filters: tuple[NaiveCondition, ...] = ()  # the filters of the question
     fixed: tuple[NaiveCondition, ...] = ()  # the conditions of `filter`, `at` and windows around the measure
-    rows: str = ROWS  # the table with the rows
+    days: Mapping[str, Days] = field(default_factory=dict)  # the days of each date along which it was moved
+    is_moved: bool = False  # whether a measure along a calendar reads it, so that it need not have rows
 
     @property
     def is_constant(self) -> bool:
         """Whether it is one cell, and not each cell of a table."""
-        return all(member.is_constant for member in self.members.values())
+        parts: list[LevelMember | Days | NaiveCondition] = [*self.members.values(), *self.days.values(), *self.fixed]
+        return all(part.is_constant for part in parts)
+
+    @property
+    def levels(self) -> set[NaiveLevel]:
+        """The levels that it shows, and those of the question's filters."""
+        return {*self.members, *(level for each in self.filters for level in each.levels)}
 
     def without(self, levels: Iterable[NaiveLevel]) -> Cell:
         """Return the cell with some levels rolled up."""

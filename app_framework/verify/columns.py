@@ -31,6 +31,7 @@ class NaiveColumn:
     sql: str  # the SQL that reads it for a row of the base table
     drilled: str  # its name in a drillthrough
     type: DataType | None  # None if it is not known before the rows are read
+    path: tuple[str, ...] = ()  # the references that lead to its table
 
 
 LOCAL = "timezone('{}', "
@@ -61,6 +62,7 @@ class NaiveColumns:
     def __init__(self, base: str, tables: Mapping[str, Mapping[str, Column]], references: Sequence[Reference]) -> None:
         self.base = base
         self._tables = tables
+        self._references = references
         self._paths = dict(_paths(base, references))
 
     def own(self) -> Iterator[NaiveColumn]:
@@ -70,6 +72,31 @@ class NaiveColumns:
     def direct(self) -> Iterator[Reference]:
         """Yield the references of the base table."""
         return (reference for path, (_, reference) in self._paths.items() if len(path) == 1 and reference is not None)
+
+    def joined_dates(self) -> Iterator[tuple[NaiveColumn, NaiveColumn]]:
+        """Yield the pairs of dates that a reference makes equal."""
+        for path, (_, reference) in self._paths.items():
+            if reference is not None and len(reference.source_columns) == 1 and not reference.latest:
+                source = self.find((self.base, *path[:-1], *reference.source_columns))
+                if source.type is not None and source.type.family == "date":
+                    yield source, self.find((self.base, *path, *reference.target_columns))
+
+    def find_key(self, path: tuple[str, ...]) -> NaiveColumn:
+        """Return the first column by which the table at the end of a path of references is joined."""
+        reference = self._paths[path][1]
+        assert reference is not None, "only the base table has no reference"
+        return self.find((self.base, *path, reference.target_columns[0]))
+
+    def select_from(self, path: tuple[str, ...], columns: Sequence[NaiveColumn]) -> str:
+        """Return the statement for all rows of a referenced table, with columns of it and of the tables behind it."""
+        table = self._paths[path][0]
+        there = NaiveColumns(table, self._tables, self._references)
+        read = []
+        for column in columns:
+            name = column.name.removeprefix(".".join(column.path) + ".")
+            sql = there.find((table, *column.path[len(path) :], name)).sql
+            read.append(f"{local(sql, column.type)} AS {named(column.name)}")
+        return f"SELECT {', '.join(read)} FROM {named(table)}"
 
     def find(self, parts: Sequence[str]) -> NaiveColumn:
         """Return the column with a dotted name.
@@ -89,7 +116,7 @@ class NaiveColumns:
         drilled = ".".join(f'"{part}"' if "." in part else part for part in (*path, column))
         kind = self._tables[self._paths[path][0]][column].type
         sql = self._looked_up(path, column) if path else named(column)
-        return NaiveColumn(".".join((*path, column)), sql, drilled, kind)
+        return NaiveColumn(".".join((*path, column)), sql, drilled, kind, path)
 
     def _looked_up(self, path: tuple[str, ...], column: str) -> str:
         """Return a column of the table at the end of a path of references, for a row of the base table."""

@@ -37,6 +37,9 @@ COMPARED: Mapping[str, Callable[[Any, Any], bool]] = {
 WHOLE_MAX = 2_000
 """The most cells of an answer that is computed again completely."""
 
+WHOLE_CHARS_MAX = 3_000
+"""The longest statement for that. DuckDB needs many seconds to plan deeply nested ones."""
+
 
 @dataclass(frozen=True)
 class Difference:
@@ -48,6 +51,8 @@ class Difference:
     product: object  # the value in the answer
     rows: object  # the value of the naive statement
     sql: str  # the naive statement
+    law: str = ""  # the law that it breaks. `rows` is then the value in the answer to `counterpart`.
+    counterpart: Question | None = None
 
 
 def compare(raw: RawRows, question: Question, answer: CellSet, chance: Random, *, whole: bool) -> Difference | None:
@@ -64,6 +69,8 @@ def compare(raw: RawRows, question: Question, answer: CellSet, chance: Random, *
     suspects = _suspects(raw, question, rows, details, levels) if whole and levels else []
     totals = [i for i, bits in enumerate(answer.grouping) if bits]
     chosen = suspects or chance.sample(details, min(CELLS, len(details)))
+    if names_in(question, "all-members") and details:  # cells without rows are not among the suspects
+        chosen = [*chosen, details[-1], *chance.sample(details, min(CELLS, len(details)))]
     for i in [*chosen, *chance.sample(totals, min(CELLS, len(totals)))]:
         if found := _other_number(raw, question, rows[i], answer.grouping[i], levels):
             return found
@@ -129,12 +136,33 @@ def _other_cells(
     raw: RawRows, question: Question, rows: Sequence[Row], levels: Sequence[NaiveLevel]
 ) -> Difference | None:
     """Return the difference if an answer has other members than the rows."""
-    sql = NaiveStatement(raw.model, question).members(levels)
+    sql = NaiveStatement(raw, question).members(levels)
     expected, found = {*raw.run(sql)}, [row[: len(levels)] for row in rows]
+    if question.get("all-members"):
+        return _missing_periods(raw, question, found, levels, expected)
     if {*found} == expected and len(found) == len(expected):
         return None
     more, less = {*found} - expected, expected - {*found}
     return Difference(question, "", {}, _cells(len(found), more), _cells(len(expected), less), sql)
+
+
+def _missing_periods(
+    raw: RawRows, question: Question, found: Sequence[Row], levels: Sequence[NaiveLevel], with_rows: set[Row]
+) -> Difference | None:
+    """Return the difference if an answer with `all-members` lacks a cell with rows, or a period between them."""
+    statement = NaiveStatement(raw, question)
+    completed = [raw.model.level(name) for name in names_in(question, "all-members")]
+    sql = statement.periods(completed)
+    places = [levels.index(level) for level in completed]
+    periods = raw.run(sql) if with_rows else []
+    expected = {*with_rows}
+    for others in {tuple(None if i in places else member for i, member in enumerate(row)) for row in with_rows}:
+        for period in periods:
+            members = dict(zip(places, period, strict=True))
+            expected.add(tuple(members.get(i, member) for i, member in enumerate(others)))
+    if expected <= {*found} and len(found) == len({*found}):
+        return None
+    return Difference(question, "", {}, _cells(len(found), set()), _cells(len(expected), expected - {*found}), sql)
 
 
 def _cells(count: int, only_here: set[Row]) -> str:
@@ -152,7 +180,8 @@ def _suspects(
     found = []
     for number, measure in enumerate(names_in(question, "measures"), start=len(levels)):
         try:
-            expected = raw.run(NaiveStatement(raw.model, question).column(measure, levels))
+            sql = NaiveStatement(raw, question).column(measure, levels)
+            expected = raw.run(sql) if len(sql) <= WHOLE_CHARS_MAX else []
         except NotVerifiedError:
             continue  # the engine does not support every nesting in this form; single cells are left
         differing = (row[:-1] for row in expected if not same(rows[places[row[:-1]]][number], row[-1]))
@@ -166,9 +195,10 @@ def _other_number(
     """Return the difference if a row of an answer has another number than the rows."""
     cell = {level: row[i] for i, level in enumerate(levels) if not bits >> i & 1}
     for number, measure in enumerate(names_in(question, "measures"), start=len(levels)):
-        sql = NaiveStatement(raw.model, question).number(measure, cell)
+        sql = NaiveStatement(raw, question).number(measure, cell)
         value = next(iter(raw.run(sql)), (None,))[0]
         if not same(row[number], value):
+            NaiveStatement(raw, question).check_decided(measure, row[number], value)
             shown = {level.name: member for level, member in cell.items()}
             return Difference(question, measure, shown, row[number], value, sql)
     return None

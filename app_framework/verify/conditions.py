@@ -10,7 +10,7 @@ from uuid import UUID
 
 from app_framework.database.model.quoting import literal
 from app_framework.verify.aggregations import NotVerifiedError
-from app_framework.verify.naive_model import NaiveLevel, NaiveModel
+from app_framework.verify.naive_model import TIMES, NaiveLevel, NaiveModel
 
 BOUNDS = {"from": ">=", "above": ">", "to": "<=", "below": "<"}
 LATER = ("to", "below")
@@ -26,6 +26,7 @@ class NaiveCondition:
     bounds: tuple[tuple[str, object], ...] = ()  # the ends of a range, or of some dates
     default_of: str = ""  # the slicing hierarchy whose default member this is
     at: frozenset[str] = frozenset()  # the hierarchies at one member of which `at` reads a measure
+    is_constant: bool = True  # whether it is the same for the whole statement
 
 
 def conditions_of(model: NaiveModel, where: Mapping[str, object]) -> tuple[NaiveCondition, ...]:
@@ -64,7 +65,7 @@ def _condition(model: NaiveModel, name: str, wanted: object) -> NaiveCondition:
     column = level.column
     if not isinstance(wanted, Mapping):
         members = wanted if isinstance(wanted, list | tuple) else [wanted]
-        is_dated = bool(level.date and not level.part and members and None not in members)
+        is_dated = bool(level.family in TIMES and members and None not in members)
         bounds = (("from", min(members)), ("to", max(members))) if is_dated else ()
         return NaiveCondition(_any_of(column, members), frozenset([level]), bounds)
     if "not" in wanted:
@@ -99,6 +100,11 @@ def _any_of(column: str, members: Iterable[object], *, known: bool = False) -> s
 def same(column: str, member: str) -> str:
     """Return the condition that a column has a member, given as SQL."""
     return f"{column} IS NULL" if member == "NULL" else f"{column} = {member}"
+
+
+def is_among(value: str, values: str) -> str:
+    """Return the condition that a statement has a value, such as a `ROW` of members. Unlike `IN`, it finds null."""
+    return f'EXISTS (FROM ({values}) AS among("#one") WHERE "#one" IS NOT DISTINCT FROM {value})'
 
 
 def written(value: object) -> str:

@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
-from typing import TYPE_CHECKING
+from functools import partial
+from typing import TYPE_CHECKING, cast
 
+from app_framework.database.model.quoting import quote
 from app_framework.olap.cube import Cube
 from app_framework.olap.execution.drillthrough import Drillthrough
 from app_framework.olap.query import CubeQuery
+from app_framework.verify.columns import NaiveColumns
 
 if TYPE_CHECKING:
-    from app_framework.database.model.rows import ArrowBatch
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.model.rows import ArrowBatch, ArrowStream
+    from app_framework.database.versions.history import DataView
     from app_framework.olap.manager import Queryable
     from app_framework.verify.columns import NaiveColumn
     from app_framework.verify.naive_model import NaiveModel
+    from app_framework.verify.raw_rows import RawRows
 
 
 TIMEOUT_S = 300.0
@@ -62,6 +68,42 @@ def gather(
                 time_zone=query.time_zone,
             )
             yield from opened.enter_context(cube.drillthrough_sync(drillthrough)).record_batches()
+
+
+def read_calendars_from(cube: Queryable, raw: RawRows, versions: Mapping[str, int], query: CubeQuery) -> None:
+    """Let calendars read the days of the whole cube, in the version of an answer, when a statement needs them."""
+    model, zone = raw.model, query.time_zone or "UTC"
+    known = raw.columns if isinstance(raw.columns, NaiveColumns) else None
+    local = cube if isinstance(cube, Cube) and cube.outside is None and known is not None else None
+
+    def read(sql: str) -> ArrowStream:
+        assert local is not None
+        database = local.database
+
+        def run(cursor: Cursor, view: DataView) -> ArrowStream:
+            tables = [f"{quote(name)} AS (FROM {rows})" for name, rows in view.sources.items() if rows != quote(name)]
+            return cast("ArrowStream", cursor.arrow(f"WITH {', '.join(tables)} {sql}" if tables else sql))
+
+        version = versions[local.node]
+        return database.submit_job(
+            lambda cursor: database.read(cursor, partial(run, cursor), version, query.branch)
+        ).result()
+
+    def fetch_days(names: Collection[str]) -> None:
+        fetched.update(names)
+        columns = [column for name, column in model.columns.items() if name in fetched]
+        levels = [level for level in model.levels.values() if level.column in model.computed and level.reads <= fetched]
+        batches: Iterable[ArrowBatch]
+        if local is None:
+            batches = gather(cube, model, columns, versions, query, where={}, coordinates={})
+        else:
+            looked_up = ", ".join(f"{column.sql} AS {quote(column.name)}" for column in columns)
+            batches = [cast("ArrowBatch", read(f"SELECT DISTINCT {looked_up} FROM {quote(raw.columns.base)}"))]  # noqa: S608
+        raw.fill(batches, columns, {level.column: level.sql for level in levels}, zone)
+
+    fetched: set[str] = set()
+    raw.calendars.fetch_days = fetch_days
+    raw.calendars.fetch_table = None if local is None else lambda name, sql: raw.receive(name, read(sql))
 
 
 def list_members(cube: Queryable, level: str, versions: Mapping[str, int], query: CubeQuery) -> list[object]:

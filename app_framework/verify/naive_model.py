@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -13,13 +12,10 @@ from app_framework.database.model.quoting import literal, quote
 from app_framework.olap.model.definition import CubeDefinition, LevelDefinition, MeasureDefinition, OrderDefinition
 from app_framework.verify.aggregations import AGGREGATIONS, NotVerifiedError
 from app_framework.verify.columns import Columns, NaiveColumn, local
-from app_framework.verify.names import named, plainly, without_brackets
+from app_framework.verify.names import is_mentioned, named, plainly, without_brackets
 
-DATES = ("date", "timestamp", "zoned")
+TIMES = ("date", "timestamp", "zoned")
 """The families of types that are dates or times."""
-
-CLOCK = re.compile(r"hour|minute|second|epoch|CAST\(.* AS TIME\)")
-"""The beginnings of functions for times of a day, which no date determines."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,11 +26,17 @@ class NaiveLevel:
     full_name: str
     hierarchy: str  # the full name of its hierarchy
     column: str  # the column, as SQL
-    date: str = ""  # the column with the date that the level is, or is computed from; "" for other levels
-    part: str = ""  # the part of this date, such as ``month``, or ``expression``; "" for the date itself
+    sql: str = ""  # its expression over the columns that are not computed
+    reads: frozenset[str] = frozenset()  # these columns
+    family: str = ""  # the family of its type
     # The reason why questions cannot use it, and the reason why measures cannot move along it.
     reason: str = field(default="", compare=False)
     unordered: str = field(default="", compare=False)
+
+    @property
+    def dimension(self) -> str:
+        """The name of its dimension."""
+        return self.hierarchy.partition(".")[0]
 
 
 class NaiveModel:
@@ -44,6 +46,7 @@ class NaiveModel:
         definition: the definition.
         columns: the columns that levels and measures can read.
         parser: reads expressions.
+        describe: returns the family of the type of the first column of a statement.
         is_part: whether cube rules show only a part of the cube. Its computed levels are then read as members, because
             their expressions may have hidden columns and members. Parts of a readable date are still computed.
 
@@ -52,6 +55,7 @@ class NaiveModel:
         hierarchies: the levels of each hierarchy by its full name, from coarse to fine.
         slicing: the first level of each slicing hierarchy, with its default member.
         undecided: the slicing levels whose default is their first member, with the SQL that sorts groups of rows.
+        dates: the SQL of the date of each hierarchy that names one.
         measures: the measures by name.
         columns: the columns of `rows` that levels and measures read, by their SQL.
         computed: the columns with members that are computed from other columns, each with its SQL.
@@ -62,6 +66,7 @@ class NaiveModel:
         definition: CubeDefinition,
         columns: Columns,
         parser: ExpressionParser,
+        describe: Callable[[str], str],
         *,
         is_part: bool = False,
     ) -> None:
@@ -72,9 +77,10 @@ class NaiveModel:
         self.hierarchies: dict[str, tuple[NaiveLevel, ...]] = {}
         self.slicing: dict[NaiveLevel, object] = {}
         self.undecided: dict[NaiveLevel, str] = {}
+        self.dates: dict[str, str] = {}
         self.measures: dict[str, MeasureDefinition] = {measure.name: measure for measure in definition.measures}
         self._known = columns
-        self._parser = parser
+        self._parser, self._describe = parser, describe
         names = [level.name for level in definition.levels]
         self._own = {column.name for column in columns.own()}
         for dimension in definition.dimensions:
@@ -83,6 +89,9 @@ class NaiveModel:
                 found = [self._level(level, place, unique=names.count(level.name) == 1) for level in hierarchy.levels]
                 self.hierarchies[place] = tuple(found)
                 self.levels |= {level.full_name: level for level in found}
+                if hierarchy.date is not None:
+                    with suppress(NotVerifiedError):  # the column is hidden
+                        self.dates[place] = self.expression(hierarchy.date)
                 if hierarchy.slicing:
                     self.slicing[found[0]] = hierarchy.default
                     if hierarchy.default is None:
@@ -127,6 +136,26 @@ class NaiveModel:
         except ExpressionError as error:
             raise NotVerifiedError(f"its rows cannot be read: {error.reason}") from None
 
+    def read(self, *columns: NaiveColumn) -> list[str]:
+        """Return some columns as SQL over `rows`, and remember to read them."""
+        self.columns |= {named(column.name): column for column in columns}
+        return [named(column.name) for column in columns]
+
+    def is_time(self, column: str) -> bool:
+        """Return whether a column of `rows` has dates or times."""
+        kind = self.columns[column].type
+        return kind is not None and kind.family in TIMES
+
+    def family_of(self, sql: str) -> str:
+        """Return the family of the type of an expression over the columns of `rows`."""
+        kinds = {name: column.type for name, column in self.columns.items() if is_mentioned(sql, name)}
+        if kind := kinds.get(sql):
+            return kind.family
+        empty = (
+            f"{local(f'CAST(NULL AS {kind.sql})' if kind else 'NULL', kind)} AS {name}" for name, kind in kinds.items()
+        )
+        return self._describe(f"SELECT {sql} FROM (SELECT {', '.join(empty) or '1'})")  # noqa: S608
+
     def families_in(self, text: str) -> set[str]:
         """Return the families of the types of the columns in an expression."""
         return {kind.family for column in self.columns_in(text) if (kind := self.columns[column].type)}
@@ -162,21 +191,21 @@ class NaiveModel:
         if level.of:
             return NaiveLevel(name, full, hierarchy, "", reason="its members are values of a measure")
         try:
-            sql, date, part = self._read_level(level.text)
+            sql, reads = self._read_level(level.text)
         except ExpressionError:
             if not self._is_part:
                 raise
-            sql, date, part, unordered = "", "", "", "it is computed from a hidden column"
-        if self._is_part and not date and sql not in self.columns:
-            sql, date, part = self._read_level(quote(full))[0], "", ""
+            sql, reads, unordered = "", frozenset(), "it is computed from a hidden column"
+        if self._is_part and sql not in self.columns and not (len(reads) == 1 and self.is_time(*reads)):
+            sql, reads = self._read_level(quote(full))
         if sql in self.columns:
-            return NaiveLevel(name, full, hierarchy, sql, date, part, unordered=unordered)
+            return NaiveLevel(name, full, hierarchy, sql, sql, reads, self.family_of(sql), unordered=unordered)
         taken = {column.casefold() for column in (*self.columns, *self.computed)}
         column = named(name)
         if column.casefold() in taken or name in self._own:
             column = named(f"level {full}")
         self.computed[column] = sql
-        return NaiveLevel(name, full, hierarchy, column, date, part, unordered=unordered)
+        return NaiveLevel(name, full, hierarchy, column, sql, reads, self.family_of(sql), unordered=unordered)
 
     def _order(self, level: NaiveLevel, order: OrderDefinition | None) -> str:
         """Return the SQL that sorts the members of a level, over rows that are grouped by it."""
@@ -190,21 +219,10 @@ class NaiveModel:
         direction = " DESC" if order is not None and order.descending else ""
         return ", ".join([f"{level.column} IS NULL", *(f"{key}{direction} NULLS LAST" for key in keys)])
 
-    def _read_level(self, text: str) -> tuple[str, str, str]:
-        """Return the SQL of the expression of a level, with its date and the part of it. See `_date`."""
+    def _read_level(self, text: str) -> tuple[str, frozenset[str]]:
+        """Return the SQL of the expression of a level, and the columns that it reads."""
         expression = self._parser.read(text, self._name)
-        sql = without_brackets(plainly(expression.sql))
-        return sql, *self._date(sql, [named(str(column)) for column in expression.names])
-
-    def _date(self, sql: str, columns: Sequence[str]) -> tuple[str, str]:
-        """Return the date from which an expression is computed alone, and the part of it; two empty texts if none."""
-        kind = self.columns[columns[0]].type if len(columns) == 1 else None
-        if kind is None or kind.family not in DATES or (kind.family != "date" and CLOCK.search(sql)):
-            return "", ""
-        if sql in (columns[0], f"CAST({columns[0]} AS DATE)"):
-            return columns[0], ""
-        part = sql.removesuffix(f"({columns[0]})").strip('"')
-        return columns[0], part if part.isidentifier() else "expression"
+        return without_brackets(plainly(expression.sql)), frozenset(named(str(each)) for each in expression.names)
 
     def _name(self, parts: tuple[str, ...]) -> Name:
         """Return the column of `rows` for a dotted name such as ``planes.seats``, and remember to read it."""

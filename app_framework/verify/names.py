@@ -34,6 +34,25 @@ def plainly(sql: str) -> str:
     return re.sub(r"""'(?:[^']|'')*'|CASE  WHEN|"(?P<name>(?:[^"]|"")+)"(?P<call>\()?""", again, sql)
 
 
+def is_mentioned(sql: str, name: str) -> bool:
+    """Return whether SQL reads a column, or has an expression.
+
+    >>> is_mentioned("year(day)", "day"), is_mentioned("day(sold) || 'day'", "day")
+    (True, False)
+    """
+    return with_replaced(sql, name, "") != sql
+
+
+def with_replaced(sql: str, old: str, new: str) -> str:
+    """Return SQL with another column or expression in place of one. Texts, functions and longer names stay.
+
+    >>> with_replaced("day(day) || 'day' || weekday", "day", "sold")
+    "day(sold) || 'day' || weekday"
+    """
+    found = rf"""(?P<old>(?<!\w){re.escape(old)}(?![\w("]))|'[^']*'|"[^"]*\""""
+    return re.sub(found, lambda each: new if each["old"] else each[0], sql)
+
+
 def without_brackets(sql: str) -> str:
     """Return SQL without brackets around all of it.
 

@@ -5,20 +5,26 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from app_framework.database.database import Database, DatabaseLimits
+from app_framework.database.errors import ModelError
 from app_framework.database.model.changes import Condition, Delete, Insert
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Table
 from app_framework.olap.cube import Cube
+from app_framework.olap.model.definition import AggregatesDefinition, CubeDefinition, LevelDefinition, OrderDefinition
+from app_framework.verify.naive_model import TIMES
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.model.rows import ArrowStream
     from app_framework.database.versions.history import DataView
     from app_framework.olap.query import CubeQuery
+    from app_framework.verify.laws import Variant
     from app_framework.verify.raw_rows import RawRows
 
 ROWS_MAX = 30_000
@@ -72,6 +78,9 @@ class PrivateCopy:
         )
         self._database.commit([Insert(name, found) for name, found in rows.items()])
         self.cube = Cube(cube.model, self._database)
+        # The definition of a part also has what its user must not see, so no other model is built from it.
+        self._definition = None if getattr(cube, "is_part", False) else cube.model.definition
+        self._variants: dict[Variant, Cube | None] = {"same": self.cube}
         self.changes = [self._add_rows, self._remove_rows]
 
     def load(self, raw: RawRows) -> None:
@@ -82,6 +91,15 @@ class PrivateCopy:
         """Build an aggregate with some levels."""
         store = self.cube.aggregates
         store.build(store.shape(levels)).result()
+
+    def find_variant(self, variant: Variant, raw: RawRows) -> Cube | None:
+        """Return a cube over the same rows that must have the same numbers; None if it cannot be built."""
+        if variant not in self._variants:
+            self._variants[variant] = None
+            if self._definition is not None:
+                with suppress(ModelError):  # it has an aggregation of the application, or reads another table
+                    self._variants[variant] = Cube.of(_vary(self._definition, variant, raw), self._database)
+        return self._variants[variant]
 
     def explain(self, query: CubeQuery) -> str:
         """Return the statement with which the cube answers a query."""
@@ -107,9 +125,33 @@ class PrivateCopy:
         self._database.commit([Delete(self._base.name, Condition(f"{row} % {REMOVED} = 0"))])
 
     def close(self) -> None:
-        """Close the cube and its database."""
-        self.cube.close()
+        """Close the cube, its variants and their database."""
+        for cube in filter(None, self._variants.values()):
+            cube.close()
         self._database.close()
+
+
+def _vary(definition: CubeDefinition, variant: Variant, raw: RawRows) -> CubeDefinition:
+    """Return a definition without aggregates, in which the levels of calendars may be written or sorted differently."""
+    calendars = [raw.calendars.find(level) for level in raw.model.levels.values() if level.family in TIMES]
+    times = {level for each in calendars if each for level in each.levels} - raw.model.slicing.keys()
+
+    def vary_level(level: LevelDefinition, hierarchy: str) -> LevelDefinition:
+        known = raw.model.levels[f"{hierarchy}.{level.name}"]
+        if known in times and variant == "descending":
+            return replace(level, order=OrderDefinition(level.path, descending=True))
+        if known in times and variant == "respelled" and known.family not in TIMES:
+            return replace(level, text=f"CASE WHEN true THEN {level.text} END")
+        return level
+
+    dimensions = []
+    for dimension in definition.dimensions:
+        hierarchies = (
+            replace(each, levels=tuple(vary_level(level, f"{dimension.name}.{each.name}") for level in each.levels))
+            for each in dimension.hierarchies
+        )
+        dimensions.append(replace(dimension, hierarchies=tuple(hierarchies)))
+    return replace(definition, dimensions=tuple(dimensions), aggregates=AggregatesDefinition(automatic=False))
 
 
 def _some(

@@ -11,7 +11,7 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from io import BytesIO
 from pathlib import Path
@@ -25,7 +25,8 @@ from app_framework.olap.relative_dates import resolve_periods
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.comparison import same, without_zone
 from app_framework.verify.conditions import in_json
-from app_framework.verify.gathered_rows import gather, list_members
+from app_framework.verify.gathered_rows import gather, list_members, read_calendars_from
+from app_framework.verify.names import is_mentioned, named
 from app_framework.verify.raw_rows import RawRows
 from app_framework.verify.statement import NaiveStatement
 
@@ -44,6 +45,7 @@ OFFSET = re.compile(r'\d(Z|[+-]\d\d:\d\d)"')
 """The end of a time with an offset."""
 
 LOOKED_UP = 'A column with a dot was looked up: "planes.seats" has the seats of the plane in this row.'
+CALENDAR = "A row for each day, with its members. Rows without a date are on the day 'infinity'."
 
 
 class NoProofError(UserError):
@@ -60,7 +62,7 @@ class DifferentNumberError(FrameworkError):
     rows: object
 
     def __str__(self) -> str:
-        return f"The answer is {self.answer}, but its rows give {self.rows}. Report this mistake with the query."
+        return f"The answer is {self.answer}, but its rows give {self.rows}. Please report this bug, with the query."
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,13 +73,16 @@ class Proof:
     rows: int  # the number of rows that count
     parquet: bytes  # these rows
     sql: str  # the statement
+    calendars: Mapping[str, bytes] = field(default_factory=dict)  # the Parquet files with its calendars, by name
 
     def to_zip(self) -> bytes:
-        """Return the two files in a zip file."""
+        """Return the files in a zip file."""
         packed = BytesIO()
         with ZipFile(packed, "w") as files:
             files.writestr(ROWS_FILE, self.parquet)
             files.writestr(SQL_FILE, self.sql)
+            for name, calendar in self.calendars.items():
+                files.writestr(name, calendar)
         return packed.getvalue()
 
 
@@ -122,21 +127,26 @@ def _proved(
     model, measure, question = raw.model, query.measures[0], query.to_dict()
     for level in model.undecided:  # the rows of the proof may not have the first member
         model.slicing[level] = next(iter(list_members(cube, level.full_name, versions, query)), None)
-    statement = NaiveStatement(model, question)
+    read_calendars_from(cube, raw, versions, query)
+    statement = NaiveStatement(raw, question)
     text = statement.number(measure, cell)
-    computed = {name: sql for name, sql in model.computed.items() if _mentions(text, name)}
+    computed = {name: sql for name, sql in model.computed.items() if is_mentioned(text, name)}
     columns = [
-        column for name, column in model.columns.items() if _mentions(" ".join([text, *computed.values()]), name)
+        column for name, column in model.columns.items() if is_mentioned(" ".join([text, *computed.values()]), name)
     ]
     where, coordinates = statement.common(question, cell)
     batches = gather(cube, model, columns, versions, query, where=where, coordinates=coordinates)
     raw.fill(batches, columns, computed, query.time_zone or "UTC")
     file = raw.folder / ROWS_FILE
     rows = raw.write(file, statement.read, columns)
-    sql = text.replace("WITH\n", f"WITH\n{_source(computed, Path())},\n", 1)
-    here = text.replace("WITH\n", f"WITH\n{_source(computed, raw.folder)},\n", 1)
+    calendars = {f"calendar{number or ''}.parquet": table for number, table in enumerate(statement.tables)}
+    for name, table in calendars.items():
+        raw.copy(f"FROM {named(table)}", raw.folder / name)
+    sql = text.replace("WITH\n", f"WITH\n{_source(computed, calendars, Path())},\n", 1)
+    here = text.replace("WITH\n", f"WITH\n{_source(computed, calendars, raw.folder)},\n", 1)
     again = next(iter(raw.run(here)), (None,))[0]
     if not same(without_zone(value), again):
+        statement.check_decided(measure, value, again)
         raise DifferentNumberError(value, again)
     members = ", ".join(f"{level.name} {'N/A' if member is None else member}" for level, member in cell.items())
     head = [
@@ -149,14 +159,19 @@ def _proved(
     ]
     # A line break in a member must not end the comment.
     comments = "".join(f"-- {' '.join(line.split())}\n" for line in head)
-    return Proof(value, rows, file.read_bytes(), f"{comments}{DIVISION}\n{sql};\n")
+    files = {name: (raw.folder / name).read_bytes() for name in calendars}
+    return Proof(value, rows, file.read_bytes(), f"{comments}{DIVISION}\n{sql};\n", files)
 
 
-def _source(computed: Mapping[str, str], folder: Path) -> str:
-    """Return the step that reads the file."""
+def _source(computed: Mapping[str, str], calendars: Mapping[str, str], folder: Path) -> str:
+    """Return the steps that read the files."""
     levels = "".join(f",\n    {sql} AS {name}" for name, sql in computed.items())
     comment = "-- The rows, with the levels that the model computes." if computed else "-- The rows."
-    return f"{comment}\nrows AS (\n  SELECT *{levels}\n  FROM {literal(str(folder / ROWS_FILE))}\n)"
+    steps = [f"{comment}\nrows AS (\n  SELECT *{levels}\n  FROM {literal(str(folder / ROWS_FILE))}\n)"]
+    steps += [
+        f"-- {CALENDAR}\n{named(table)} AS (FROM {literal(str(folder / name))})" for name, table in calendars.items()
+    ]
+    return ",\n".join(steps)
 
 
 def _cell_of(
@@ -191,7 +206,3 @@ def _is_member(member: object, wanted: object) -> bool:
             moment = datetime.fromisoformat(wanted)
             return moment == (member if moment.tzinfo else without_zone(member))
     return member == wanted or in_json(member) == wanted or (member is not None and str(member) == str(wanted))
-
-
-def _mentions(text: str, name: str) -> bool:
-    return re.search(rf"(?<![\w\"]){re.escape(name)}(?![\w\"])", text) is not None

@@ -20,6 +20,7 @@ from app_framework.verify.gathered_rows import gather
 if TYPE_CHECKING:
     from app_framework.distribution import QueryCube
     from app_framework.olap.manager import Queryable
+    from app_framework.verify.laws import Variant
     from app_framework.verify.raw_rows import RawRows
 
 
@@ -94,6 +95,10 @@ class GatheredCube:
     def prepare(self, levels: Sequence[str]) -> None:
         """Do nothing: the nodes choose their aggregates."""
 
+    def find_variant(self, variant: Variant, raw: RawRows) -> QueryCube | None:
+        """Return the query cube itself. It has no variants, because its model is that of its nodes."""
+        return self.cube if variant == "same" else None
+
     def explain(self, query: CubeQuery) -> str:
         """Return the statement that merges the answers of the nodes."""
         return str(self.cube.explain_sync(query)["sql"])
@@ -128,5 +133,5 @@ class DrilledColumns:
                     kind = DataType.parse(rows.columns[0].type) if rows.columns else None
             except (QueryError, UnknownTypeError) as error:
                 raise UnresolvedNameError(f"the column {drilled} cannot be read: {error}") from None
-            self._known[drilled] = NaiveColumn(drilled, quote(drilled), drilled, kind)
+            self._known[drilled] = NaiveColumn(drilled, quote(drilled), drilled, kind, tuple(parts[:-1]))
         return self._known[drilled]

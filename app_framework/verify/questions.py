@@ -25,7 +25,9 @@ class Topics:
     calculated: Sequence[str] = ()  # the measures over which questions define calculations of their own
     slicing: Collection[str] = ()  # the hierarchies that are never added up
     dates: Sequence[str] = ()  # the levels that are dates
-    months: Sequence[str] = ()  # the levels with the months of a date, below a level with its years
+    periods: Sequence[str] = ()  # the other levels whose members are stretches of time, such as months below years
+    accounts: Sequence[str] = ()  # the levels outside all calendars, whose members can have a last day each
+    plain: Sequence[str] = ()  # the measures that do not move along time
     free: Mapping[str, Sequence[str]] = field(init=False)  # the hierarchies that can be rolled up
 
     def __post_init__(self) -> None:
@@ -62,6 +64,8 @@ class QuestionGenerator:
             question["where"] = where
         if chance.random() < 0.15 and topics.free:
             question["any"] = [self.filters(1) for _ in range(chance.choice([1, 2, 2, 3]))]
+        if topics.calculated and (topics.dates or topics.periods) and chance.random() < 0.4:
+            return self.along_time(question)
         if topics.calculated and topics.free and chance.random() < 0.65:
             question["define"] = {CALCULATION: self.calculation(levels)}
             question["measures"] = [CALCULATION, *self.measures()[:1]]
@@ -172,17 +176,58 @@ class QuestionGenerator:
             {"cumulative": of, "level": level, "window": [-2, 0], "aggregate": "avg"},
             {"closing": of, "level": level},
         ]
-        if topics.dates and chance.random() < 0.4:
-            day = chance.choice(topics.dates)
-            period = chance.choice(["P7D", "P1M", "P1Y"])
-            makers = [
-                {"date_shift": of, "level": day, "by": chance.choice([period, f"-{period}"])},
-                {"cumulative": of, "level": day, "window": period},
-                {"closing": of, "level": day},
-                *({"date_shift": of, "level": month, "by": "P1M"} for month in topics.months),
-            ]
         return chance.choice(makers)
+
+    def along_time(self, question: Mapping[str, object]) -> dict[str, object]:
+        """Return a question with a measure along a calendar, which may be inside another measure or around one."""
+        chance, topics = self._chance, self._topics
+        level = chance.choice([*topics.dates] * 3 + [*topics.periods])
+        name, hierarchy = next((name, levels) for name, levels in topics.hierarchies.items() if level in levels)
+        levels, found = cast("list[str]", question["levels"]), dict(question)
+        if name in topics.free and chance.random() < 0.6:
+            path = topics.free[name][: chance.randint(1, len(topics.free[name]))]
+            found["levels"] = levels = [*path, *[each for each in levels if each not in hierarchy][:1]]
+            if path[-1] in (*topics.dates, *topics.periods) and chance.random() < 0.2:
+                found["all-members"] = path
+        if chance.random() < 0.6 or not topics.plain:
+            define = {CALCULATION: self._moved(chance.choice(topics.calculated), level, hierarchy)}
+        else:
+            of = chance.choice(topics.plain)
+            others = [(name, each) for name, each in topics.free.items() if level not in topics.hierarchies[name]]
+            outer = [self._moved(INNER, level, hierarchy), {"formula": f'"{INNER}" - "{of}"'}]
+            for other, members in chance.sample(others, min(1, len(others))):
+                outer += [
+                    self._moved(INNER, level, hierarchy),
+                    self._moved(INNER, level, hierarchy),
+                    {chance.choice(["rank", "share"]): INNER, "hierarchy": other},
+                    {"filter": INNER, "where": {members[0]: self.filter(members[0])}},
+                ]
+            define = {INNER: self._moved(of, level, hierarchy), CALCULATION: chance.choice(outer)}
+        return {**found, "define": define, "measures": [CALCULATION, *self.measures()[:1]]}
+
+    def _moved(self, of: str, level: str, hierarchy: Sequence[str]) -> Mapping[str, object]:
+        """Return a measure along a level of a calendar."""
+        chance, topics = self._chance, self._topics
+        period = chance.choice(["P7D", "P1M", "P1Y"] if level in topics.dates else ["P3M", "P1Y"])
+        makers: list[Mapping[str, object]] = [
+            {"date_shift": of, "by": chance.choice([period, period, f"-{period}"])},
+            {"cumulative": of, "window": period},
+            {"cumulative": of},
+            {"closing": of},
+            {"opening": of},
+        ]
+        if above := [each for each in hierarchy[: hierarchy.index(level)] if each in topics.periods]:
+            makers += [
+                {"cumulative": of, "partition": chance.choice(above)},
+                {"date_shift": of, "by": {chance.choice(above): chance.choice([1, 1, 2, -1])}},
+            ]
+        if topics.accounts:
+            makers.append({"closing": of, "per": [chance.choice(topics.accounts)]})
+        return {**chance.choice(makers), "level": level}
 
 
 CALCULATION = "calculated"
 """The name of the measure that a question defines."""
+
+INNER = "inner_measure"
+"""The name of a second one, from which the first is computed."""

@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, cast
@@ -17,6 +16,7 @@ from app_framework.database.expressions.parser import ExpressionParser
 from app_framework.database.model.quoting import literal, quote
 from app_framework.olap.cube import Cube
 from app_framework.verify.aggregations import NotVerifiedError
+from app_framework.verify.calendar import NaiveCalendars
 from app_framework.verify.columns import LOCAL, Columns, NaiveColumn, NaiveColumns, local
 from app_framework.verify.naive_model import NaiveLevel, NaiveModel
 from app_framework.verify.names import ROWS, named
@@ -42,6 +42,7 @@ class RawRows:
     Attributes:
         columns: the columns that levels and measures can read.
         model: the names of the cube as columns of `rows`.
+        calendars: the calendars of its levels of time.
         folder: the only folder with files that statements can read and write.
     """
 
@@ -53,7 +54,8 @@ class RawRows:
         self._cursor = self._engine.cursor()
         parser = ExpressionParser(self._cursor.parse, self._cursor.render)
         self.columns = columns
-        self.model = NaiveModel(definition, columns, parser, is_part=is_part)
+        self.model = NaiveModel(definition, columns, parser, self._describe, is_part=is_part)
+        self.calendars = NaiveCalendars(self)
 
     @classmethod
     def of(cls, cube: Queryable) -> RawRows:
@@ -74,13 +76,20 @@ class RawRows:
 
     def load(self, tables: Mapping[str, ArrowStream]) -> None:
         """Make `rows` from the present rows of the tables."""
-        with ExitStack() as registered:
-            for name, rows in tables.items():
-                registered.enter_context(self._cursor.registered("arrived", rows))
-                self._cursor.execute(f"CREATE OR REPLACE TEMP TABLE {quote(name)} AS FROM arrived")
+        for name, rows in tables.items():
+            self.receive(name, rows)
         self._rows_sql = self.model.rows_sql()
         self.show()
         self.choose_defaults()
+
+    def receive(self, name: str, rows: ArrowStream) -> None:
+        """Make a table from rows of Arrow."""
+        with self._cursor.registered("arrived", rows):
+            self._cursor.execute(f"CREATE OR REPLACE TEMP TABLE {quote(name)} AS FROM arrived")
+
+    def create(self, name: str, sql: str) -> None:
+        """Make a table from a naive statement."""
+        self.run(f"CREATE OR REPLACE TEMP TABLE {quote(name)} AS {sql}")
 
     def choose_defaults(self) -> None:
         """Give each slicing hierarchy without a default its first member. `rows` must have all rows of the cube."""
@@ -88,8 +97,10 @@ class RawRows:
             first = self.run(f"SELECT {level.column} FROM {ROWS} GROUP BY 1 ORDER BY {order} LIMIT 1")
             self.model.slicing[level] = first[0][0] if first else None
 
-    def show(self, time_zone: str = "UTC") -> None:
+    def show(self, time_zone: str = "UTC", *, keep_calendars: bool = False) -> None:
         """Make `rows` again, with the local times of a time zone."""
+        if not keep_calendars:
+            self.calendars.forget()
         sql = self._rows_sql.replace(LOCAL.format("UTC"), LOCAL.format(time_zone))
         self._cursor.execute(f"CREATE OR REPLACE TEMP TABLE {ROWS} AS {sql}")
 
@@ -121,15 +132,18 @@ class RawRows:
         ]
         more = "".join(f", {sql} AS {name}" for name, sql in computed.items())
         self._rows_sql = f"SELECT *{more} FROM (SELECT {', '.join(read) or '1 AS one'} FROM came)"
-        self.show(time_zone)
+        self.show(time_zone, keep_calendars=True)  # a proof builds them from other rows than its own
 
     def write(self, file: Path, read: Iterable[str], columns: Sequence[NaiveColumn]) -> int:
         """Write the rows that pass one of some conditions as Parquet, and return their number."""
         names = ", ".join(named(column.name) for column in columns) or "1 AS one"
         where = " OR ".join(f"({each})" for each in sorted(read))
-        if not where or re.search(r"\(FROM |\bother\d*\.", where):  # a condition that depends on other steps or cells
+        if not where or re.search(r"\bFROM\b|\bother\d*\.", where):  # a condition that depends on other steps or cells
             where = "true"
-        rows = f"SELECT {names} FROM {ROWS} WHERE {where}"
+        return self.copy(f"SELECT {names} FROM {ROWS} WHERE {where}", file)
+
+    def copy(self, rows: str, file: Path) -> int:
+        """Write the rows of a statement as Parquet, and return their number."""
         return self._cursor.count(f"COPY ({rows}) TO {literal(str(file))} (FORMAT parquet, COMPRESSION zstd)")
 
     def members(self, level: NaiveLevel, members_max: int) -> list[object]:
@@ -137,18 +151,30 @@ class RawRows:
         sql = f"SELECT {level.column} FROM {ROWS} GROUP BY 1 ORDER BY count(*) DESC, 1 LIMIT {members_max}"
         return [row[0] for row in self.run(sql)]
 
+    def limit_time(self, seconds: float) -> None:
+        """Stop every later statement after some time."""
+        self._cursor.limit_time(seconds)
+
     def run(self, sql: str) -> list[Row]:
         """Return the rows of a naive statement.
 
         Raises:
-            NotVerifiedError: it fails, as DuckDB does not support all nested subqueries.
+            NotVerifiedError: it fails, as DuckDB does not support all nested subqueries, or it takes too long.
         """
         try:
             return self._cursor.rows(sql)
         except EngineError as error:
+            if error.kind == "interrupted":
+                raise NotVerifiedError("its statement over the rows takes too long") from error
             nested = "DuckDB cannot run a statement that is nested like its own"
             reason = nested if error.kind == "binding" else f"its statement over the rows fails: {error.reason}"
             raise NotVerifiedError(reason) from error
+
+    def _describe(self, sql: str) -> str:
+        try:
+            return self._cursor.describe(sql)[0].type.family
+        except EngineError:
+            return ""  # the type of a column is not known before its rows are read
 
     def close(self) -> None:
         """Close the DuckDB and remove its folder."""

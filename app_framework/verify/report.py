@@ -64,6 +64,7 @@ class Report:
                 "rows": found.rows,
                 "cubeStatement": self.statement,
                 "rowsStatement": found.sql,
+                **({"law": found.law, "counterpart": found.counterpart} if found.law else {}),
             },
             "text": str(self),
         }
@@ -88,8 +89,14 @@ class Report:
 
     def _differing(self, found: Difference) -> Iterator[str]:
         cell = ", ".join(f"{level} {'N/A' if member is None else member}" for level, member in found.cell.items())
-        yield from ("", "The smallest question like it:", f"  {_command(self.cube, found.question)}", "")
+        yield from ("", "The smallest question that differs:", f"  {_command(self.cube, found.question)}", "")
         yield f"{found.measure or 'the cells'}{f' at {cell}' if cell else ''}:"
+        if found.counterpart is not None:
+            yield from (f"  this question  {found.product}", f"  the other one  {found.rows}", "")
+            yield f'This breaks the law "{found.law}". The other question:'
+            yield f"  {_command(self.cube, found.counterpart)}"
+            yield from ("", "The statement of the cube:", self.statement, "")
+            return
         yield f"  the cube  {found.product}"
         yield f"  the rows  {found.rows}"
         yield from ("", "The statement of the cube:", self.statement, "", "The statement over the rows:", found.sql, "")

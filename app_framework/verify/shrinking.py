@@ -9,18 +9,20 @@ from app_framework.verify.comparison import ARRANGEMENT
 from app_framework.verify.statement import NaiveStatement, Question, names_in
 
 if TYPE_CHECKING:
-    from app_framework.verify.naive_model import NaiveModel
+    from app_framework.verify.raw_rows import RawRows
 
 
-def smaller(model: NaiveModel, question: Question) -> Iterator[Question]:
+def smaller(raw: RawRows, question: Question) -> Iterator[Question]:
     """Yield the questions that lack one part of a question."""
-    yield from _with_simpler_measures(model, question)
+    yield from _with_simpler_measures(raw, question)
     listed = cast("list[Mapping[str, object]]", question.get("any") or [])
     where = cast("Mapping[str, object]", question.get("where") or {})
     yield from (_but(question, **{part: None}) for part in sorted(ARRANGEMENT & question.keys()))
     if listed:
         yield _but(question, any=[])
         yield from (_but(question, any=[], where={**where, **each}) for each in listed)
+    if question.get("all-members"):
+        yield {name: part for name, part in question.items() if name != "all-members"}
     totals = question.get("totals", "none")
     yield from (
         _but(question, totals=less) for less in {"none": (), "grand": ("none",)}.get(str(totals), ("none", "grand"))
@@ -36,12 +38,12 @@ def smaller(model: NaiveModel, question: Question) -> Iterator[Question]:
                 yield _but(question, where={**where, name: {"not": [member]} if is_negated else [member]})
 
 
-def _with_simpler_measures(model: NaiveModel, question: Question) -> Iterator[Question]:
+def _with_simpler_measures(raw: RawRows, question: Question) -> Iterator[Question]:
     measures = names_in(question, "measures")
     if len(measures) > 1:
         yield from (_but(question, measures=[name]) for name in measures)
         return
-    statement = NaiveStatement(model, question)
+    statement = NaiveStatement(raw, question)
     below = statement.below(statement.measures[measures[0]])
     yield from (_but(question, measures=[name]) for name in below)
 
@@ -50,5 +52,9 @@ def _but(question: Question, **changed: object) -> Question:
     """Return a question with some parts replaced, without parts that are empty or not used."""
     found = {**question, **changed}
     define = cast("Mapping[str, object]", found.get("define") or {})
-    found["define"] = {name: body for name, body in define.items() if name in names_in(found, "measures")}
+    used = names_in(found, "measures")
+    for name in used:  # grows during the loop
+        used += [each for each in define if each != name and each in str(define.get(name, ""))]
+    found["define"] = {name: body for name, body in define.items() if name in used}
+    found["all-members"] = [name for name in names_in(found, "all-members") if name in names_in(found, "levels")]
     return {name: part for name, part in found.items() if part not in (None, "none", [], {})}

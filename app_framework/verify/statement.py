@@ -18,42 +18,60 @@ is written from the documentation of the measure language; no code of the planne
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain, count
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from app_framework.olap.model.definition import CubeDefinition, MeasureDefinition
-from app_framework.verify.aggregations import AGGREGATIONS, NotVerifiedError
-from app_framework.verify.calendar import NaivePeriod, start_of
+from app_framework.verify.aggregations import AGGREGATIONS, COUNTS, NotVerifiedError
+from app_framework.verify.calendar import DAY, PREFIX, NaiveCalendar
 from app_framework.verify.cell import Cell, LevelMember
 from app_framework.verify.conditions import NaiveCondition, alternatives_of, conditions_of, same, written
-from app_framework.verify.naive_model import NaiveLevel, NaiveModel
+from app_framework.verify.naive_model import NaiveLevel
 from app_framework.verify.names import ROWS, named
+from app_framework.verify.periods import NaivePeriod
 from app_framework.verify.words import REFUSED, WORDS
+
+if TYPE_CHECKING:
+    from app_framework.verify.raw_rows import RawRows
 
 Question = Mapping[str, object]
 """A query as its JSON document."""
+
+MOVING = ("shift", "cumulative", "closing", "opening", "date_shift")
+COMPARING = ("total", "share", "parent_value", "parent_share", "rank", "siblings", "shift", "max_member", "min_member")
+"""The measures that read cells along a level, and those that depend on the levels that a cell shows."""
 
 
 class NaiveStatement:
     """The steps of one number, or of the same measure for all cells of an answer.
 
     Args:
-        model: the names of the cube.
+        raw: the rows of the cube.
         question: the query that the number belongs to.
 
     Attributes:
         measures: the measures of the cube and of the question.
+        shown: the levels of the question.
+        used: these, and the levels of its filters.
+        rolled_up: the levels of the question that the total at hand does not show.
+        tables: the calendars that the steps read.
         read: the conditions of all rows that the steps read.
     """
 
-    def __init__(self, model: NaiveModel, question: Question) -> None:
-        self.model = model
+    def __init__(self, raw: RawRows, question: Question) -> None:
+        self.model = model = raw.model
+        self.calendars = raw.calendars
         self.measures = {**model.measures, **defined_by(question)}
         self.read: set[str] = set()
         self.asked = names_in(question, "measures")
+        self.shown = {model.level(name) for name in names_in(question, "levels")}
         self.filters = self._filters(question)
+        self.used = self.shown | Cell({}, self.filters).levels
+        self.rolled_up: set[NaiveLevel] = set()
+        self.tables: dict[str, None] = {}
+        self._completed = [model.level(name) for name in names_in(question, "all-members")]
         self._steps: dict[str, tuple[str, str]] = {}
         self._tables = 0
         self._cells: list[Cell] = []
@@ -62,6 +80,7 @@ class NaiveStatement:
 
     def number(self, measure: str, members: Mapping[NaiveLevel, object]) -> str:
         """Return the statement for a measure at one cell."""
+        self.rolled_up = self.shown - members.keys()
         cell = Cell({level: LevelMember(written(member)) for level, member in members.items()}, self.filters)
         return self._text(f"SELECT {self.value(measure, cell)} AS answer")
 
@@ -74,14 +93,33 @@ class NaiveStatement:
         """Return the statement for the members of all cells of an answer."""
         return f"FROM {self.cells(Cell({}, self.filters), levels, self.asked)[0]}"
 
+    def periods(self, levels: Sequence[NaiveLevel]) -> str:
+        """Return the statement for the members of some levels of time from the first row to the last, without gaps."""
+        calendar = self.find_calendar(levels[-1])
+        if calendar is None or not {*levels} <= calendar.levels:
+            raise NotVerifiedError("`all-members` of levels that are not stretches of time")
+        conditions = [f"{DAY} BETWEEN {' AND '.join(self.find_ends(calendar, Cell({}, self.filters)))}"]
+        conditions += [each.sql for each in self.filters if each.levels <= calendar.levels]
+        columns = ", ".join(level.column for level in levels)
+        return self._text(f"SELECT DISTINCT {columns} FROM {named(calendar.table)} WHERE {' AND '.join(conditions)}")
+
+    def check_decided(self, measure: str, *values: object) -> None:
+        """Refuse to tell two different values apart if the language allows both.
+
+        With `all-members`, a count that is read in another period without rows is 0 if the answer has that cell, and
+        null otherwise. Both mean no value.
+        """
+        kinds = {each.kind for each in self.built_on(measure)}
+        is_empty = None in values and (0 in values or "formula" in kinds)
+        if self._completed and is_empty and kinds & {*COUNTS} and kinds & {*MOVING}:
+            raise NotVerifiedError("a count of another period without rows can be 0 or null with `all-members`")
+
     def common(
         self, question: Question, cell: Mapping[NaiveLevel, object]
     ) -> tuple[dict[str, object], dict[str, object]]:
         """Return the filters of the question, and the members of a cell, that all rows pass which the steps read."""
         where = question.get("where") or {}
         assert isinstance(where, Mapping)
-        if any(each.rows != ROWS for each in self._cells):
-            return {}, {}
         filters = {name: conditions_of(self.model, {name: wanted})[0] for name, wanted in where.items()}
         return (
             {name: where[name] for name, one in filters.items() if all(one in each.filters for each in self._cells)},
@@ -107,17 +145,27 @@ class NaiveStatement:
 
     def step(self, name: str, sql: str, comment: str) -> str:
         """Return the result of a step. Equal steps are written once."""
-        return f"(FROM {named(self._named_step(name, sql, comment))})"
+        return f"(FROM {self.table(name, sql, comment)})"
+
+    def table(self, name: str, sql: str, comment: str) -> str:
+        """Return the name of a step with several rows or columns."""
+        return named(self._named_step(name, sql, comment))
+
+    def new_alias(self) -> str:
+        """Return a name for a table of other cells."""
+        self._tables += 1
+        return "other" if self._tables == 1 else f"other{self._tables}"
 
     def rows(self, cell: Cell, *, fixed: bool = True) -> str:
         """Return the rows of a cell: everything else is built on it."""
         conditions = [each.sql for each in (*cell.filters, *(cell.fixed if fixed else ()))]
+        conditions += [days.sql for days in cell.days.values()]
         members = {member.of(level.column): member.is_constant for level, member in cell.members.items()}
         self._cells.append(cell if fixed else replace(cell, fixed=()))
         constant = [*(sql for sql, is_constant in members.items() if is_constant), *conditions]
         self.read.add(" AND ".join(constant) or "true")
         where = " AND ".join([*members, *conditions])
-        return f"FROM {table_named(cell.rows)}" + (f"\nWHERE {where}" if where else "")
+        return f"FROM {ROWS}" + (f"\nWHERE {where}" if where else "")
 
     def cells(
         self, cell: Cell, levels: Iterable[NaiveLevel], measures: Iterable[str], alias: str = ""
@@ -127,11 +175,9 @@ class NaiveStatement:
         A cell that has only rows of another scenario is there if one of the measures reads this scenario.
         """
         levels = tuple(levels)
-        if not alias:
-            self._tables += 1
-            alias = "other" if self._tables == 1 else f"other{self._tables}"
+        alias = alias or self.new_alias()
         shown = self.with_slices(cell, measures)
-        columns = ", ".join(level.column for level in levels) or "1 AS one"
+        columns = ", ".join(dict.fromkeys(level.column for level in levels)) or "1 AS one"
         table = f"(SELECT DISTINCT {columns} {self.rows(shown, fixed=False)}) AS {alias}"
         members = {level: LevelMember(f"{alias}.{level.column}", is_value=False, is_constant=False) for level in levels}
         return table, cell.at(members)
@@ -147,23 +193,72 @@ class NaiveStatement:
         """Return the cell without the default member of a slicing hierarchy if a measure reads another one."""
         return cell.without_default(self._elsewhere(measures))
 
+    def slice_of(self, cell: Cell) -> Cell:
+        """Return the cell without all that does not choose a member of a slicing hierarchy, such as a scenario."""
+        slicing = {*self.model.slicing}
+        members = {level: member for level, member in cell.members.items() if level in slicing}
+        return Cell(members, tuple(each for each in cell.filters if each.levels & slicing))
+
+    def find_calendar(self, level: NaiveLevel) -> NaiveCalendar | None:
+        """Return the calendar of a level, if its members are stretches of time."""
+        measures = [*self.built_on(*(name for name in self.asked if name in self.measures))]
+        used = self.used | self.fixed_levels(*(each.name for each in measures))
+        used |= {self.model.level(str(each.options["level"])) for each in measures if "level" in each.options}
+        by = [each.options["by"] for each in measures if each.kind == "date_shift"]
+        found = self.calendars.find(level, used, [NaivePeriod.read(each) for each in by if isinstance(each, str)])
+        if found is not None:
+            self.tables[found.table] = None
+        return found
+
+    def find_ends(self, calendar: NaiveCalendar, cell: Cell) -> tuple[str, str]:
+        """Return the first and the last day with rows. Each scenario has its own."""
+        if not self.model.slicing:
+            return calendar.first, calendar.last
+        scenario = self.slice_of(cell)
+        sql = (
+            f"SELECT min({DAY}) AS first_day, max({DAY}) AS last_day FROM {named(calendar.table)}\n"
+            f"WHERE isfinite({DAY}) AND {DAY} IN (SELECT {calendar.day} {self.rows(scenario)})"
+        )
+        ends = self.table("ends", sql, "the first and the last day with rows") if scenario.is_constant else f"({sql})"
+        return f"(SELECT first_day FROM {ends})", f"(SELECT last_day FROM {ends})"
+
+    def has_all_members(self, calendar: NaiveCalendar) -> bool:
+        """Return whether the question asks for the periods of a calendar that have no rows, too."""
+        return any(level in calendar.levels for level in self._completed)
+
+    def has_value(self, name: str, cell: Cell) -> str:
+        """Return the condition that a measure has a value. For counts, 0 is none."""
+        return self.value(name, cell) + (" <> 0" if self.measures[name].kind in COUNTS else " IS NOT NULL")
+
+    def compares_cells(self, name: str, levels: Collection[NaiveLevel], cell: Cell) -> bool:
+        """Return whether a measure reads the cells beside one, or above it, in the hierarchies of some levels."""
+        shown = {level.hierarchy for level in cell.members if level in levels}
+        for measure in self.built_on(name):
+            wanted = cast("str | Sequence[str]", measure.options.get("hierarchy") or ())
+            read = {*map(self.model.hierarchy, [wanted] if isinstance(wanted, str) else wanted)}
+            if "level" in measure.options:
+                read = {self.model.level(str(measure.options["level"])).hierarchy}
+            if measure.kind in COMPARING and (read or shown) & shown:
+                return True
+        return False
+
     def exists(self, cell: Cell, of: str) -> str:
-        """Return the condition that a cell has rows that a measure may read."""
-        return f"EXISTS ({self.rows(self.with_slices(cell, [of]))})"
+        """Return the condition that a cell has rows that a measure may read, even if none passes a `filter`."""
+        return f"EXISTS ({self.rows(self.with_slices(cell, [of]), fixed=False)})"
 
     def only_where_shown(self, of: str, cell: Cell, sql: str) -> str:
         """Return a measure that compares or combines cells, without those cells that only another measure shows.
 
         Such a cell has rows only in another scenario.
         """
-        if not cell.members or self._elsewhere(self.asked) <= self._elsewhere([of]):
+        if not cell.members or cell.is_moved or self._elsewhere(self.asked) <= self._elsewhere([of]):
             return sql
         shown = self.rows(self.with_slices(cell, [of]), fixed=False)
         return f"SELECT ({sql})\nWHERE EXISTS ({shown})"
 
-    def fixed_levels(self, *names: str) -> set[NaiveLevel]:
+    def fixed_levels(self, *names: str, kinds: Collection[str] = ("filter", "at")) -> set[NaiveLevel]:
         """Return the levels of which `filter` and `at` within some measures select members."""
-        fixing = [measure for measure in self._built_on(*names) if measure.kind in ("filter", "at")]
+        fixing = [measure for measure in self.built_on(*names) if measure.kind in kinds]
         chosen: list[Mapping[str, object]] = []
         for options in (cast("Mapping[str, Any]", measure.options) for measure in fixing):
             chosen += [options.get("where", {}), options.get("members", {}), *options.get("any", ())]
@@ -171,41 +266,15 @@ class NaiveStatement:
 
     def is_aggregation(self, name: str) -> bool:
         """Return whether a measure can be computed from any rows: an aggregation, or a formula or filter over some."""
-        return all(measure.kind in (*AGGREGATIONS, "formula", "filter") for measure in self._built_on(name))
+        return all(measure.kind in (*AGGREGATIONS, "formula", "filter") for measure in self.built_on(name))
 
     def looks_along_time(self, name: str) -> bool:
         """Return whether a measure reads cells before or after its own."""
-        moving = ("shift", "cumulative", "closing", "date_shift")
-        return any(measure.kind in moving for measure in self._built_on(name))
-
-    def reads(self, name: str, column: str) -> bool:
-        """Return whether a measure aggregates a column."""
-        read = [(measure.argument, str(measure.options.get("by", "1"))) for measure in self._aggregations(name)]
-        return any(column in self.model.columns_in(each) for pair in read for each in pair)
+        return any(measure.kind in MOVING for measure in self.built_on(name))
 
     def reads_doubles(self, name: str) -> bool:
         """Return whether a measure is computed from a column of doubles."""
         return any("float" in self.model.families_in(measure.argument) for measure in self._aggregations(name))
-
-    def moved_rows(self, level: NaiveLevel, by: NaivePeriod, cell: Cell) -> str:
-        """Return the table in which each row counts one period later, but not after the last member with rows."""
-        day, model = level.date, self.model
-        dated = {each.column for each in model.levels.values() if each.date == day}
-        computed = {column: sql for column, sql in model.computed.items() if column in dated}
-        kept = f" EXCLUDE ({', '.join(computed)})" if computed else ""
-        again = "".join(f", {sql} AS {column}" for column, sql in computed.items())
-        place = start_of(level, Cell({each: LevelMember(each.column) for each in model.path(level)}))
-        end, sign = ("max", "<=") if by.is_later else ("min", ">=")
-        column = model.columns[day].type
-        kind = "DATE" if column is not None and column.family == "date" else "TIMESTAMP"
-        moved = f"SELECT * REPLACE (CAST({by.after(day)} AS {kind}) AS {day}) FROM {table_named(cell.rows)}"
-        known = self.rows(replace(cell, rows=ROWS).fixed_by(NaiveCondition(f"{day} IS NOT NULL", frozenset())))
-        return self._named_step(
-            f"{cell.rows} later",
-            f"FROM (SELECT *{kept}{again} FROM ({moved}))\n"
-            f"WHERE {day} IS NOT NULL AND {place} {sign} (SELECT {end}({place}) {known})",
-            f"each row counts {by.after('its date')}",
-        )
 
     def below(self, measure: MeasureDefinition) -> list[str]:
         """Return the measures that a measure is computed from."""
@@ -213,20 +282,21 @@ class NaiveStatement:
             return self.model.formula(measure.argument)[1]
         return [measure.argument] if measure.kind not in AGGREGATIONS and measure.argument in self.measures else []
 
-    def _built_on(self, *names: str) -> Iterator[MeasureDefinition]:
+    def built_on(self, *names: str) -> Iterator[MeasureDefinition]:
         """Yield some measures with all that they are computed from."""
         for measure in map(self.measures.__getitem__, names):
             yield measure
-            yield from self._built_on(*self.below(measure))
+            yield from self.built_on(*self.below(measure))
 
     def _aggregations(self, name: str) -> list[MeasureDefinition]:
         """Return the aggregations of columns that a measure is computed from."""
-        return [each for each in self._built_on(name) if each.kind in AGGREGATIONS and each.argument != "*"]
+        return [each for each in self.built_on(name) if each.kind in AGGREGATIONS and each.argument != "*"]
 
     def _named_step(self, name: str, sql: str, comment: str) -> str:
         if sql not in self._steps:
             # DuckDB ignores the case of names, and a step hides a table with the same name.
             taken = {known.casefold() for known in (ROWS, *(step for step, _ in self._steps.values()))}
+            name = f"#{name}" if name.casefold().startswith(PREFIX) else name
             names = chain([name], (f"{name} #{number}" for number in count(2)))
             self._steps[sql] = (next(each for each in names if each.casefold() not in taken), comment)
         return self._steps[sql][0]
@@ -245,9 +315,8 @@ class NaiveStatement:
         assert isinstance(where, Mapping)
         assert isinstance(listed, list)
         found = [*conditions_of(self.model, where), *alternatives_of(self.model, listed)]
-        named_levels = {self.model.level(name) for name in names_in(question, "levels")}
         for first, default in self.model.slicing.items():
-            if first not in named_levels and not any(first in each.levels for each in found):
+            if first not in self.shown and not any(first in each.levels for each in found):
                 sql = same(first.column, written(default))
                 found.append(NaiveCondition(sql, frozenset([first]), default_of=first.hierarchy))
         return tuple(found)
@@ -256,11 +325,6 @@ class NaiveStatement:
         """Return the slicing hierarchies of which some measures read another member than the default one."""
         sliced = {first.hierarchy for first in self.model.slicing}
         return {level.hierarchy for level in self.fixed_levels(*measures)} & sliced
-
-
-def table_named(rows: str) -> str:
-    """Return the name of a table with rows as SQL."""
-    return ROWS if rows == ROWS else named(rows)
 
 
 def defined_by(question: Question) -> dict[str, MeasureDefinition]:

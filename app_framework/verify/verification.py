@@ -18,6 +18,8 @@ from app_framework.verify.advice import advise
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.comparison import ARRANGEMENT, Difference, compare, compare_arranged
 from app_framework.verify.conditions import in_json
+from app_framework.verify.laws import Counterpart, check_laws
+from app_framework.verify.naive_model import TIMES, NaiveLevel
 from app_framework.verify.private_copy import PrivateCopy
 from app_framework.verify.query_cubes import GatheredCube
 from app_framework.verify.questions import QuestionGenerator, Topics
@@ -30,7 +32,6 @@ if TYPE_CHECKING:
     from app_framework.distribution import QueryCube
     from app_framework.olap.cellset import CellSet
     from app_framework.olap.manager import Queryable
-    from app_framework.verify.naive_model import NaiveModel
 
 SECONDS = 60.0
 MEMBERS_MAX = 800
@@ -49,6 +50,9 @@ ZONE_EVERY = 8
 UTC: Mapping[str, str] = {}
 TIME_ZONES = (UTC, UTC, {"time-zone": "Asia/Kathmandu"}, {"time-zone": "America/Phoenix"})
 """Zones that do not set their clocks back, so equal local times are equal moments."""
+
+STATEMENT_S = 10.0
+"""The longest time for one naive statement, so that a single question cannot use up the time of all."""
 
 SHRINKING_S = 20.0
 """The longest time for making a difference smaller."""
@@ -76,7 +80,7 @@ class Verification:
         self._began = self._asking = time.monotonic()
         self._seconds = seconds
         self._questions_max = questions_max or math.inf
-        self._chance = Random(seed)  # noqa: S311 - it chooses questions
+        self._chance = Random(seed)  # noqa: S311 - it chooses the cells that are compared
         self._report = Report(subject.cube.name, seed)
         self._sizes: dict[str, int] = {}
         self._time_zone = UTC
@@ -84,7 +88,8 @@ class Verification:
     def run(self) -> Report:
         """Ask questions until one differs or the time is over."""
         self._subject.load(self._raw)
-        self._generator = QuestionGenerator(self._topics(), self._chance)
+        self._generator = QuestionGenerator(self._topics(), Random(self._report.seed))  # noqa: S311
+        self._raw.limit_time(STATEMENT_S)
         self._asking = time.monotonic()  # copying the rows takes no time from the questions
         changes = self._subject.changes  # rows are added, and then some are removed
         if not changes:
@@ -126,7 +131,7 @@ class Verification:
         """Return whether answers depend on a time zone. Times in measures of the model are always in UTC."""
         columns = self._raw.model.columns
         zoned = {name for name, column in columns.items() if column.type and column.type.family == "zoned"}
-        statement = NaiveStatement(self._raw.model, {})
+        statement = NaiveStatement(self._raw, {})
         return bool(zoned) and not any(level.column in zoned for level in statement.fixed_levels(*statement.measures))
 
     def _spent(self, number: int) -> float:
@@ -149,20 +154,32 @@ class Verification:
         for name in measures:
             kinds.setdefault(model.measures[name].kind, []).append(name)
         most = max(map(len, kinds.values()), default=0)  # each kind is as frequent as the others
-        dated = [level for level in model.levels.values() if level.date and level.name in members]
+        dated = [level for level in model.levels.values() if self._has_calendar(level)]
+        calendars = filter(None, (self._raw.calendars.find(level, model.levels.values()) for level in dated))
+        times = {level.name for calendar in calendars for level in calendar.levels}
+        statement = NaiveStatement(self._raw, {})
         return Topics(
             {name: [level.name for level in levels] for name, levels in model.hierarchies.items()},
             members,
             measures,
             calculated=[names[i % len(names)] for names in kinds.values() for i in range(most)],
             slicing=[first.hierarchy for first in model.slicing],
-            dates=[level.name for level in dated if not level.part],
-            months=[level.name for level in dated if level.part == "month" and _has_year(model, level.name)],
+            dates=[level.name for level in dated if level.family in TIMES],
+            periods=[level.name for level in dated if level.family not in TIMES],
+            accounts=[name for name in members if name not in times and model.level(name) not in model.slicing],
+            plain=[name for name in measures if not statement.looks_along_time(name)],
         )
+
+    def _has_calendar(self, level: NaiveLevel) -> bool:
+        try:
+            return not level.reason and self._raw.calendars.find(level) is not None
+        except NotVerifiedError as reason:
+            self._report.not_checked[f"measures along {level.name}"] = str(reason)
+            return False
 
     def _is_verified(self, measure: str) -> bool:
         try:
-            NaiveStatement(self._raw.model, {"measures": [measure]}).number(measure, {})
+            NaiveStatement(self._raw, {"measures": [measure]}).number(measure, {})
         except NotVerifiedError as reason:
             self._report.not_checked[measure] = str(reason)
             return False
@@ -195,7 +212,7 @@ class Verification:
         """Leave out parts of a question as long as the answer still differs."""
         until = time.monotonic() + SHRINKING_S
         while time.monotonic() < until:
-            differing = (self._still(question) for question in smaller(self._raw.model, found.question))
+            differing = (self._still(question) for question in smaller(self._raw, found.question))
             less = next((each for each in differing if each), None)
             if less is None:
                 break
@@ -214,13 +231,29 @@ class Verification:
             answer = self._subject.cube.query_sync(self._query(plain))
         except EngineError as error:
             return Difference(plain, "", {}, f"fails: {error.reason}", "have an answer", "")
-        if found := compare(self._raw, plain, answer, self._chance, whole=whole):
+        try:
+            found = compare(self._raw, plain, answer, self._chance, whole=whole)
+        except NotVerifiedError:
+            if found := check_laws(self._raw, plain, answer, self._ask, self._chance):  # they need no naive statement
+                return found
+            raise
+        if found is None and whole:
+            found = check_laws(self._raw, plain, answer, self._ask, self._chance)
+        if found is not None:
             return found
         levels = names_in(question, "levels")
         if not whole or any(self._raw.model.level(name).unordered for name in levels):
             return None
         arranged = question if question.keys() & ARRANGEMENT else {**plain, **self._arrangement(plain, answer)}
         return compare_arranged(arranged, answer, self._subject.cube.query_sync(self._query(arranged)))
+
+    def _ask(self, other: Counterpart) -> CellSet | None:
+        """Return the answer to the counterpart of a question; None if it cannot be asked."""
+        cube = self._subject.find_variant(other.variant, self._raw)
+        try:
+            return None if cube is None else cube.query_sync(self._query(other.question))
+        except QueryError:
+            return None
 
     def _arrangement(self, question: Question, answer: CellSet) -> Question:
         """Return conditions on measures, an order and limits for an answer."""
@@ -235,11 +268,6 @@ class Verification:
     def _query(self, question: Question) -> CubeQuery:
         """Return a question as a query of the version that the raw rows have."""
         return CubeQuery.parse({**question, "version": self._subject.versions})
-
-
-def _has_year(model: NaiveModel, name: str) -> bool:
-    level = model.level(name)
-    return any(each.part == "year" and each.date == level.date for each in model.hierarchies[level.hierarchy])
 
 
 def _described(question: Question) -> str:

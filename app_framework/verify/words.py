@@ -196,6 +196,7 @@ WORDS: Mapping[str, Word] = {
     "shift": along_time.shift,
     "cumulative": along_time.cumulative,
     "closing": along_time.closing,
+    "opening": along_time.closing,
     "date_shift": along_time.date_shift,
 }
 """The function that writes each kind of measure."""

@@ -11,14 +11,11 @@ from typing import Any
 import pytest
 
 from app_framework.olap.aggregates import aggregate
-from app_framework.olap.calendars import day_sets
+from app_framework.olap.calendars import day_sets, levels, membership
+from app_framework.olap.calendars.membership import CalendarFinder
 from app_framework.olap.model.calendar import Period
 from app_framework.olap.model.dimension import JoinTree
-from app_framework.olap.planner import (
-    cuboids,
-    window_distinct as counted_values,
-    windows,
-)
+from app_framework.olap.planner import cuboids, look_back_filters, window_distinct as counted_values, windows
 from app_framework.olap.planner.cells import ConditionWriter
 from app_framework.olap.planner.cuboids import Cuboid
 
@@ -44,22 +41,35 @@ class Mistake:
 
 DISTINCT = "least(last, lead(first) OVER (PARTITION BY value ORDER BY {PLACE}) - 1) AS last"
 MISTAKES = {
-    "a wrong join": Mistake(JoinTree._joined, "LEFT JOIN", "JOIN", seed=4),
-    "a lost null": Mistake(ConditionWriter._not_in, "({listed} OR {sql} IS NULL)", "({listed})", seed=4),
-    "a dropped filter": Mistake(Cuboid.held, "return tuple(found)", "return tuple(found[:2])"),
-    "a range without its end": Mistake(ConditionWriter._between, '"<="', '"<"', seed=8),
-    "a stale aggregate": Mistake(aggregate.step_to, "return Step.MERGE", "return Step.NONE"),
-    "a rank without gaps": Mistake(windows.rank, "rank() OVER", "dense_rank() OVER", seed=14),
-    "a sibling too many": Mistake(windows.siblings, "exclude if calculation.exclude_self", "'' if True", seed=5),
-    "an order without the level above": Mistake(windows.in_order, "in path", "in list(path)[-1:]", seed=2),
-    "a window that begins late": Mistake(windows._bound, "{-steps} PRECEDING", "{-steps - 1} PRECEDING", seed=3),
-    "a total of the cell itself": Mistake(cuboids.target, "return grouping | everything", "return grouping", seed=13),
-    "a wrong last day": Mistake(day_sets.write_last_days, "max(", "min(", seed=8),
-    "a distinct count that is added up": Mistake(counted_values.counted_values, DISTINCT, "last AS last", seed=3),
+    "a wrong join": Mistake(JoinTree._joined, "LEFT JOIN", "JOIN", seed=131),
+    "a lost null": Mistake(ConditionWriter._not_in, "({listed} OR {sql} IS NULL)", "({listed})", seed=702),
+    "a dropped filter": Mistake(Cuboid.held, "return tuple(found)", "return tuple(found[:2])", seed=85),
+    "a range without its end": Mistake(ConditionWriter._between, '"<="', '"<"', seed=33),
+    "a stale aggregate": Mistake(aggregate.step_to, "return Step.MERGE", "return Step.NONE", seed=131),
+    "a rank without gaps": Mistake(windows.rank, "rank() OVER", "dense_rank() OVER", seed=5309),
+    "a sibling too many": Mistake(windows.siblings, "exclude if calculation.exclude_self", "'' if True", seed=396),
+    "an order without the level above": Mistake(windows.in_order, "in path", "in list(path)[-1:]", seed=2102),
+    "a window that begins late": Mistake(windows._bound, "{-steps} PRECEDING", "{-steps - 1} PRECEDING", seed=4025),
+    "a total of the cell itself": Mistake(cuboids.target, "return grouping | everything", "return grouping", seed=108),
+    "a wrong last day": Mistake(day_sets.write_last_days, "max(", "min(", seed=438),
+    "a distinct count that is added up": Mistake(counted_values.counted_values, DISTINCT, "last AS last", seed=2245),
 }
 OF_DATES = {
     "a month of 30 days": Mistake(
-        Period.before, '("to_months", self.months)', '("to_days", 30 * self.months)', seed=11
+        Period.before, '("to_months", self.months)', '("to_days", 30 * self.months)', seed=8791
+    ),
+    "a filter that cuts the past": Mistake(look_back_filters.left_behind, " or decides(path, level)", "", seed=3985),
+    "an opening on the first day": Mistake(day_sets.write_last_days, "({dated}) - 1", "({dated})", seed=4362),
+    "a shift by a member too many": Mistake(day_sets._match_positions, "s.run0 + ", "s.run0 + 1 + ", seed=5556),
+    "a lost shift inside a shift": Mistake(day_sets.chain_pairs, 'f"i.{READ}"', 'f"o.{READ}"', seed=30371),
+    "an ignored calendar table": Mistake(
+        CalendarFinder._list_in_table, "self._find_table(date, levels)", "None", seed=3985
     ),
 }
 """Mistakes that need a level of dates, which the flights of the sample do not have."""
+
+AGAINST_LAWS = {
+    "Another spelling": Mistake(membership.probe_level, "timed=bool(timed)", "timed=True", seed=759),
+    "The order of the members": Mistake(levels.order_in_time, "return NATURAL", "return level.order", seed=1473),
+}
+"""Mistakes that change no answer of the verified cube, each with the beginning of the law that it breaks."""

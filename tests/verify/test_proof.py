@@ -1,9 +1,10 @@
-"""The two files of a proof give the number of the answer, without anything of the framework."""
+"""The files of a proof give the number of the answer, without anything of the framework."""
 
 from __future__ import annotations
 
 import io
 import math
+from datetime import date, timedelta
 from pathlib import Path
 from zipfile import ZipFile
 
@@ -15,6 +16,8 @@ from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import CubeTester
 from app_framework.verify import prove
 from app_framework.verify.proof import NoProofError, Proof
+from tests.examples import sample
+from tests.verify.calendars import ALONG_TIME, SPELLINGS
 
 
 def run(proof: Proof, folder: Path, monkeypatch: pytest.MonkeyPatch) -> object:
@@ -119,3 +122,38 @@ def test_unusual_names_and_members_are_proved(
     ) as tester:
         proof = prove(tester.cube, CubeQuery(measures=[measure], where={"shop": shop}), {})
     assert run(proof, tmp_path, monkeypatch) == proof.value == value
+
+
+@pytest.mark.parametrize("week", ["date_trunc('week', day)", "date_trunc('week', day)::date", "weekofyear(day)"])
+def test_a_running_total_is_proved_however_its_week_is_written(week: str) -> None:
+    with CubeTester.of(
+        {"facts": [{"day": date(2024, 1, 1) + timedelta(number)} for number in range(14)]},
+        derive=False,
+        dimensions={"Time": {"date": "day", "levels": ["year", "month", "date"]}, "Week": {"levels": {"week": week}}},
+        measures={"days": {"count": "*"}, "so_far": {"cumulative": "days", "level": "date"}},
+    ) as tester:
+        last = tester.query(["days"], ["week"]).rows[-1][0]
+        assert prove(tester.cube, CubeQuery(measures=["so_far"], levels=["week"]), {"week": last}).value == 14
+
+
+@pytest.mark.parametrize("measures", sample(1, [["stock_last_year", "balance", "to_date"], ALONG_TIME]), ids=len)
+def test_the_proof_of_a_measure_along_time_has_its_calendar(
+    measures: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The calendar table is read in the version of the answer, with its days without rows."""
+    with SPELLINGS["weeks in a table"].open() as tester:
+        version = tester.version
+        tester.delete("days", {"y": 2021})
+        for measure in measures:
+            query = CubeQuery(measures=[measure], levels=["year", "period"], where={"shop": "N"}, version=version)
+            proof = prove(tester.cube, query, {"year": 2022, "period": 3})
+            assert proof.value is not None
+            assert run(proof, tmp_path, monkeypatch) == proof.value
+            assert "calendar.parquet" in proof.calendars
+
+
+def test_a_period_after_the_last_row_is_proved(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    query = CubeQuery(measures=["last_year"], levels=["year", "period"], all_members=["year", "period"])
+    with SPELLINGS["weeks in a table"].open() as tester:
+        proof = prove(tester.cube, query, {"year": 2022, "period": 40})
+        assert run(proof, tmp_path, monkeypatch) == tester.query(["units"], [], {"year": 2021, "period": 40}).value

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from contextlib import closing
 from datetime import date
 from pathlib import Path
 
@@ -14,7 +15,8 @@ from app_framework.testing import CubeTester, WrongAnswerError, verify
 from app_framework.verify import verification
 from app_framework.verify.aggregations import AGGREGATIONS
 from tests.examples import sample
-from tests.verify.mistakes import MISTAKES, OF_DATES
+from tests.verify.conftest import SHOP
+from tests.verify.mistakes import AGAINST_LAWS, MISTAKES, OF_DATES
 
 
 @pytest.mark.parametrize("questions", sample(1, [20, 200]))
@@ -95,8 +97,17 @@ def test_a_mistake_in_the_planner_is_found(shop: Cube, name: str, monkeypatch: p
     mistake = (MISTAKES | OF_DATES)[name]
     mistake.put(monkeypatch)
     monkeypatch.setattr(verification, "SHRINKING_S", 0.0)
-    with pytest.raises(WrongAnswerError):
-        verify(shop, seed=mistake.seed, questions_max=16)
+    # Some mistakes are made when the model is built.
+    with closing(Cube.of(SHOP, shop.database)) as mistaken, pytest.raises(WrongAnswerError):
+        verify(mistaken, seed=mistake.seed, questions_max=16)
+
+
+@pytest.mark.parametrize("law", AGAINST_LAWS)
+def test_a_broken_law_is_found(shop: Cube, law: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    AGAINST_LAWS[law].put(monkeypatch)
+    monkeypatch.setattr(verification, "SHRINKING_S", 0.0)
+    with pytest.raises(WrongAnswerError, match=f'This breaks the law "{law}'):
+        verify(shop, seed=AGAINST_LAWS[law].seed, questions_max=16)
 
 
 def test_the_smallest_question_is_shown(shop: Cube, monkeypatch: pytest.MonkeyPatch) -> None:

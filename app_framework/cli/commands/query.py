@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import signal
 import sys
 from collections.abc import Sequence
@@ -35,6 +36,7 @@ FILES = {"arrow": "An Arrow stream", "xlsx": "A workbook"}
 """Forms of an answer that people cannot read."""
 
 PROOF, PROOF_FILES = Path("proof"), ("number.sql", "rows.parquet")
+CALENDAR_FILE = re.compile(r"calendar\d*\.parquet")
 """The folder of a proof, and its files."""
 
 TIMEOUT_S = 30.0
@@ -181,7 +183,7 @@ def command(
     if cell and not prove:
         raise CommandError("--at names the cell of a proof.", "Add --prove, or filter with --where.")
     if prove and (follow or output != "table"):
-        raise CommandError("--prove writes two files.", "Omit --follow and --output.")
+        raise CommandError("--prove writes files.", "Omit --follow and --output.")
     if (top is None) != (not per):
         raise CommandError(
             "--top and --per must be used together.", "For example: --by region,item --top 3 --per region"
@@ -282,15 +284,16 @@ def _members(cell: Sequence[str], cube: Cube) -> dict[str, Any]:
 
 
 def _prove(cube: Cube, query: dict[str, Any]) -> None:
-    """Write the two files of a proof, and show the statement."""
+    """Write the files of a proof, and show the statement."""
     with progress(f"Collecting the rows of {cube.name}"):
         body = cube.ask("prove", query)
     PROOF.mkdir(exist_ok=True)
     with ZipFile(BytesIO(body)) as files:
-        for name in PROOF_FILES:
+        names = [*PROOF_FILES, *filter(CALENDAR_FILE.fullmatch, files.namelist())]
+        for name in names:
             (PROOF / name).write_bytes(files.read(name))
     click.echo((PROOF / PROOF_FILES[0]).read_text(encoding="utf-8"), nl=False)
-    say(f"\nWritten: {', '.join(str(PROOF / name) for name in PROOF_FILES)}")
+    say(f"\nWritten: {', '.join(str(PROOF / name) for name in names)}")
 
 
 def _write(cube: Cube, query: dict[str, Any], output: str) -> None:

@@ -10,7 +10,7 @@ import asyncio
 import threading
 from typing import Annotated
 
-from fastapi import APIRouter, Path
+from fastapi import APIRouter, HTTPException, Path
 from pydantic import Field
 from starlette.requests import Request
 from starlette.responses import Response
@@ -19,6 +19,7 @@ from typing_extensions import TypedDict
 from app_framework.database import OverloadedError
 from app_framework.olap import Drillthrough, Manager
 from app_framework.verify import prove, verify
+from app_framework.verify.proof import DifferentNumberError
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.disconnect import while_connected
@@ -113,6 +114,9 @@ async def prove_number(cube: CubeName, request: Request, manager: Autowired[Mana
     read = access.check_drillthrough(
         cube, Drillthrough(coordinates=coordinates, where=query.where, any=query.any, branch=query.branch)
     )
-    proof = await while_connected(request, asyncio.to_thread(prove, target, query, coordinates))
+    try:
+        proof = await while_connected(request, asyncio.to_thread(prove, target, query, coordinates))
+    except DifferentNumberError as error:  # the caller may see both numbers, and must know that the answer is in doubt
+        raise HTTPException(500, str(error)) from error
     read.note(proof.rows)
     return Response(await asyncio.to_thread(proof.to_zip), media_type=ZIP, headers={"X-Count": str(proof.rows)})

@@ -1,0 +1,328 @@
+"""Measures along a calendar. A cell is a set of days, and each measure turns it into another set.
+
+| measure | the days that it reads |
+| --- | --- |
+| `cumulative` | from the beginning of the window or partition to the last day of the cell |
+| `closing` | the last day with a value, up to the end of the cell |
+| `opening` | the last day with a value before the cell begins |
+| `date_shift` | the days that fall into the cell when they are moved by the period, or by members |
+
+The inner measure is computed over these days. All other levels and filters stay. Along months, a "day" is a month.
+"""
+
+# ruff: noqa: S608 - names are quoted, values are written as literals
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, cast
+
+from app_framework.verify.aggregations import COUNTS, NotVerifiedError, aggregated
+from app_framework.verify.calendar import DAY, START, UNDATED, NaiveCalendar
+from app_framework.verify.cell import Cell, Days, LevelMember
+from app_framework.verify.conditions import NaiveCondition, is_among, without_end
+from app_framework.verify.naive_model import TIMES, NaiveLevel
+from app_framework.verify.names import named
+from app_framework.verify.periods import NaivePeriod, Window
+
+if TYPE_CHECKING:
+    from app_framework.olap.model.definition import MeasureDefinition
+    from app_framework.verify.statement import NaiveStatement
+
+
+class Timeline:
+    """Writes one measure along a calendar at one cell.
+
+    Args:
+        statement: the statement that gets its steps.
+        measure: the measure.
+        cell: the cell.
+        calendar: the calendar of the measure's level.
+    """
+
+    def __init__(
+        self, statement: NaiveStatement, measure: MeasureDefinition, cell: Cell, calendar: NaiveCalendar
+    ) -> None:
+        self._statement, self._measure, self._cell, self.calendar = statement, measure, cell, calendar
+        self._of, self._table = measure.argument, named(calendar.table)
+        self._left = calendar.decided - statement.model.slicing.keys()  # the levels that the measure looks past
+        self._is_shown = calendar.level in cell.members
+        self._is_constant = all(each.is_constant for each in cell.days.values()) and all(
+            member.is_constant
+            for level, member in cell.members.items()
+            if level in calendar.levels or level in statement.model.slicing
+        )
+        # The levels of a cell that is one day of this measure.
+        self.levels = [*dict.fromkeys([*calendar.path, *(each for each in cell.members if each in self._left)])]
+
+    # -- the measures --------------------------------------------------------------------------------------------------
+
+    def write_cumulative(self, window: Window) -> str:
+        """Write a measure over all rows in a window; with `aggregate`, the values of its days, aggregated."""
+        statement, of, last = self._statement, self._of, self.find_last_day()
+        near = [window.is_near(START, last)]
+        if partition := ", ".join(level.column for level in self._find_partition()):
+            own = f"SELECT min(ROW({partition})) FROM {self._table} WHERE {START} = {last}"
+            near.append(f"ROW({partition}) IS NOT DISTINCT FROM ({own})")
+        days = f"SELECT {DAY} FROM {self._table}\nWHERE {' AND '.join(near)}"
+        around = self.look_past(future=window.looks_ahead)
+        inside = self._within(around, days, "the days of the window")
+        kind, aggregate = statement.measures[of].kind, self._measure.options.get("aggregate")
+        if aggregate is None and statement.is_aggregation(of):
+            value = statement.value(of, inside)
+        else:
+            table, other = statement.cells(inside, self.levels, [of])
+            values = f"SELECT {statement.value(of, around.at(other.members))} AS value FROM {table}"
+            is_count = aggregate in (None, "sum") and kind in COUNTS  # nothing to count is 0
+            result = "coalesce(sum(value), 0)" if is_count else aggregated(aggregate or "sum", kind)
+            value = f"(SELECT {result} FROM ({values}))"
+        return f"SELECT {value}" if kind in COUNTS else f"SELECT {value}\nWHERE {last} IS NOT NULL"
+
+    def write_balance(self, *, is_opening: bool) -> str:
+        """Write a measure on the last day with a value: up to the end of the cell, or before its beginning."""
+        days = self._find_days()
+        begin = f"(SELECT min({START}) FROM {days} WHERE isfinite({START}))"
+        end = f"(SELECT {_LAST} FROM {days})"
+
+        def until(day: str) -> str:
+            return f"{day} < {begin}" if is_opening else f"{day} <= {end} AND isfinite({day}) = isfinite({end})"
+
+        if "per" in self._measure.options:
+            return self._write_balances(until)
+        day = self._scalar(
+            f"SELECT max({START}) FROM {self._find_valued_days()}\nWHERE {until(START)}",
+            f"the last {self.calendar.level.name} on which {self._of} has a value",
+        )
+        return self.write_on(day, self.look_past(future=False), self._write_existing)
+
+    def write_shifted(self, by: NaivePeriod) -> str:
+        """Write a measure over the days that fall into the cell when they are moved by a period."""
+        calendar = self.calendar
+        finer = [level for level in self._cell.levels if level in calendar.levels - calendar.decided]
+        if self._is_shown and not any(level.family in TIMES for level in finer):
+            # If the other month does not have this day, its last one is read.
+            earlier = f"(SELECT {by.before(f'max({START})')} FROM {self._find_days(to_move=True)})"
+            earlier = f"(SELECT max({START}) FROM {self._table} WHERE {START} = {earlier} AND {self._is_reached()})"
+            return self.write_on(earlier, self.look_past(future=not by.is_later), self._write_existing)
+        days = f"SELECT {DAY} FROM {self._find_days(to_move=True)}"
+        moved = f"SELECT {DAY} FROM {self._table}\nWHERE {self._is_reached()} AND {by.after(DAY)} IN ({days})"
+        return self._write_over(moved, f"the days for which {by.after('the day')} is in the cell")
+
+    def write_shifted_by_members(self, level: NaiveLevel, count: int) -> str:
+        """Write a measure over the days with the same place in an earlier member, such as the retail year before."""
+        model, calendar = self._statement.model, self.calendar
+        if level not in calendar.levels:
+            raise NotVerifiedError(f"{level.name} is not a level of the calendar of {calendar.level.name}")
+        above = [each for each in model.path(level) if each in calendar.levels]
+        below = [each for each in model.hierarchies[level.hierarchy] if each in calendar.decided and each not in above]
+        inner = [each for each in below if each.family not in TIMES]
+        starts = [
+            f"min({START}) OVER (PARTITION BY {_columns([*above, *inner[:depth]])}) AS start{depth}"
+            for depth in range(len(inner) + 1)
+        ]
+        # A member that comes back every year, such as March, is its own place. Others, such as 2024-03, are counted.
+        places = [
+            each.column
+            if not self._statement.calendars.is_stretch(calendar.table, [each])
+            else f"dense_rank() OVER (PARTITION BY start{depth} ORDER BY start{depth + 1})"
+            for depth, each in enumerate(inner)
+        ]
+        places.append(f"dense_rank() OVER (PARTITION BY start{len(inner)} ORDER BY {START})")
+        known = " AND ".join([f"isfinite({START})", *(f"{each.column} IS NOT NULL" for each in above)])
+        placed = self._statement.table(
+            "places",
+            f"SELECT {DAY}, {START}, dense_rank() OVER (ORDER BY start0) AS member, ROW({', '.join(places)}) AS place\n"
+            f"FROM (SELECT *, {', '.join(starts)} FROM {self._table} WHERE {known})",
+            f"each day with the number of its {level.name}, and its place there",
+        )
+        days = f"SELECT {DAY} FROM {self._find_days(to_move=True)}"
+        wanted = f"SELECT ROW(member - {count}, place) FROM {placed} WHERE {DAY} IN ({days})"
+        moved = f"FROM {placed}\nWHERE {self._is_reached()} AND {is_among('ROW(member, place)', wanted)}"
+        if self._is_shown:
+            day = self._scalar(f"SELECT max({START}) {moved}", f"the same place in another {level.name}")
+            return self.write_on(day, self.look_past(future=count < 0), self._write_existing)
+        return self._write_over(f"SELECT {DAY} {moved}", f"the days with the same place in another {level.name}")
+
+    def _write_balances(self, until: Callable[[str], str]) -> str:
+        """Write a measure over the rows of each account on its own last day."""
+        statement, of, calendar = self._statement, self._of, self.calendar
+        accounts = [statement.model.level(name) for name in cast("Sequence[str]", self._measure.options["per"])]
+        if any(level in calendar.levels for level in accounts):
+            raise NotVerifiedError("its `per` has a level of time")
+        each, around = _columns(accounts), self.look_past(future=False)
+        if not statement.is_aggregation(of):  # it has no rows of its own, so the values of the accounts are added up
+            own = [around.members[level].of(level.column) for level in accounts if level in around.members]
+            ends = (
+                f"SELECT {each}, max({START}) AS {START} FROM {self._find_valued_days(accounts)}"
+                f" WHERE {' AND '.join([until(START), *own])} GROUP BY ALL"
+            )
+            days = f"SELECT DISTINCT {START}, {_columns(self.levels)} FROM {self._table}"
+            alias = statement.new_alias()
+            there = around.at(_members_in(alias, [*accounts, *self.levels]))
+            table = f"(FROM ({ends}) JOIN ({days}) USING ({START})) AS {alias}"
+            return f"SELECT sum(value) FROM (SELECT {statement.value(of, there)} AS value FROM {table})"
+        following = f"lead({START}) OVER (PARTITION BY {each} ORDER BY {START})"
+        valid = (
+            f'SELECT ROW({each}, {DAY}) AS "#row", {START}, "#next"\n'
+            f'FROM (SELECT *, {following} AS "#next" FROM {self._find_valued_days(accounts)})\n'
+            f"JOIN (SELECT {START}, {DAY} FROM {self._table}) USING ({START})"
+        )
+        comment = f"the days of each {' and '.join(level.name for level in accounts)} with a value, and the next one"
+        valid = statement.table("days", valid, comment) if self._anywhere().is_constant else f"({valid})"
+        start, following = (
+            f'(SELECT {column} FROM {valid} WHERE "#row" IS NOT DISTINCT FROM ROW({each}, {calendar.day}))'
+            for column in (START, '"#next"')
+        )
+        on_last_days = Days(f"{until(start)} AND NOT coalesce({until(following)}, false)", "", self._is_constant)
+        return self._write_existing(replace(around, days={**around.days, calendar.date: on_last_days}))
+
+    # -- the days of the cell ------------------------------------------------------------------------------------------
+
+    def find_last_day(self) -> str:
+        """Return the day that stands for the cell: its last one with a value anywhere in the cube, or its last one."""
+        days = self._find_days()
+        last = f"(SELECT {_LAST} FROM {days})"
+        if not self._is_shown:
+            valued = f"SELECT max({START}) FROM {self._find_valued_days()} WHERE isfinite({START})"
+            last = f"coalesce(\n  ({valued} AND {START} IN (SELECT {START} FROM {days})),\n  {last}\n)"
+        return self._scalar(f"SELECT {last}", f"the last {self.calendar.level.name} of the cell")
+
+    def _start_of(self, cell: Cell) -> str:
+        """Return the beginning of a cell that shows the level of the measure."""
+        if self.calendar.is_start:
+            return f"coalesce({cell.members[self.calendar.level].sql}, {UNDATED})"
+        same = " AND ".join(cell.members[level].of(f"dated.{level.column}") for level in self.calendar.path)
+        columns = _columns(self.calendar.path)
+        return f"(SELECT min({START}) FROM (SELECT {START}, {columns} FROM {self._table}) AS dated WHERE {same})"
+
+    def _find_days(self, *, to_move: bool = False) -> str:
+        """Return the table of the days that have the members of the cell and pass its filters on time.
+
+        Days `to_move` end with the data, so that a month that has just begun is compared with as many days. A `filter`
+        around the measure does not choose them; it applies to the rows that are read.
+        """
+        cell, calendar = self._cell, self.calendar
+        conditions = [member.of(level.column) for level, member in cell.members.items() if level in calendar.levels]
+        conditions += [
+            each.sql for each in (*cell.filters, *(() if to_move else cell.fixed)) if each.levels <= calendar.levels
+        ]
+        if (around := cell.days.get(calendar.date)) is not None:
+            if not around.table:
+                raise NotVerifiedError("a measure along time in a `closing` with `per`")
+            if self._statement.used & calendar.levels - calendar.decided:
+                raise NotVerifiedError("an earlier period of a measure whose level is longer than the cell or a filter")
+            conditions.append(f"{DAY} IN (FROM {around.table})")
+        if to_move:
+            conditions.append(self._is_reached())
+        elif not self._is_shown:
+            conditions.append(f"({self._is_reached(whole=False)} OR NOT isfinite({START}))")
+        where = f"\nWHERE {' AND '.join(conditions)}" if conditions else ""
+        return self._named(f"SELECT {DAY}, {START} FROM {self._table}{where}", "the days of the cell")
+
+    def _is_reached(self, *, whole: bool = True) -> str:
+        """Return the condition that a day is part of the calendar, which only `all-members` extends beyond the rows.
+
+        With `whole`, it also has the rest of the first and the last member of the measure's level.
+        """
+        statement, calendar = self._statement, self.calendar
+        first, last = statement.find_ends(calendar, statement.with_slices(self._cell, [self._of]))
+        if statement.has_all_members(calendar):
+            firsts, lasts = [first], [last]
+            if calendar.listed & {*statement.used, *statement.model.path(calendar.level)}:
+                lasts.append(calendar.last_listed)
+            for each in statement.filters:
+                if each.levels <= calendar.levels and statement.calendars.is_stretch(calendar.table, each.levels):
+                    # A filter that the first or the last day of the table passes has no end on this side.
+                    dated = f"FROM {self._table} WHERE isfinite({DAY})"
+                    for end, found in (("min", firsts), ("max", lasts)):
+                        found.append(f"(SELECT nullif({end}({DAY}) FILTER ({each.sql}), {end}({DAY})) {dated})")
+            first, last = f"least({', '.join(firsts)})", f"greatest({', '.join(lasts)})"
+        if whole and not calendar.is_daily:
+            return f"{START} BETWEEN (SELECT min({START}) FROM {self._table} WHERE {DAY} >= {first}) AND {last}"
+        return f"{DAY} BETWEEN {first} AND {last}"
+
+    def _find_valued_days(self, accounts: Sequence[NaiveLevel] = ()) -> str:
+        """Return the table of the days on which the inner measure has a value anywhere in the cube."""
+        statement, of, anywhere = self._statement, self._of, self._anywhere()
+        table, day = statement.cells(anywhere, [*dict.fromkeys([*accounts, *self.calendar.path])], [of])
+        columns = ", ".join([*(level.column for level in accounts), f"{self._start_of(day)} AS {START}"])
+        sql = f"SELECT {columns}\nFROM {table}\nWHERE {statement.has_value(of, day)}"
+        comment = f"the days on which {of} has a value"
+        return statement.table("days", sql, comment) if anywhere.is_constant else f"({sql})"
+
+    def _anywhere(self) -> Cell:
+        """Return the whole cube, or the scenario of the cell, with only those outer filters that choose times."""
+        kept = {*self.calendar.levels, *self._statement.model.slicing}
+        fixed = tuple(each for each in self._cell.fixed if each.levels <= kept)
+        return replace(self._statement.slice_of(self._cell), fixed=fixed)
+
+    def _find_partition(self) -> list[NaiveLevel]:
+        """Return the levels whose members the window does not leave, unless a total rolls up only them."""
+        model, name = self._statement.model, self._measure.options.get("partition")
+        levels = [each for each in model.path(model.level(str(name))) if each in self._left] if name else []
+        rolled_up = self._statement.rolled_up if self.calendar.level in self._statement.shown else set()
+        rolled_up = set() if self.calendar.level in rolled_up else rolled_up
+        return [level for level in levels if level not in rolled_up]
+
+    # -- the cell that the inner measure gets --------------------------------------------------------------------------
+
+    def look_past(self, *, future: bool, past: bool = True) -> Cell:
+        """Return the cell without its time. A range of finer dates loses only the end that the measure crosses."""
+        cell = self._statement.ignoring(self._measure, self._cell).without(self._left)
+        dates = {level for level in self.calendar.levels if level.family in TIMES}
+        left: list[NaiveCondition | None] = []
+        for each in cell.filters:
+            is_range = each.bounds and each.levels <= dates
+            if not each.levels <= self._left:
+                left.append(without_end(each, past=past, future=future) if is_range else each)
+        days = {date: each for date, each in cell.days.items() if date != self.calendar.date}
+        return replace(cell, filters=tuple(filter(None, left)), days=days, is_moved=True)
+
+    def write_on(self, day: str, around: Cell, write: Callable[[Cell], str]) -> str:
+        """Write something for the cell that shows one day, which is null if there is no such day."""
+        found = f"SELECT {_columns(self.levels)} FROM {self._table} WHERE {START} = {day} ORDER BY ALL LIMIT 1"
+        if self._is_constant:
+            step = self._statement.table("members", found, "the members of that day")
+            members = {each: LevelMember(f"(SELECT {each.column} FROM {step})", is_value=False) for each in self.levels}
+            return f"SELECT ({write(around.at(members))})\nFROM {step} AS found(one)"
+        alias = self._statement.new_alias()
+        return f"SELECT ({write(around.at(_members_in(alias, self.levels)))})\nFROM ({found}) AS {alias}"
+
+    def _write_over(self, days: str, comment: str) -> str:
+        """Write the inner measure over other days, instead of all members and filters of time."""
+        statement, calendar = self._statement, self.calendar
+        left = calendar.levels - statement.model.slicing.keys()
+        if statement.compares_cells(self._of, left, self._cell):
+            raise NotVerifiedError("an earlier period of a measure that compares cells along time")
+        cell = statement.ignoring(self._measure, self._cell).without(left)
+        return self._write_existing(self._within(cell.filtered(lambda each: not each.levels <= left), days, comment))
+
+    def _within(self, cell: Cell, days: str, comment: str) -> Cell:
+        table, calendar = self._named(days, comment), self.calendar
+        found = Days(f"{calendar.day} IN (FROM {table})", table, self._is_constant)
+        return replace(cell, days={**cell.days, calendar.date: found}, is_moved=True)
+
+    def _write_existing(self, cell: Cell) -> str:
+        """Write the inner measure. Without rows it has no value, unless it reads other days itself."""
+        statement, of = self._statement, self._of
+        exists = "" if statement.looks_along_time(of) else f"\nWHERE {statement.exists(cell, of)}"
+        return f"SELECT {statement.value(of, cell)}{exists}"
+
+    def _named(self, sql: str, comment: str) -> str:
+        return self._statement.table("days", sql, comment) if self._is_constant else f"({sql})"
+
+    def _scalar(self, sql: str, comment: str) -> str:
+        return self._statement.step("day", sql, comment) if self._is_constant else f"({sql})"
+
+
+_LAST = f"coalesce(max({START}) FILTER (isfinite({START})), max({START}))"
+"""The last of some days. Rows without a date count only if there are no others."""
+
+
+def _members_in(alias: str, levels: Iterable[NaiveLevel]) -> dict[NaiveLevel, LevelMember]:
+    return {each: LevelMember(f"{alias}.{each.column}", is_value=False, is_constant=False) for each in levels}
+
+
+def _columns(levels: Iterable[NaiveLevel]) -> str:
+    return ", ".join(dict.fromkeys(level.column for level in levels))
