@@ -162,6 +162,13 @@ def test_a_running_total_follows_time_and_not_the_names_of_periods(cubes: Cubes)
     assert in_time == sorted(in_time, key=lambda units: int(str(units)))
 
 
+def test_the_closing_year_to_date_of_a_total_is_that_of_the_last_year(cubes: Cubes) -> None:
+    define = {"at_end": {"closing": "to_date", "level": "date"}}
+    question = {"measures": ["at_end"], "levels": ["year"], "totals": "grand", "define": define}
+    *_, last_year, total = cubes("formatted dates").ask(CubeQuery.parse(question)).rows
+    assert total[1] == last_year[1]
+
+
 def test_a_running_total_along_weekdays_begins_on_monday(cubes: Cubes) -> None:
     """The first sale is on a Thursday."""
     question = {"measures": ["units", "so_far"], "levels": ["weekday"]}

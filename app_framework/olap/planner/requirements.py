@@ -11,7 +11,15 @@ from dataclasses import dataclass, field, replace
 from typing import cast
 
 from app_framework.database.model.quoting import quote
-from app_framework.olap.calendars.levels import decides, divides, holds_along, is_along, is_in_calendar, tells_time
+from app_framework.olap.calendars.levels import (
+    decides,
+    divides,
+    holds_along,
+    is_above,
+    is_along,
+    is_in_calendar,
+    tells_time,
+)
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.aggregation import COUNT_DISTINCT, COUNTS, SUM
 from app_framework.olap.model.calculation import (
@@ -514,7 +522,7 @@ class CalculationPlan:
         shown = {one for one in required if not (carried or moves or lacks_partition) and cuboid.path(walk.level, one)}
         if shown == required and not carried:
             return False
-        last = LastMember((*walk.coarser, walk.level), walk.of, empty=True)
+        last = LastMember((*self._list_coarser(walk), walk.level), walk.of, empty=True)
         if isinstance(walk, Closing):
             parts = (each for each in built_on([walk.of], self._known) if isinstance(each, CalculatedMeasure))
             alone, empty = all(isinstance(each.calculation, Filtered) for each in parts), self._looks_along(walk.of)
@@ -532,6 +540,14 @@ class CalculationPlan:
             return True
         self._require_at(view, name, measure, end, shown)
         return True
+
+    def _list_coarser(self, walk: Cumulative | Closing) -> list[Level]:
+        """Return the levels above the last member. A year to date inside the measure needs its year also in totals."""
+        found = {*walk.coarser}
+        for each in built_on([walk.of], self._known):
+            if isinstance(each, CalculatedMeasure) and isinstance(each.calculation, Cumulative):
+                found |= {level for level in each.calculation.coarser if is_above(level, walk.level)}
+        return sorted(found, key=lambda level: level.ordinal)
 
     def _require_latest(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
         """Require a lookup of the latest row where cells do not show the date. Return False if all cells show it.
