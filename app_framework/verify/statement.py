@@ -106,13 +106,14 @@ class NaiveStatement:
     def check_decided(self, measure: str, *values: object) -> None:
         """Refuse to tell two different values apart if the language allows both.
 
-        With `all-members`, a count that is read in another period without rows is 0 if the answer has that cell, and
-        null otherwise. Both mean no value.
+        A count that is read in another period without rows is 0 if that cell exists, and null otherwise. Both mean no
+        value. Which cells exist depends on `all-members`, and on the other measures along time around the count.
         """
-        kinds = {each.kind for each in self.built_on(measure)}
-        is_empty = None in values and (0 in values or "formula" in kinds)
-        if self._completed and is_empty and kinds & {*COUNTS} and kinds & {*MOVING}:
-            raise NotVerifiedError("a count of another period without rows can be 0 or null with `all-members`")
+        kinds = [each.kind for each in self.built_on(measure)]
+        moves = sum(kind in MOVING for kind in kinds)
+        is_empty = None in values and (0 in values or bool(self._completed and "formula" in kinds))
+        if is_empty and {*kinds} & {*COUNTS} and moves > (0 if self._completed else 1):
+            raise NotVerifiedError("a count of another period without rows can be 0 or null")
 
     def common(
         self, question: Question, cell: Mapping[NaiveLevel, object]

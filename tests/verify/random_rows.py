@@ -11,6 +11,9 @@ from app_framework.database import Database, Insert
 from app_framework.database.model.quoting import quote
 
 WORDS = ("hot", "cold", "tea", "cup", "North", "EUR", "USD", "ann")
+CALENDAR = ["date_key", "day", "retail_year", "week"]
+"""The columns of the calendar table on the page about models."""
+
 NULLS = 0.05
 """The part of the values outside keys that is null."""
 
@@ -37,6 +40,9 @@ def fill(database: Database, rows: int, chance: Random) -> None:
 
 def _rows(database: Database, table: str, count: int, chance: Random) -> Sequence[Mapping[str, object]]:
     schema = database.tables[table]
+    if [*schema.columns] == CALENDAR:  # random years and weeks would not be a calendar
+        days = {key: date(2023, 12, 20) + timedelta(key) for key in range(-352, 376)}
+        return [dict(zip(CALENDAR, (key, day, *day.isocalendar()[:2]), strict=True)) for key, day in days.items()]
     found = {}
     for number in range(count):
         row = {
