@@ -139,6 +139,13 @@ class NaiveCalendars:
             )
         return self._stretches[table, members]
 
+    def is_whole(self, calendar: NaiveCalendar, by: NaivePeriod) -> bool:
+        """Return whether a period leads from the beginning of each member with rows to that of another one."""
+        table = named(calendar.table)
+        starts = f"SELECT {by.before(START)} FROM {table} WHERE {DAY} BETWEEN {calendar.first} AND {calendar.last}"
+        inside = f"SELECT 1 FROM {table} WHERE {DAY} <> {START} AND {DAY} IN ({starts}) LIMIT 1"
+        return not self._raw.run(inside)
+
     def is_sorted(self, table: str, levels: Sequence[NaiveLevel]) -> bool:
         """Return whether the members of some levels sort in the order of time, unlike the months of a fiscal year."""
         members = f"ROW({', '.join(level.column for level in levels)})"

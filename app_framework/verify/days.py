@@ -101,6 +101,8 @@ class Timeline:
         calendar = self.calendar
         finer = [level for level in self._cell.levels if level in calendar.levels - calendar.decided]
         if self._is_shown and not any(level.family in TIMES for level in finer):
+            if not self._statement.calendars.is_whole(calendar, by):
+                raise NotVerifiedError(f"its period is not a whole number of members of {calendar.level.name}")
             # If the other month does not have this day, its last one is read.
             earlier = f"(SELECT {by.before(f'max({START})')} FROM {self._find_days(to_move=True)})"
             earlier = f"(SELECT max({START}) FROM {self._table} WHERE {START} = {earlier} AND {self._is_reached()})"
