@@ -182,3 +182,15 @@ def test_a_verification_checks_every_measure_of_every_spelling(cubes: Cubes, nam
     report = verify(cubes(name), questions_max=examples(8))
     assert report.answers > examples(8) / 2
     assert not report.not_checked.keys() & {*ALONG_TIME}
+
+
+def test_a_year_without_rows_has_the_balance_of_each_weekday(cubes: Cubes) -> None:
+    """The calendar table reaches into 2023, and the sales end in 2022."""
+    define = {"at_end": {"closing": "units", "level": "year"}, "before": {"opening": "units", "level": "year"}}
+    answer = cubes("beside a second date").query(
+        ["units", "at_end", "before"], ["year", "weekday"], define=define, all_members=["year"]
+    )
+    rows = {(year, weekday): values for year, weekday, *values in answer.rows}
+    last = rows[2022, 3][0]
+    assert last > 0
+    assert rows[2023, 3] == [None, last, last]

@@ -172,7 +172,9 @@ class TimeStageWriter:
                 *(key.level for key in keys if key.level not in last.own),
                 *(e for one in filters for e in read_by(one)),
             ]
-            if not calendar.moves and any(not last.decides(each) and not divides(each, last.level) for each in read):
+            is_known = last.carried and {*last.path} <= {key.level for key in keys}  # also in a year without facts
+            recurs = any(not last.decides(each) and not divides(each, last.level) for each in read)
+            if recurs and not is_known and not calendar.moves:
                 conditions.append(f"t.{HAS_FACTS}")
             ends = cell_days.write_ends((days, pairs.get(keys, ""), places, valued), conditions)
             columns = [f"e.{quote(key.name)}" if key in keys else f"NULL AS {quote(key.name)}" for key in times]
