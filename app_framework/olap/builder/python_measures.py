@@ -7,8 +7,8 @@ import itertools
 import marshal
 from collections.abc import Callable, Sequence
 from hashlib import blake2b
-from types import FunctionType
-from typing import cast
+from types import CodeType, FunctionType
+from typing import Any, cast
 from weakref import WeakKeyDictionary
 
 from app_framework.database.model.datatype import DataType, UnknownTypeError
@@ -69,12 +69,21 @@ def _digest(function: Callable[..., object]) -> str:
     values, which have no general hash. They are distinguished by a number for each object.
     """
     # Later versions of this format depend on the number of references to the constants of the code.
-    code = marshal.dumps(getattr(function, "__code__", None), 2)
+    code = marshal.dumps(_replace_slices(getattr(function, "__code__", None)), 2)
     digest = blake2b(code, digest_size=8).hexdigest()
     plain = isinstance(function, FunctionType) and not (
         function.__closure__ or function.__defaults__ or function.__kwdefaults__
     )
     return digest if plain else f"{digest} {_number_of(function)}"
+
+
+def _replace_slices(constant: Any) -> Any:
+    """Write the slices in code as tuples. From Python 3.14 on, they are constants that `marshal` 2 cannot write."""
+    if isinstance(constant, CodeType):
+        return constant.replace(co_consts=_replace_slices(constant.co_consts))
+    if isinstance(constant, tuple):
+        return tuple(map(_replace_slices, constant))
+    return ("slice", constant.start, constant.stop, constant.step) if isinstance(constant, slice) else constant
 
 
 def _number_of(function: Callable[..., object]) -> int:
