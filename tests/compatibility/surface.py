@@ -11,6 +11,7 @@ import json
 import pkgutil
 import sys
 from collections.abc import Iterator, Mapping
+from enum import EnumType
 from pathlib import Path
 from typing import Any
 
@@ -127,7 +128,7 @@ def _exported() -> dict[str, list[str]]:
 
 def _parameters(value: object) -> str | None:
     """Return the parameters of something that can be called, with 0 for every default; None for anything else."""
-    if not callable(value):
+    if not callable(value) or isinstance(value, EnumType):  # the signature of an enumeration is Python's, and changes
         return None
     try:
         signature = inspect.signature(value)
