@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import urllib.error
 import urllib.request
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
@@ -70,6 +71,8 @@ def find_remote(address: str) -> list[RemoteFile]:
         text = "the address has a space or a control character"
         raise FileRefusedError(text, file=_shown(address), advice="Write a space as %20") from None
     except (OSError, HTTPException) as error:
+        if isinstance(error, urllib.error.HTTPError):
+            error.close()  # it is also the open answer
         raise FileRefusedError(f"it cannot be found: {error}", file=_shown(address)) from None
 
 
