@@ -140,7 +140,7 @@ def missing_text(missing: Sequence[Mapping[str, Any]]) -> str:
     """Return what is missing in a partial answer.
 
     >>> missing_text([{"node": "c", "members": {"origin": ["LGA", None]}}])
-    'This is a part: node c does not answer for origin LGA, N/A.'
+    'Partial result: node c does not answer for origin LGA, N/A.'
     """
     nodes = []
     for part in missing:

@@ -285,6 +285,7 @@ class Level(Shown):
     type: Annotated[str, about("`string`, `int64`, `decimal(38,2)`, `date`, `timestamp[UTC]`, …")]
     order: Annotated[str | None, about("Order of its members, if it is not that of the values: `by month`.")]
     expression: Annotated[str, about("The column or expression that it is made of.")]
+    calendar: NotRequired[Annotated[str, about("Of a level of time: where its members in the calendar come from.")]]
 
 
 class Hierarchy(Shown):

@@ -164,7 +164,7 @@ def bootstrap(me: NodeIdentity, expects: int, seeds: Sequence[str], greetings: C
     >>> bootstrap(me, 2, [url], [])
     Bootstrap(founder='', founds=False, reason='http://n1:8080 has not answered')
     >>> bootstrap(me, 2, [url], [Greeting(url, "n1", "u1", expects=2)])
-    Bootstrap(founder='n1', founds=False, reason="node 'n1' is about to found it")
+    Bootstrap(founder='n1', founds=False, reason="node 'n1' is about to create it")
     """
     silent = [seed for seed in seeds if seed not in {each.url for each in greetings}]
     if silent:

@@ -22,7 +22,7 @@ clock.
 (ProbeLeader(node='a'),)
 >>> state, effects = step(state, ProbeFinished("a", reachable=False), now_s=103.6)
 >>> effects
-(TakeLease(reason='no heartbeat of a for 3.6 s, and it cannot be reached'),)
+(TakeLease(reason='no heartbeat from a for 3.6 s, and it cannot be reached'),)
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@
 >>> b = NodeReport(99.0, {"d1": ReplicaReport("B-1", ChangeVector.parse("A:7-1"))})
 >>> (proposal,) = supervise([record], {"b": b}, {}, ["a", "b"], watching_since_s=0.0, now_s=100.0)
 >>> str(proposal), [member.node for member in proposal.record.members]
-("database 'Spade': a is not the preferred node any more, because it has not answered for 100 s", ['b', 'a'])
+("database 'Spade': a is no longer the preferred node, because it has not answered for 100 s", ['b', 'a'])
 """
 
 from __future__ import annotations
