@@ -821,12 +821,12 @@ def test_members_that_cannot_be_added_up_have_no_total(others: str, page: Page) 
 
 
 def test_members_without_rows_are_shown_on_request(pivot: Pivot) -> None:
-    """In rows and in columns; a count of nothing is 0."""
+    """In rows and in columns, also for months in which nothing at all was sold; a count of nothing is 0."""
     pivot.open(rows=["version", "month"], values=["lines"], where={"item": "cup"})
     pivot.shows(("Total", "3"), ("fact", "2"), ("2", "2"), ("plan", "1"), ("2", "1"))
     pivot.place("Rows").get_by_role("button", name="month", exact=True).click()
     pivot.page.get_by_role("menuitem", name="Show items with no data").click()
-    months = [("1", "0"), ("2", "2"), ("10", "0")], [("1", "0"), ("2", "1"), ("10", "0")]
+    months = [[(str(month), count if month == 2 else "0") for month in range(1, 11)] for count in "21"]
     pivot.shows(("Total", "3"), ("fact", "2"), *months[0], ("plan", "1"), *months[1])
     pivot.open(rows=["version"], columns=["month"], values=["lines"], where={"item": "cup"}, all=["month"])
-    pivot.shows(("Total", "3", "0", "3", "0"), ("fact", "2", "0", "2", "0"), ("plan", "1", "0", "1", "0"))
+    pivot.shows(*((name, n, "0", n, *"0" * 8) for name, n in (("Total", "3"), ("fact", "2"), ("plan", "1"))))
