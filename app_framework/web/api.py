@@ -33,7 +33,7 @@ from app_framework.web.exception_handlers import ExceptionHandlers
 from app_framework.web.problems import Mistake, Problem, ProblemPages, explained, problem_of
 from app_framework.web.request_middleware import BehindMiddleware, MiddlewareSettings, RequestMiddleware
 from app_framework.web.request_scope.router_layer import wrap_routers
-from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, NodeRoutes, open_all, usable
+from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, NodeRoutes, usable
 
 if TYPE_CHECKING:
     from app_framework.web.application.descriptions import Descriptions
@@ -205,7 +205,7 @@ async def _answer_http(request: Request, error: Exception) -> Response:
     if problem.status == 404 and "endpoint" not in request.scope:
         path = request.scope["path"]
         detail = f"There is nothing at {request.method} {path}."
-        nearby = await asyncio.to_thread(_routes_near, request)  # the first call imports all deferred routes
+        nearby = await asyncio.to_thread(_routes_near, request)  # this may import deferred routes
         near = near_matches(routed_path(request.scope), _plain_paths(nearby))
         problem = Problem("NOT_FOUND", detail, (Mistake("NOT_FOUND", detail, "path", near),))
         return explained(problem, request.scope).response()
@@ -223,11 +223,13 @@ async def _answer_http(request: Request, error: Exception) -> Response:
 
 
 def _routes_near(request: Request) -> list[BaseRoute]:
-    """Return the routes that are served on the port of a request."""
+    """Return the routes on the port of a request from which similar paths are suggested."""
     owners: Owners = request.app.owners
     if owners.has_management_port and not request.scope[REQUEST_CONTEXT].destination.is_node:
         return list(request.app.routes)
-    open_all(owners.node_routes)
+    for route in list(owners.node_routes):
+        if isinstance(route, LaterRoutes):
+            route.open_if_near(routed_path(request.scope))
     return [*(request.app.routes if owners.is_shared and not owners.has_management_port else ()), *owners.node_routes]
 
 

@@ -19,7 +19,7 @@ from starlette.responses import Response
 from starlette.routing import BaseRoute, Match, NoMatchFound, Router, compile_path
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from app_framework.errors import FrameworkError
+from app_framework.errors import FrameworkError, near_matches
 from app_framework.web.app import Direct, Later
 from app_framework.web.application.paths import covers, routed_path
 from app_framework.web.autowired import REQUEST_CONTEXT
@@ -200,6 +200,12 @@ class LaterRoutes(BaseRoute):
         """Find nothing, so that the search goes on."""
         raise NoMatchFound(name, path_params)
 
+    def open_if_near(self, path: str) -> None:
+        """Add the routes if the first step of a mistyped path resembles theirs, so that they can be suggested."""
+        later = self._later
+        if later is not None and near_matches(_first_step(path), map(_first_step, later.below)):
+            self.open()
+
     def open(self) -> None:
         """Add the router's routes behind this placeholder.
 
@@ -220,6 +226,10 @@ class LaterRoutes(BaseRoute):
 
     def __repr__(self) -> str:
         return f"<LaterRoutes {'open' if self._later is None else 'below ' + ', '.join(self._later.below)}>"
+
+
+def _first_step(path: str) -> str:
+    return path.lstrip("/").partition("/")[0]
 
 
 def open_all(routes: Iterable[BaseRoute]) -> None:

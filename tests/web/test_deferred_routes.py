@@ -57,13 +57,20 @@ def test_a_router_is_made_once_with_the_first_request_for_it(running: ContextRun
         assert made == ["notes"]
 
 
-@pytest.mark.parametrize("path", ["/openapi.json", "/actuator/mappings", "/nothing"])
+@pytest.mark.parametrize("path", ["/openapi.json", "/actuator/mappings"])
 def test_who_describes_the_routes_sees_all_of_them(running: ContextRunner, path: str) -> None:
-    """The API documentation, the mappings, and a 404 that looks for what was probably meant."""
+    """The API documentation and the mappings."""
     with running.properties({"management.endpoints.web.exposure.include": "*"}).run() as context:
         text = Client(context).get(path).text
         assert (made, waiting(context)) == (["notes"], [])
-        assert path == "/nothing" or "/notes/{name}" in text
+        assert "/notes/{name}" in text
+
+
+@pytest.mark.parametrize(("path", "loaded"), [("/note/a", ["notes"]), ("/favicon.ico", [])])
+def test_a_404_loads_only_the_routes_that_may_have_been_meant(running, path, loaded):
+    """Loading all of them would hold up the answer for a second."""
+    with running.run() as context:
+        assert (Client(context).get(path).status_code, made) == (404, loaded)
 
 
 def test_a_wrong_method_and_a_slash_too_many_are_told_as_ever(running: ContextRunner) -> None:
