@@ -2,17 +2,17 @@
 //
 //   #show=flights/Delays,flights/By+month&where={"month":[1,2]}
 import { addressOfPath, request } from "../request.js";
-import { answerOf, describeLeftOut, describeMissing } from "./answer.js";
+import { answerOf, describeLeftOut, describeMissing } from "./query/answer.js";
 import { drawChart } from "./chart.js";
 import { copyText, el, one, openMenu } from "./dom.js";
-import { fieldsOf } from "./fields.js";
-import { describeFilter } from "./filter.js";
-import { editFilter } from "./filter_dialog.js";
-import { Follower } from "./follow.js";
-import { CHARTS, fromHash, toHash, withFilter } from "./layout.js";
-import { converted } from "./perspective.js";
-import { Table } from "./table.js";
-import { listViews } from "./views.js";
+import { fieldsOf } from "./panel/fields.js";
+import { describeFilter } from "./model/filter.js";
+import { editFilter } from "./panel/filter_dialog.js";
+import { Follower } from "./query/follow.js";
+import { CHARTS, fromHash, toHash, withFilter } from "./model/layout.js";
+import { converted } from "./model/perspective.js";
+import { Table } from "./table/table.js";
+import { listViews } from "./views/views.js";
 
 const VIEWS_MAX = 12;
 

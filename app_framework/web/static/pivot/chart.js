@@ -1,9 +1,9 @@
 // Charts of the shown answer, as SVG. They show its detail cells and never a total, and nothing is stacked, because
 // means and distinct counts cannot be added up.
 import { el } from "./dom.js";
-import { describeFilter } from "./filter.js";
-import { NOT_AVAILABLE, isNumeric, writerOf } from "./format.js";
-import { CHARTS } from "./layout.js";
+import { describeFilter } from "./model/filter.js";
+import { NOT_AVAILABLE, isNumeric, writerOf } from "./model/format.js";
+import { CHARTS } from "./model/layout.js";
 
 const [SERIES_MAX, ROWS_MAX, HEAT_ROWS_MAX] = [12, 400, 60];
 const [HEIGHT, SIDE, LINE] = [240, 64, 18]; // the least height, the room for the numbers of an axis, and the height of a line

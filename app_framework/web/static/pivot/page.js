@@ -1,16 +1,16 @@
 // The pivot of a cube: shows one answer of the query API for the layout in the address, and nothing else.
 import { addressOfPath, request } from "../request.js";
-import { answerOf, describeAway, describeLeftOut, describeMissing, describePeriods } from "./answer.js";
+import { answerOf, describeAway, describeLeftOut, describeMissing, describePeriods } from "./query/answer.js";
 import { copyText, el, one, openMenu, rove } from "./dom.js";
-import { addressOf, cellsOf, copyTable, fileOf, proofOf, save, toCsv, workbookOf, XLSX } from "./export.js";
-import { FieldPanel, fieldsOf } from "./fields.js";
-import { Follower } from "./follow.js";
-import { writerOf } from "./format.js";
-import { CHARTS, EMPTY, UnreadableLayoutError, fromHash, remove, toHash, withFilter } from "./layout.js";
-import { OpenView } from "./open_view.js";
-import { RefusedError, keyOf, post, queriesOf } from "./queries.js";
-import { Questions, membersOf } from "./questions.js";
-import { Table } from "./table.js";
+import { addressOf, cellsOf, copyTable, fileOf, proofOf, save, toCsv, workbookOf, XLSX } from "./table/export.js";
+import { FieldPanel, fieldsOf } from "./panel/fields.js";
+import { Follower } from "./query/follow.js";
+import { writerOf } from "./model/format.js";
+import { CHARTS, EMPTY, UnreadableLayoutError, fromHash, remove, toHash, withFilter } from "./model/layout.js";
+import { OpenView } from "./views/open_view.js";
+import { RefusedError, keyOf, post, queriesOf } from "./query/queries.js";
+import { Questions, membersOf } from "./drill/questions.js";
+import { Table } from "./table/table.js";
 
 const PACE_MS = 100; // the least time between two reads of new data
 const RETRY_MS = 2_000; // until a query is tried again that a node could not answer
@@ -50,7 +50,7 @@ const questions = new Questions(cube, table, {
   change: (next) => change(next),
   say: (text) => tell(text),
   showRows: async (row, column) => {
-    const { showRows } = await import("./rows.js");
+    const { showRows } = await import("./drill/rows.js");
     const { values, where, zone } = layout;
     const coordinates = membersOf(layout, row, column);
     const measure = cube.fields.get(values[column.measure]);
@@ -67,12 +67,12 @@ const questions = new Questions(cube, table, {
       tell(error.message);
     }
   },
-  explain: async (...question) => (await import("./change.js")).explainChange(cube, ...question),
+  explain: async (...question) => (await import("./drill/change.js")).explainChange(cube, ...question),
 });
 const panel = new FieldPanel(cube, one("fields"), one("shelves"), {
   change: (next) => change(next),
   filter: async (name) => {
-    const { editFilter, editRange } = await import("./filter_dialog.js");
+    const { editFilter, editRange } = await import("./panel/filter_dialog.js");
     const kind = cube.fields.get(name)?.role === "measure" ? "having" : "where";
     const set = (filter) => change(withFilter(layout, name, filter, kind));
     return kind === "having" ? editRange(cube, layout.having[name], name, set) : editFilter(cube, layout, name, set);
@@ -302,7 +302,7 @@ const exports = () => [
   ["Cells as Arrow", async () => save(await fileOf(cube, layout, "application/vnd.apache.arrow.stream"), `${cube.name}.arrow`)],
 ];
 
-const fromPerspective = async (old) => (await import("./perspective.js")).converted(cube, old);
+const fromPerspective = async (old) => (await import("./model/perspective.js")).converted(cube, old);
 
 const acts = {
   cancel,
@@ -319,7 +319,7 @@ const acts = {
       ["Reset", () => change(first)],
     ]);
   },
-  save: async () => (await import("./application.js")).saveAsApplication(cube, tell),
+  save: async () => (await import("./views/application.js")).saveAsApplication(cube, tell),
   tab: ({ value }) => {
     one("stage").dataset.tab = value;
     for (const tab of document.querySelectorAll("[data-act=tab]")) tab.setAttribute("aria-pressed", tab.value === value);

@@ -1,7 +1,7 @@
 // Shows the saved views of each cube on the start page.
 import { addressOfPath, request } from "../request.js";
 import { el } from "./dom.js";
-import { listViews } from "./views.js";
+import { listViews } from "./views/views.js";
 
 const places = new Map([...document.querySelectorAll("[data-views]")].map((place) => [place.dataset.views, place]));
 const answer = places.size ? await request("/studio/views?format=json") : { ok: false };

@@ -1,12 +1,12 @@
 // Takes the table out of the page: as a file, as copied cells, and as an address that a spreadsheet reads again. What leaves
 // the page is what it shows: its rows, columns and order, with all digits of its numbers.
-import { addressOfPath, request } from "../request.js";
-import { describeLeftOut, describeMissing, describePeriods } from "./answer.js";
-import { measuresOf } from "./derived.js";
-import { describeFilter } from "./filter.js";
-import { NOT_AVAILABLE, POINT, writerOf } from "./format.js";
-import { toHash } from "./layout.js";
-import { RefusedError, post, rowsQuery, toJson, wholeQuery } from "./queries.js";
+import { addressOfPath, request } from "../../request.js";
+import { describeLeftOut, describeMissing, describePeriods } from "../query/answer.js";
+import { measuresOf } from "../model/derived.js";
+import { describeFilter } from "../model/filter.js";
+import { NOT_AVAILABLE, POINT, writerOf } from "../model/format.js";
+import { toHash } from "../model/layout.js";
+import { RefusedError, post, rowsQuery, toJson, wholeQuery } from "../query/queries.js";
 
 export const XLSX = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 const FORMULA = /^[=+\-@\t\r]/;

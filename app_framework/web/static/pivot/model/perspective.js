@@ -1,7 +1,7 @@
 // Opens links and saved layouts from the time when Perspective drew this page. The node reads their filters.
-import { request } from "../request.js";
+import { request } from "../../request.js";
 import { EMPTY, UnreadableLayoutError } from "./layout.js";
-import { RefusedError } from "./queries.js";
+import { RefusedError } from "../query/queries.js";
 
 const decode = (text) => JSON.parse(new TextDecoder().decode(Uint8Array.from(atob(text), (each) => each.charCodeAt(0))));
 

@@ -1,6 +1,6 @@
 // Saves the cube of opened files as an application, in a folder of the machine that has them.
-import { request } from "../request.js";
-import { el, openForm } from "./dom.js";
+import { request } from "../../request.js";
+import { el, openForm } from "../dom.js";
 
 export const saveAsApplication = (cube, told) => {
   const folder = el("input", { type: "text", required: true, maxlength: 1000, autocomplete: "off", id: "folder", value: cube.name });

@@ -1,7 +1,7 @@
 // The dialog that explains a change: the members that moved a measure between two periods, by level.
-import { el } from "./dom.js";
-import { nameOf, writerOf } from "./format.js";
-import { post } from "./queries.js";
+import { el } from "../dom.js";
+import { nameOf, writerOf } from "../model/format.js";
+import { post } from "../query/queries.js";
 
 const signed = (write) => (value) => `${Number(value) > 0 ? "+" : ""}${write(value)}`;
 

@@ -3,8 +3,8 @@
 // The page follows one small query with the filters of its layout. Each message about a newer version is a reason to
 // ask for the whole table again.
 
-import { addressOfPath } from "../request.js";
-import { baseOf } from "./derived.js";
+import { addressOfPath } from "../../request.js";
+import { baseOf } from "../model/derived.js";
 
 const RETRY_MS = [250, 500, 1000, 2000, 5000];
 const PATIENCE_MS = 300; // until other filters are followed: the node answers the next table first

@@ -1,8 +1,8 @@
 // The dialog with the rows that a number counts.
-import { el, openForm } from "./dom.js";
-import { save, textCell, toCsv, XLSX } from "./export.js";
-import { compare, isNumeric, writerOf } from "./format.js";
-import { post } from "./queries.js";
+import { el, openForm } from "../dom.js";
+import { save, textCell, toCsv, XLSX } from "../table/export.js";
+import { compare, isNumeric, writerOf } from "../model/format.js";
+import { post } from "../query/queries.js";
 
 const ROWS_SHOWN = 200;
 const ROWS_SAVED = 100_000;

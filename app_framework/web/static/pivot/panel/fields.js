@@ -1,9 +1,9 @@
 // The fields of a cube as a tree, and the places where a reader puts them: by click, by dragging and by keyboard.
-import { Fields, derivationsOf } from "./derived.js";
-import { el, openMenu, rove } from "./dom.js";
-import { isNumeric } from "./format.js";
-import { describeFilter } from "./filter.js";
-import { PLACES, move, placeOf, put, remove, withFilter } from "./layout.js";
+import { Fields, derivationsOf } from "../model/derived.js";
+import { el, openMenu, rove } from "../dom.js";
+import { isNumeric } from "../model/format.js";
+import { describeFilter } from "../model/filter.js";
+import { PLACES, move, placeOf, put, remove, withFilter } from "../model/layout.js";
 
 const HINTS = { rows: "Drop or click a field", columns: "Drop a field", values: "Drop or click a measure" };
 const FEW_FIELDS = 40;

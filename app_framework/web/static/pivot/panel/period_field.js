@@ -1,6 +1,6 @@
 // The part of the filter dialog that chooses a relative period, such as the last 7 days. The node reads the words.
-import { el } from "./dom.js";
-import { describeDays } from "./filter.js";
+import { el } from "../dom.js";
+import { describeDays } from "../model/filter.js";
 
 const OF_LATEST = " as of latest data";
 const PATIENCE_MS = 250; // until typed words are sent to the node

@@ -1,7 +1,7 @@
 // The saved view that is open: its name in the head of the page, with what can be done with it.
-import { addressOfPath } from "../request.js";
-import { el, one, openForm, openMenu } from "./dom.js";
-import { fromHash, toHash } from "./layout.js";
+import { addressOfPath } from "../../request.js";
+import { el, one, openForm, openMenu } from "../dom.js";
+import { fromHash, toHash } from "../model/layout.js";
 import { TakenError, deleteView, listViews, saveView } from "./views.js";
 
 const textOf = (layout) => toHash({ ...layout, view: null });

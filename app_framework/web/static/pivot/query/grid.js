@@ -1,5 +1,5 @@
 // Arranges the answers of the node as rows and columns. It adds nothing up: every cell and total is a row of an answer.
-import { compare } from "./format.js";
+import { compare } from "../model/format.js";
 import { RefusedError } from "./queries.js";
 
 class Member {

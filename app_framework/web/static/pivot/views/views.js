@@ -1,5 +1,5 @@
 // Named views of cubes. The node keeps them as documents if it has document databases, this browser keeps the others.
-import { request } from "../request.js";
+import { request } from "../../request.js";
 
 const DATABASE = "Studio";
 const COLLECTION = "Views";

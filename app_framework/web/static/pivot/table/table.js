@@ -1,9 +1,9 @@
 // Draws a grid as an HTML table. The visible part is there at once. The rest of a table of up to 10,000 cells follows while
 // the browser has nothing else to do, so that it can be searched and selected. A larger one only has its visible part.
-import { baseOf, comparisonOf } from "./derived.js";
-import { el } from "./dom.js";
+import { baseOf, comparisonOf } from "../model/derived.js";
+import { el } from "../dom.js";
 import { putOnClipboard } from "./export.js";
-import { isNumeric, writerOf } from "./format.js";
+import { isNumeric, writerOf } from "../model/format.js";
 
 const CELLS_WHOLE = 10_000;
 const CELLS_AT_ONCE = 1_500;

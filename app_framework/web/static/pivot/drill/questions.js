@@ -1,8 +1,8 @@
 // The questions that follow a number or a member: its rows, only this one, all others, split by something else.
-import { isTime } from "./derived.js";
-import { openMenu } from "./dom.js";
-import { nameOf } from "./format.js";
-import { withFilter } from "./layout.js";
+import { isTime } from "../model/derived.js";
+import { openMenu } from "../dom.js";
+import { nameOf } from "../model/format.js";
+import { withFilter } from "../model/layout.js";
 
 const UNSORTED = { sort: null, toggled: [], depth: null, top: null, totals: true };
 

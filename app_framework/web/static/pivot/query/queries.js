@@ -2,8 +2,8 @@
 //
 // A query has the totals of each prefix of its levels. Columns need totals of their own, so a layout with columns has
 // one query for each depth of them. All answers that are shown together are of one version of the data.
-import { request } from "../request.js";
-import { measuresOf } from "./derived.js";
+import { request } from "../../request.js";
+import { measuresOf } from "../model/derived.js";
 
 const EXACT = "application/json; numbers=text";
 const SAME_VERSION_TRIES = 3;

@@ -1,6 +1,6 @@
 // The rest beside the first rows of each group. The cube computes it over its rows, so a distinct count or a mean is right.
-import { othersOf } from "./derived.js";
-import { isNumeric } from "./format.js";
+import { othersOf } from "../model/derived.js";
+import { isNumeric } from "../model/format.js";
 import { post } from "./queries.js";
 
 const GROUPS_MAX = 100; // alternatives that one query may have

@@ -1,6 +1,6 @@
 // Asks a cube for the cells of a layout, and refuses what is too large for a page.
-import { comparisonOf, measuresOf } from "./derived.js";
-import { describeDays } from "./filter.js";
+import { comparisonOf, measuresOf } from "../model/derived.js";
+import { describeDays } from "../model/filter.js";
 import { Grid } from "./grid.js";
 import { RefusedError, ask, keyOf, queriesOf } from "./queries.js";
 

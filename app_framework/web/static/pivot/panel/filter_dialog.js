@@ -1,9 +1,9 @@
 // The dialogs that filter by a level or a measure: some members, all but some, or a range. The members come from the cube.
-import { el, openForm } from "./dom.js";
-import { membersOf } from "./filter.js";
-import { compare, editable, isNumeric, readNumber, writerOf } from "./format.js";
+import { el, openForm } from "../dom.js";
+import { membersOf } from "../model/filter.js";
+import { compare, editable, isNumeric, readNumber, writerOf } from "../model/format.js";
 import { periodOf } from "./period_field.js";
-import { post } from "./queries.js";
+import { post } from "../query/queries.js";
 
 const MEMBERS_MAX = 1_000;
 
