@@ -69,7 +69,7 @@ def _decisions(application: InferredApplication) -> Iterator[tuple[str, list[str
 def _sheets(tables: Iterable[Table]) -> Iterator[tuple[str, list[str]]]:
     """Yield the spreadsheets among the files with their sheets, the one that was read first."""
     for source in (table.source for table in tables if table.source and table.source.format == "xlsx"):
-        from app_framework.database.files.spreadsheet import sheet_names
+        from app_framework.database.parsing.spreadsheet import sheet_names
 
         for path in map(Path, source.files):
             names = sheet_names(path) if path.is_file() else [""]

@@ -28,15 +28,15 @@ from app_framework.database.errors import (
     UnknownTableError,
 )
 from app_framework.database.expressions.parser import ExpressionParser
-from app_framework.database.files.file_rows import read_rows
 from app_framework.database.files.settings import RECOGNISED, FileSettings
-from app_framework.database.files.small_file import plain_rows
 from app_framework.database.loading.table_loader import TableLoader
 from app_framework.database.model.changes import Change, Commit, Insert, OnError
 from app_framework.database.model.model_constraint import ModelConstraint
 from app_framework.database.model.rejected_rows import Rejects
 from app_framework.database.model.rows import Row
 from app_framework.database.model.schema import Column, Reference, Table, TableSchema
+from app_framework.database.reading.file_rows import read_rows
+from app_framework.database.reading.small_file import plain_rows
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.database_copy import DatabaseCopy, write_copy
 from app_framework.database.versions.file_format import migrate
@@ -49,8 +49,8 @@ from app_framework.errors import near_matches
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
     from app_framework.database.engine.scratch import Scratch, ScratchTable
-    from app_framework.database.files.file_table import FileReader
     from app_framework.database.files.formats import FileFormat
+    from app_framework.database.reading.file_table import FileReader
 
 T = TypeVar("T")
 _logger = logging.getLogger(__name__)
@@ -594,7 +594,7 @@ class Database:
     def _file_reader(self) -> FileReader:
         with self._catalog_lock:
             if self._files is None:
-                from app_framework.database.files.file_table import FileReader  # not needed before the first file
+                from app_framework.database.reading.file_table import FileReader  # not needed before the first file
 
                 # The engine of the database cannot read files any more.
                 self._files = FileReader(self._engine.beside(READER_SHARE))

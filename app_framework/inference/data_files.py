@@ -9,15 +9,15 @@ from os.path import commonprefix
 from pathlib import Path, PurePath
 
 from app_framework.database.files.compression import SUFFIXES as COMPRESSED
-from app_framework.database.files.csv_layout import csv_layout
 from app_framework.database.files.encoding import text_form
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FORMATS, SOURCES, FileFormat, format_of
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.files.source_file import is_remote
-from app_framework.database.files.text_file import literal_path
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError, Source, shown
+from app_framework.database.parsing.csv_layout import csv_layout
+from app_framework.database.parsing.text_file import literal_path
 
 NAME_CHARS_MAX = 60
 TABLES_MAX = 50

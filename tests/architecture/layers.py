@@ -72,7 +72,10 @@ ALONE_MAY_IMPORT = (
 
 SUB_PACKAGES: dict[str, tuple[str, ...]] = {
     "cluster": ("state", "store", "backends", "membership"),
-    "database": ("bounds", "model", "expressions", "engine", "versions", "files", "commits", "loading", "feeding"),
+    "database": (
+        *("bounds", "model", "expressions", "engine", "versions"),
+        *("files", "parsing", "reading", "commits", "loading", "feeding"),
+    ),
     "documents": ("model", "storage", "search", "placement", "replication", "transactions", "tasks"),
     "olap": ("model", "calendars", "planner", "execution", "builder", "access", "aggregates", "continuous", "partial"),
     "sql_endpoint": ("syntax", "typing", "limits", "catalogue", "translation", "protocol"),

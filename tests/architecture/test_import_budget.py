@@ -52,7 +52,7 @@ A_START_MAY_NOT_LOAD = {
         f"{PACKAGE}.{name}"
         for name in ("backup.node", "documents.database", "documents.databases", "tables.keyed_tables")
     ),
-    *(f"{PACKAGE}.database.files.{name}" for name in ("file_table", "prepared_file", "spreadsheet")),
+    *(f"{PACKAGE}.database.{name}" for name in ("reading.file_table", "parsing.prepared_file", "parsing.spreadsheet")),
     *(f"{PACKAGE}.web.{name}" for name in ("openapi", "pages", "studio.cubes", "http_headers")),
     *(f"{PACKAGE}.web.routes.{name}" for name in ("analytic_database", "cluster", "cubes")),
 }

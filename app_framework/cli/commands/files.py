@@ -34,9 +34,9 @@ def command(files: tuple[str, ...], settings: tuple[str, ...], rows: int) -> Non
 
 
 def _show(path: Path, settings: FileSettings, rows: int) -> None:
-    from app_framework.database.files.description import describe_file
     from app_framework.database.files.errors import FileRefusedError
     from app_framework.database.files.formats import FORMATS, format_of
+    from app_framework.database.reading.description import describe_file
 
     written = format_of(path.name) or "csv"
     traits = FORMATS[written]

@@ -10,8 +10,6 @@ from itertools import islice
 from typing import TYPE_CHECKING, cast
 
 from app_framework.database.errors import EngineError, InvalidRowsError, RowProblem, TooManyRejectedError
-from app_framework.database.files.csv_layout import known_names
-from app_framework.database.files.file_rows import FileRows
 from app_framework.database.model.changes import BadRow, IncomingRow, Insert
 from app_framework.database.model.columns import PROBLEMS_MAX, ColumnMatch, is_arrow
 from app_framework.database.model.quoting import names, quote
@@ -19,6 +17,8 @@ from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.model.rows import ArrowStream, whole
 from app_framework.database.model.schema import Reference, TableSchema
 from app_framework.database.model.values import Bound, ValueRefusedError, column_reader, value_reader
+from app_framework.database.parsing.csv_layout import known_names
+from app_framework.database.reading.file_rows import FileRows
 from app_framework.database.versions.branches import Overlay, Trunk
 from app_framework.errors import near_matches
 

@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING
 from app_framework._internal.machine import data_memory_bytes
 from app_framework.database.engine.duckdb import MEMORY, Cursor, Engine
 from app_framework.database.errors import EngineError, InvalidRowsError, RowProblem
-from app_framework.database.files.csv_layout import VALUE_CHARS_MAX
-from app_framework.database.files.text_file import literal_path
-from app_framework.database.files.transfer import transferred
 from app_framework.database.model.changes import Change, Condition, Delete, Insert
 from app_framework.database.model.columns import fits, misfit
 from app_framework.database.model.datatype import VARCHAR, DataType
 from app_framework.database.model.quoting import literal, names, quote
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.model.values import ValueRefusedError, column_reader
+from app_framework.database.parsing.csv_layout import VALUE_CHARS_MAX
+from app_framework.database.parsing.text_file import literal_path
+from app_framework.database.reading.transfer import transferred
 
 if TYPE_CHECKING:
     from app_framework.database.database import DatabaseLimits

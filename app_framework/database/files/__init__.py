@@ -1,4 +1,4 @@
-"""Reads CSV, JSON, workbooks and Parquet exactly: encodings, layouts, notations and column types.
+"""Files before they are read: their addresses, formats, compression, encodings and settings.
 
-Start reading at `prepared_file.py`, then `file_table.py`.
+Start reading at `formats.py`, then `source_file.py`.
 """

@@ -49,7 +49,7 @@ _JSON = FormatTraits(
     source_files="JSON or NDJSON files",
     settings=_OF_TEXTS | {"encoding", "path"},
     is_text=True,
-    objects="app_framework.database.files.json_rows:json_objects",
+    objects="app_framework.database.parsing.json_rows:json_objects",
 )
 
 FORMATS: Mapping[FileFormat, FormatTraits] = MappingProxyType(
@@ -80,7 +80,7 @@ FORMATS: Mapping[FileFormat, FormatTraits] = MappingProxyType(
             source="xlsx",
             source_files="Spreadsheets, also of OpenDocument",
             settings=_OF_TEXTS | _OF_ROWS | {"sheet", "range"},
-            unpacked_size="app_framework.database.files.workbook_archive:unpacked_size",
+            unpacked_size="app_framework.database.parsing.workbook_archive:unpacked_size",
             marks=(b"PK\x03\x04", b"\xd0\xcf\x11\xe0"),
         ),
         "arrow": FormatTraits(

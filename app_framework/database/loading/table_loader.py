@@ -19,13 +19,13 @@ from app_framework._internal.progress import progress
 from app_framework.database.errors import DatabaseError, ExpressionError, ModelProblem
 from app_framework.database.expressions.parser import ExpressionParser, Name, UnresolvedNameError
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.parquet_query import parquet_query
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.loading.setting_checks import check_source, missing_file
 from app_framework.database.model.datatype import DataType, UnknownTypeError
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Column, Table, TableSchema
 from app_framework.database.model.source import MissingFileError, Source, fingerprint
+from app_framework.database.reading.parquet_query import parquet_query
 from app_framework.database.versions.branches import Overlay
 from app_framework.database.versions.history import HIDDEN, PREFIX, drop_history, tables_of, tables_with_history
 from app_framework.database.versions.load_record import READER, LoadRecord
@@ -35,7 +35,7 @@ from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
-    from app_framework.database.files.file_table import FileReader
+    from app_framework.database.reading.file_table import FileReader
 
 _logger = logging.getLogger("app_framework.database.table_loader")
 
@@ -262,7 +262,7 @@ class TableLoader:
                 self._replace(table, f"({select})")
             return select is not None
         if self._files is None:
-            from app_framework.database.files.file_table import FileReader  # only for other formats than Parquet
+            from app_framework.database.reading.file_table import FileReader  # only for other formats than Parquet
 
             self._files = FileReader(self._engine)
         with self._files.table(files, source.format, source.settings.over(table.settings), types) as rows:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Literal
 from app_framework.database.model.rows import ArrowStream
 
 if TYPE_CHECKING:
-    from app_framework.database.files.file_rows import FileRows
+    from app_framework.database.reading.file_rows import FileRows
 
 OnError = Literal["refuse", "reject"]
 

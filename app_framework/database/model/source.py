@@ -76,7 +76,7 @@ class Source:
     def select(self, paths: Sequence[Path], types: Mapping[str, str]) -> str:
         """Return the SQL for reading files with the engine, which guesses the types that are not in `types`.
 
-        Tables are not loaded in this way. See `app_framework.database.files`.
+        Tables are not loaded in this way. See `app_framework.database.reading`.
         """
         files = "[" + ", ".join(literal(str(path)) for path in paths) + "]"
         together = ", union_by_name = true" if len(paths) > 1 else ""

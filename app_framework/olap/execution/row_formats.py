@@ -14,12 +14,12 @@ from itertools import islice
 from typing import IO, Literal, Protocol, TypeGuard, get_args
 
 from app_framework.database.errors import InvalidRowsError, RowProblem
-from app_framework.database.files.csv_layout import known_names
 from app_framework.database.files.formats import FORMATS, FileFormat
-from app_framework.database.files.json_rows import ROW_CHARS_MAX, JsonDocument
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.model.changes import BadRow, IncomingRow, Insert
 from app_framework.database.model.schema import TableSchema
+from app_framework.database.parsing.csv_layout import known_names
+from app_framework.database.parsing.json_rows import ROW_CHARS_MAX, JsonDocument
 from app_framework.errors import UserError, near_matches
 from app_framework.olap.execution.unpacked_size import UnpackedLimit
 

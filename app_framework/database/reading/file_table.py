@@ -16,26 +16,26 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
 from app_framework.database.errors import DatabaseError, EngineError, RowProblem
-from app_framework.database.files.column_types import ColumnReading, ColumnTypes
-from app_framework.database.files.csv_layout import known_names
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FileFormat
-from app_framework.database.files.last_rows import check_last_rows
-from app_framework.database.files.notation import missing_words
-from app_framework.database.files.prepared_file import (
-    PreparedFile,
-    TakeBadRow,
-    prepare,
-    rewritten,
-)
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.files.source_file import SourceFile
-from app_framework.database.files.text_file import ROW, TextFile, all_rows, joined
 from app_framework.database.model.datatype import BIGINT, DOUBLE, VARCHAR, DataType
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.model.rows import Row
 from app_framework.database.model.values import ValueRefusedError, shown, value_reader
+from app_framework.database.parsing.csv_layout import known_names
+from app_framework.database.parsing.notation import missing_words
+from app_framework.database.parsing.prepared_file import (
+    PreparedFile,
+    TakeBadRow,
+    prepare,
+    rewritten,
+)
+from app_framework.database.parsing.text_file import ROW, TextFile, all_rows, joined
+from app_framework.database.reading.column_types import ColumnReading, ColumnTypes
+from app_framework.database.reading.last_rows import check_last_rows
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine

@@ -19,8 +19,8 @@ from pathlib import Path
 
 from app_framework.database.files.encoding import TextForm
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.notation import kind_of
 from app_framework.database.files.settings import FileSettings
+from app_framework.database.parsing.notation import kind_of
 
 SAMPLE_CHARS = 1 << 18
 SAMPLE_ROWS = 1_000

@@ -14,10 +14,10 @@ from tempfile import TemporaryDirectory
 from hypothesis import given, settings, strategies as st
 
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.file_table import FileReader
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.datatype import DataType
+from app_framework.database.reading.file_table import FileReader
 from tests.docs.page import ROOT
 from tests.examples import examples
 

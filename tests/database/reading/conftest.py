@@ -8,7 +8,7 @@ from contextlib import closing
 import pytest
 
 from app_framework.database.engine.duckdb import MEMORY, Engine
-from app_framework.database.files.file_table import FileReader
+from app_framework.database.reading.file_table import FileReader
 
 
 @pytest.fixture(scope="session")

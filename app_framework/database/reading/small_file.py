@@ -10,11 +10,11 @@ import csv
 import io
 from pathlib import Path
 
-from app_framework.database.files.csv_layout import COMMENT
-from app_framework.database.files.last_rows import may_stand_below
 from app_framework.database.model.changes import IncomingRow
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.model.values import ValueRefusedError, column_reader
+from app_framework.database.parsing.csv_layout import COMMENT
+from app_framework.database.reading.last_rows import may_stand_below
 
 BYTES_MAX = 256_000
 

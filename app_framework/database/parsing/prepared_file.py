@@ -9,15 +9,15 @@ from pathlib import Path
 from pkgutil import resolve_name
 
 from app_framework.database.files.compression import unpacked
-from app_framework.database.files.csv_layout import CsvLayout, csv_layout
-from app_framework.database.files.csv_rows import csv_rows
 from app_framework.database.files.encoding import UTF_8, TextForm, text_form
 from app_framework.database.files.formats import FORMATS, FileFormat, check_format
-from app_framework.database.files.regular import write_objects, write_rows
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
-from app_framework.database.files.text_file import TextFile
 from app_framework.database.model.rejected_rows import RejectedRow
+from app_framework.database.parsing.csv_layout import CsvLayout, csv_layout
+from app_framework.database.parsing.csv_rows import csv_rows
+from app_framework.database.parsing.regular import write_objects, write_rows
+from app_framework.database.parsing.text_file import TextFile
 from app_framework.database.versions.history import HIDDEN
 
 TakeBadRow = Callable[[RejectedRow], None]
@@ -93,7 +93,7 @@ def prepare(
         return PreparedFile(source, text, kinds=kinds)
     sheet = None
     if written == "xlsx":
-        from app_framework.database.files.spreadsheet import write_sheet  # it needs libraries for archives and XML
+        from app_framework.database.parsing.spreadsheet import write_sheet  # it needs libraries for archives and XML
 
         folder.mkdir(exist_ok=True)
         path = folder / "sheet.csv"

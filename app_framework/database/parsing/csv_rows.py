@@ -10,10 +10,10 @@ from itertools import islice
 from pathlib import Path
 
 from app_framework.database.errors import RowProblem
-from app_framework.database.files.csv_layout import COLUMNS_MAX, COMMENT, VALUE_CHARS_MAX, CsvLayout, CsvReader, width
 from app_framework.database.files.encoding import TextForm
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.model.rejected_rows import RejectedRow
+from app_framework.database.parsing.csv_layout import COLUMNS_MAX, COMMENT, VALUE_CHARS_MAX, CsvLayout, CsvReader, width
 
 TEXT_SHOWN_MAX = 1_000
 

@@ -19,10 +19,10 @@ import pytest
 import xlsxwriter
 
 from app_framework.database import Condition, Database, Delete, InvalidRowsError, Source, Table
-from app_framework.database.files import small_file
 from app_framework.database.files.formats import format_of
 from app_framework.database.files.settings import RECOGNISED, FileSettings
-from app_framework.database.files.spreadsheet import write_sheet
+from app_framework.database.parsing.spreadsheet import write_sheet
+from app_framework.database.reading import small_file
 from tests.examples import sample
 
 zstd = import_module("compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd")

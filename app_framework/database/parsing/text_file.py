@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from app_framework.database.files.csv_layout import VALUE_CHARS_MAX
 from app_framework.database.model.quoting import literal, quote
+from app_framework.database.parsing.csv_layout import VALUE_CHARS_MAX
 
 SMALL_BYTES = 1 << 20
 ROW = "#row"

@@ -12,9 +12,12 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from app_framework.database.files import notation as n
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.notation import (
+from app_framework.database.files.settings import FileSettings
+from app_framework.database.model.datatype import BIGINT, BOOLEAN, DOUBLE, VARCHAR, DataType
+from app_framework.database.model.quoting import literal, quote
+from app_framework.database.parsing import notation as n
+from app_framework.database.parsing.notation import (
     Notation,
     amounts,
     looks_like,
@@ -22,9 +25,6 @@ from app_framework.database.files.notation import (
     numbers,
     value_of,
 )
-from app_framework.database.files.settings import FileSettings
-from app_framework.database.model.datatype import BIGINT, BOOLEAN, DOUBLE, VARCHAR, DataType
-from app_framework.database.model.quoting import literal, quote
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

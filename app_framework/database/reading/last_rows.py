@@ -11,15 +11,15 @@ from itertools import groupby, takewhile
 from math import isclose
 from typing import TYPE_CHECKING
 
-from app_framework.database.files.csv_layout import CsvReader, width
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.notation import kind_of
-from app_framework.database.files.text_file import ROW
 from app_framework.database.model.quoting import literal, quote
+from app_framework.database.parsing.csv_layout import CsvReader, width
+from app_framework.database.parsing.notation import kind_of
+from app_framework.database.parsing.text_file import ROW
 
 if TYPE_CHECKING:
-    from app_framework.database.files.file_table import FileTable
-    from app_framework.database.files.prepared_file import PreparedFile
+    from app_framework.database.parsing.prepared_file import PreparedFile
+    from app_framework.database.reading.file_table import FileTable
 
 TAIL_BYTES = 1 << 14
 SUMS_MAX = 5

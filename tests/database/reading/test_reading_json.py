@@ -11,9 +11,9 @@ import pytest
 
 from app_framework.database import Database, Source, Table
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.file_table import FileReader
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
+from app_framework.database.reading.file_table import FileReader
 
 ROW = ", or declare its `columns` if the object is a row"
 NO_ROW = (

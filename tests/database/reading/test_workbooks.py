@@ -11,8 +11,8 @@ import xlsxwriter
 from xlsxwriter import Workbook
 
 from app_framework.database import Database, ModelError, Source, Table
-from app_framework.database.files import workbook_archive
 from app_framework.database.files.settings import FileSettings
+from app_framework.database.parsing import workbook_archive
 
 TABLE = [["city", "sold"], ["Graz", 5], ["Wien", 7]]
 Fill = Callable[[Workbook], None]

@@ -9,15 +9,15 @@ from dataclasses import dataclass
 from itertools import count
 from typing import TYPE_CHECKING
 
-from app_framework.database.files.column_types import ColumnTypes
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import check_format
 from app_framework.database.files.settings import RECOGNISED
 from app_framework.database.files.source_file import SourceFile
-from app_framework.database.files.text_file import literal_path
 from app_framework.database.model.columns import fits, misfit
 from app_framework.database.model.datatype import DataType, exact_types
 from app_framework.database.model.quoting import literal, quote
+from app_framework.database.parsing.text_file import literal_path
+from app_framework.database.reading.column_types import ColumnTypes
 from app_framework.database.versions.history import HIDDEN
 
 if TYPE_CHECKING:

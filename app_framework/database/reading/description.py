@@ -12,14 +12,14 @@ from pathlib import Path
 
 from app_framework._internal.yaml_text import flow, scalar
 from app_framework.database.engine.duckdb import MEMORY, Engine
-from app_framework.database.files.column_types import ColumnReading
-from app_framework.database.files.file_table import FileReader, FileTable
 from app_framework.database.files.formats import FileFormat
-from app_framework.database.files.parquet_query import parquet_query
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.datatype import DataType, UnknownTypeError
 from app_framework.database.model.rows import Row
+from app_framework.database.reading.column_types import ColumnReading
+from app_framework.database.reading.file_table import FileReader, FileTable
+from app_framework.database.reading.parquet_query import parquet_query
 
 
 @dataclass(frozen=True, slots=True)

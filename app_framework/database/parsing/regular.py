@@ -9,9 +9,9 @@ import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 
-from app_framework.database.files.csv_layout import COLUMNS_MAX, known_names
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.json_rows import JsonNumber, json_text
+from app_framework.database.parsing.csv_layout import COLUMNS_MAX, known_names
+from app_framework.database.parsing.json_rows import JsonNumber, json_text
 
 _EXPONENT = re.compile(r"[eE](?=[0-9])")
 

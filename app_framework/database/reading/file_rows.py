@@ -11,23 +11,23 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import InvalidRowsError, RowProblem
-from app_framework.database.files.csv_layout import column_name
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
-from app_framework.database.files.text_file import ROW
-from app_framework.database.files.transfer import transferred
 from app_framework.database.model.columns import PROBLEMS_MAX
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.model.schema import TableSchema
+from app_framework.database.parsing.csv_layout import column_name
+from app_framework.database.parsing.text_file import ROW
+from app_framework.database.reading.transfer import transferred
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
-    from app_framework.database.files.file_table import FileReader, FileTable
     from app_framework.database.files.formats import FileFormat
-    from app_framework.database.files.prepared_file import PreparedFile
+    from app_framework.database.parsing.prepared_file import PreparedFile
+    from app_framework.database.reading.file_table import FileReader, FileTable
 
 
 class FileRows:

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.file_table import FileReader
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.datatype import DataType
+from app_framework.database.reading.file_table import FileReader
 from tests.examples import sample
 
 

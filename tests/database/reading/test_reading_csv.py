@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 from app_framework.database import Database, ModelError, Source, Table
-from app_framework.database.files.description import describe_file
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.file_table import FileReader
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.datatype import DataType
+from app_framework.database.reading.description import describe_file
+from app_framework.database.reading.file_table import FileReader
 
 LATE = 1_050
 """So many rows are more than those from which types are guessed first."""

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.notation import ERROR_WORDS, NULL_WORDS
-from app_framework.database.files.workbook_archive import (
+from app_framework.database.parsing.notation import ERROR_WORDS, NULL_WORDS
+from app_framework.database.parsing.workbook_archive import (
     Area,
     check_archive,
     column_number,
@@ -28,7 +28,7 @@ from app_framework.errors import near_matches
 if TYPE_CHECKING:
     from python_calamine import CalamineSheet, CalamineWorkbook
 
-    from app_framework.database.files.csv_layout import CsvLayout
+    from app_framework.database.parsing.csv_layout import CsvLayout
 
 _RANGE = re.compile(r"(?P<left>[A-Z]{1,3})(?P<top>\d+):(?P<right>[A-Z]{1,3})(?P<bottom>\d+)", re.IGNORECASE)
 
