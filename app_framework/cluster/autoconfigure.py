@@ -373,12 +373,12 @@ class ClusterAutoConfiguration:
         return FailureAnalysis(description, f"{advice}.")
 
     @bean
-    def task_claims(self, node: ClusterNode) -> TaskClaims:
+    def task_claims(self, node: ClusterNode, clock: Clock) -> TaskClaims:
         """Leases by which one node runs each scheduled task."""
         from app_framework.cluster.node_store import NodeConsensusStore
         from app_framework.cluster.task_claims import ClusterTaskClaims
 
-        return ClusterTaskClaims(NodeConsensusStore(node), lambda: node.name)
+        return ClusterTaskClaims(NodeConsensusStore(node), lambda: node.name, clock)
 
     @failure_analyzer
     def explain_missing_streams(self, error: JetStreamMissingError, environment: Environment) -> FailureAnalysis:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Protocol
 
 from app_framework._internal.background import BackgroundTasks, begin_again
+from app_framework._internal.clock import Clock
 from app_framework._internal.features import Feature
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
@@ -305,6 +306,7 @@ class DocumentsAutoConfiguration:
         node: ClusterNode | None,
         environment: Environment,
         context: ApplicationContext,
+        clock: Clock,
     ) -> DocumentDatabases:
         """The document databases of this node."""
         from app_framework.documents.databases import DocumentDatabases
@@ -317,6 +319,7 @@ class DocumentsAutoConfiguration:
             messenger=messengers.default if messengers else None,
             limits=properties.document_limits,
             resolvers=resolvers,
+            clock=clock,
             **(_membership(node) if node else {}),
         )
 
@@ -328,6 +331,7 @@ class DocumentsAutoConfiguration:
         transactions: ClusterTransactions,
         messengers: Messengers | None,
         node: ClusterNode | None,
+        clock: Clock,
     ) -> DocumentService:
         """Opens and closes the databases with the node, and supervises them while it leads."""
         declared = {
@@ -347,28 +351,35 @@ class DocumentsAutoConfiguration:
 
         node.add_decisions(databases.registry.decisions)
         supervisor = DatabaseSupervisor(
-            databases, messengers.default, node.data_nodes, node.led_term, rules=properties.supervisor.rules
+            databases,
+            messengers.default,
+            node.data_nodes,
+            node.led_term,
+            rules=properties.supervisor.rules,
+            clock=clock,
         )
         return DocumentService(databases, declared, [supervisor.run, transactions.run])
 
     @bean(late=UNUSED)
-    def cluster_transactions(self, databases: DocumentDatabases, node: ClusterNode | None) -> ClusterTransactions:
+    def cluster_transactions(
+        self, databases: DocumentDatabases, node: ClusterNode | None, clock: Clock
+    ) -> ClusterTransactions:
         """Compare-exchange values, and transactions that the whole cluster agrees on."""
         from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
 
         lacking = (lambda: node.lacking(Feature.SPREAD_VALUES)) if node else tuple
-        return ClusterTransactions(databases, lacking=lacking)
+        return ClusterTransactions(databases, lacking=lacking, clock=clock)
 
     @bean(late=UNUSED)
-    def subscriptions(self, databases: DocumentDatabases) -> Subscriptions:
+    def subscriptions(self, databases: DocumentDatabases, clock: Clock) -> Subscriptions:
         """Subscriptions to the documents of all databases."""
         from app_framework.documents.tasks.subscriptions import Subscriptions
 
-        return Subscriptions(databases)
+        return Subscriptions(databases, clock)
 
     @bean(late=UNUSED)
     def database_tasks(
-        self, databases: DocumentDatabases, environment: Environment, metrics: Metrics | None
+        self, databases: DocumentDatabases, environment: Environment, metrics: Metrics | None, clock: Clock
     ) -> DatabaseTasks:
         """The tasks that send documents to other systems."""
         from app_framework.documents.tasks.outgoing_http import OutgoingHttp
@@ -379,7 +390,7 @@ class DocumentsAutoConfiguration:
             context.load_default_certs()  # webhooks may have a public certificate
             return context
 
-        tasks = DatabaseTasks(databases, OutgoingHttp(verify))
+        tasks = DatabaseTasks(databases, OutgoingHttp(verify), clock)
         if metrics is not None:
             tasks.began = functools.partial(_measure, metrics, tasks)
         return tasks

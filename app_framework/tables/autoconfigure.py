@@ -6,6 +6,7 @@ import functools
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from app_framework._internal.clock import Clock
 from app_framework._internal.features import Feature
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
@@ -74,6 +75,7 @@ class TablesAutoConfiguration:
         node: ClusterNode | None,
         environment: Environment,
         context: ApplicationContext,
+        clock: Clock,
     ) -> KeyedTables:
         """The keyed tables of the cluster."""
         from app_framework.tables.keyed_tables import KeyedTables
@@ -88,6 +90,7 @@ class TablesAutoConfiguration:
             lacking=(lambda: node.lacking(Feature.DOCUMENTS)) if node else tuple,
             leads=(lambda: node.led_term() > 0) if node else lambda: True,
             is_starting=lambda: context.is_starting,
+            clock=clock,
             databases=databases,
             purgeable=[name for name, declared in properties.tables.items() if declared.purge],
             declared={name: str(environment.origin(("tables", name), of_key=True)) for name in properties.tables},
