@@ -337,10 +337,32 @@ class Manager:
         return {"catalogs": catalogs, **self._described(self.cube(cube))}
 
     def _described(self, cube: Queryable) -> dict[str, object]:
-        document = cube.discovery()
-        for source in self._sources:
-            document |= source.about(cube.name)
-        return document
+        return cube.discovery() | self._about(cube.name)
+
+    def _outline(self, cube: str) -> dict[str, object]:
+        """Describe at least the names in a cube, for lists. A whole description needs the fingerprint of the model."""
+        from app_framework.olap.cube import Cube
+
+        found = self.cube(cube)
+        if not isinstance(found, Cube):
+            return self._described(found)
+        model = found.model
+        dimensions = [
+            {
+                "name": dimension.name,
+                "hierarchies": [
+                    {"levels": [{"name": level.name} for level in each.levels]} for each in dimension.hierarchies
+                ],
+            }
+            for dimension in model.dimensions
+        ]
+        about = {"name": cube, "caption": model.caption or cube, "description": model.description, "kind": "cube"}
+        measures = [{"name": measure.name} for measure in model.measures.values()]
+        return {**about, "dimensions": dimensions, "measures": measures, **self._about(cube)}
+
+    def _about(self, cube: str) -> dict[str, object]:
+        """Return what other sources know about a cube."""
+        return {key: value for source in self._sources for key, value in source.about(cube).items()}
 
     async def _exchange(self, change: Callable[[Modeler], tuple[list[Catalog], ModelChange]]) -> ModelChange:
         """Change the model in a thread, because the whole model is checked. Changes run one after the other."""

@@ -62,9 +62,9 @@ class ReadableManager(Manager):
     async def _exchange(self, change: Callable[[Modeler], tuple[list[Catalog], ModelChange]]) -> ModelChange:
         return await self._whole._exchange(change)
 
-    def _described(self, cube: Queryable) -> dict[str, object]:
-        """Describe a cube without what other sources know about the whole cube."""
-        return cube.discovery() if self.restricts(cube.name) else self._whole._described(cube)
+    def _about(self, cube: str) -> dict[str, object]:
+        """Leave out what other sources know about the whole cube."""
+        return {} if self.restricts(cube) else self._whole._about(cube)
 
     def _readable(self, cubes: Mapping[str, Queryable]) -> Mapping[str, Queryable]:
         return _ReadableCubes(cubes, self._part_of, self._made())

@@ -567,22 +567,6 @@ def test_selected_cells_are_copied_with_all_digits(chromium: Browser, url: str) 
         assert page.evaluate("copied[0]") == "22\n7"
 
 
-def test_two_measures_share_one_zero_line_and_every_bar_has_its_name(pivot: Pivot) -> None:
-    """The picture is there for slides, as PNG and SVG."""
-    page = pivot.open(rows=["item"], columns=["version"], values=["amount", "revenue"], chart="bar").page
-    chart = page.get_by_test_id("chart")
-    zeros = chart.get_by_text("0", exact=True)
-    expect(zeros).to_have_count(2)
-    tops = zeros.evaluate_all("all => all.map(each => each.getBoundingClientRect().y)")  # at once
-    assert tops[0] == tops[1]
-    for text in ("amount, revenue by item, version", "cup", "pot", "tea"):
-        expect(chart.locator("text", has_text=text).first).to_be_visible()
-    for kind, beginning in (("PNG", b"\x89PNG"), ("SVG", b"<svg")):
-        with page.expect_download() as download:
-            choose(page, "Export", f"Chart as {kind}")
-        assert download.value.path().read_bytes().startswith(beginning)
-
-
 def test_text_stays_text_in_a_spreadsheet(others: str, page: Page) -> None:
     """What begins like a formula gets an apostrophe; numbers stay."""
     Pivot(page, others, "formulas").open(rows=["item"], values=["amount"])
@@ -745,15 +729,6 @@ def test_rows_are_filtered_by_a_measure(pivot: Pivot) -> None:
     expect(pivot.place("Filters")).to_contain_text("amount: from 8")
 
 
-def test_the_names_of_a_chart_are_complete_in_a_small_window(chromium: Browser, url: str) -> None:
-    name = "amount, change since previous month"
-    with window(chromium, viewport={"width": 390, "height": 844}) as page:
-        Pivot(page, url).open(rows=["month"], values=["amount~previous:month", "revenue"], chart="line")
-        chart = page.get_by_test_id("chart")
-        expect(chart.locator(".axis")).to_have_text([name, "revenue", "month"])
-        assert " ".join(chart.locator(".title").all_text_contents()) == f"{name}, revenue by month"
-
-
 @pytest.mark.parametrize("width", [390, 800, 1100])
 def test_the_menus_show_their_whole_text_in_a_small_window(url: str, page: Page, width: int) -> None:
     page.set_viewport_size({"width": width, "height": 800})
@@ -764,17 +739,6 @@ def test_the_menus_show_their_whole_text_in_a_small_window(url: str, page: Page,
         return menu.offsetWidth - shown;
     }"""
     assert max(page.get_by_test_id(name).evaluate(lacking) for name in ("top", "charts")) <= 0
-
-
-@pytest.mark.parametrize("chart", ["bar", "line", "area", "scatter", "heat"])
-def test_a_chart_draws_the_cells_and_no_total(pivot: Pivot, chart: str) -> None:
-    """A mark for each number, which a missing one does not have."""
-    page = pivot.open(rows=["item"], columns=["version"], values=["amount"]).page
-    page.get_by_label("Chart").select_option(chart)
-    picture = page.get_by_test_id("chart").get_by_role("img")
-    marks = picture.locator("rect:not(.key), circle")
-    expect(marks).to_have_count(1 if chart == "scatter" else 4)
-    expect(marks.first).to_contain_text("cup")
 
 
 def test_a_large_table_has_the_part_that_is_looked_at(others: str, page: Page) -> None:

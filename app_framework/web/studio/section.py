@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
 CUBES_PAGE = "/studio/cubes"
 VIEWS_PAGE = "/studio/views"
+CHART_LIBRARY = "/studio/plotly.min.js"
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +140,7 @@ class CubesSection(StudioSection):
         """Return one entry for each cube."""
         manager = self._manager()
         names = widest_first(manager)
-        return [_cube_item(name, manager.describe(name), base_url, self._pages.url(name)) for name in names]
+        return [_cube_item(name, manager._outline(name), base_url, self._pages.url(name)) for name in names]
 
 
 class DatabasesSection(StudioSection):
@@ -307,4 +308,4 @@ def widest_first(manager: Manager, access: AccessCheck | None = None) -> list[st
         access: leaves out the cubes that the reader may not see.
     """
     names = [name for name in manager.cubes if access is None or access.allows("GET", f"/cubes/{name}")]
-    return sorted(names, key=lambda name: manager.describe(name).get("kind") != "query cube")
+    return sorted(names, key=lambda name: manager._outline(name).get("kind") != "query cube")

@@ -3,7 +3,7 @@
 //   #show=flights/Delays,flights/By+month&where={"month":[1,2]}
 import { addressOfPath, request } from "../request.js";
 import { answerOf, describeLeftOut, describeMissing } from "./query/answer.js";
-import { drawChart } from "./chart.js";
+import { drawChart } from "../charts/chart.js";
 import { copyText, el, one, openMenu } from "./dom.js";
 import { fieldsOf } from "./panel/fields.js";
 import { describeFilter } from "./model/filter.js";
@@ -100,7 +100,7 @@ class Card {
   }
 
   #draw() {
-    if (!this.chart.hidden) drawChart(this.chart, this.layout.chart, this.table);
+    if (!this.chart.hidden) drawChart(this.chart, this.layout.chart, this.table, { cube: this.cube, answer: this.answer.answers[0] });
   }
 
   remove() {

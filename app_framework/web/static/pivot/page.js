@@ -166,10 +166,10 @@ const showChart = async () => {
   const place = one("chart");
   const isWanted = () => shown !== null && layout.chart in CHARTS;
   if (isWanted()) {
-    const { drawChart } = await import("./chart.js"); // only for those who look at charts
+    const { drawChart } = await import("../charts/chart.js"); // only for those who look at charts
     const isNew = place.hidden;
     place.hidden = !isWanted();
-    if (isWanted() && !isNew) drawChart(place, layout.chart, table); // what appears is drawn once it has a size
+    if (isWanted() && !isNew) drawChart(place, layout.chart, table, { cube, answer: shown.answers[0] }); // what appears is drawn once it has a size
   } else place.hidden = true;
 };
 new ResizeObserver(() => shown && showChart()).observe(one("chart"));
@@ -296,7 +296,7 @@ const exports = () => [
     tell("Table copied.");
   }],
   ["Copy a data link", () => copy(addressOf(cube, table, "csv"), "Data link copied. A spreadsheet can use it to load the latest numbers at any time.")],
-  ...(layout.chart in CHARTS ? [null, ["Chart as PNG", async () => save(await (await import("./chart.js")).chartAsPng(one("chart")), `${cube.caption}.png`)], ["Chart as SVG", async () => save((await import("./chart.js")).chartAsSvg(one("chart")), `${cube.caption}.svg`)]] : []),
+  ...(layout.chart in CHARTS ? [null, ["Chart as PNG", async () => save(await (await import("../charts/chart.js")).chartAsPng(one("chart")), `${cube.caption}.png`)], ["Chart as SVG", async () => save(await (await import("../charts/chart.js")).chartAsSvg(one("chart")), `${cube.caption}.svg`)]] : []),
   null,
   ["Cells for Excel", async () => save(await fileOf(cube, layout, XLSX), `${cube.name}.xlsx`)],
   ["Cells as Arrow", async () => save(await fileOf(cube, layout, "application/vnd.apache.arrow.stream"), `${cube.name}.arrow`)],

@@ -8,7 +8,7 @@ import { membersOf } from "./filter.js";
 const LISTS = ["rows", "columns", "values", "all"];
 const DOCUMENTS = ["where", "having", "sort", "toggled", "opened"];
 const NUMBERS = ["top", "depth"];
-export const CHARTS = { bar: "Bars", line: "Lines", area: "Areas", scatter: "Points", heat: "Heat map" };
+export const CHARTS = { bar: "Bars", stacked: "Stacked bars", horizontal: "Horizontal bars", line: "Lines", area: "Areas", scatter: "Scatter plot", histogram: "Histogram", heat: "Heat map" };
 export const PLACES = ["rows", "columns", "values", "filters"];
 
 export const EMPTY = {

@@ -1,0 +1,109 @@
+// Draws the chart of a shown table, with its title, legend and notes, and exports it as a picture.
+import { el } from "../pivot/dom.js";
+import { describeFilter } from "../pivot/model/filter.js";
+import { CHARTS } from "../pivot/model/layout.js";
+import { describeLeftOut, describeMissing, describePeriods } from "../pivot/query/answer.js";
+import { loadColors } from "./colors.js";
+import { UndrawableError, buildFigure } from "./figure.js";
+import { CONFIG, escapeText, loadPlotly, plot } from "./library.js";
+import { readSeries } from "./series.js";
+
+const PICTURE = { width: 1200, height: 675, letters: 150 };
+const charts = new WeakMap(); // by their places
+
+const describeFilters = ({ layout: { where, having }, fields }) => Object.entries({ ...where, ...having }).map(([name, filter]) => `${fields.get(name)?.caption ?? name}: ${describeFilter(filter, fields.get(name) ?? {})}`).join(" \u00b7 ");
+
+class Chart {
+  constructor(place) {
+    this.place = place;
+    this.title = el("strong");
+    this.about = el("span");
+    this.heading = el("p", { class: "chart-title" }, this.title, " ", this.about);
+    this.legend = el("ul", { class: "chart-legend", "aria-label": "Legend" });
+    this.canvas = el("div");
+    this.picture = el("div", { class: "plot", role: "img" }, this.canvas);
+    this.notes = el("p", { class: "chart-notes" });
+    place.replaceChildren(this.heading, this.legend, this.picture, this.notes);
+  }
+
+  async draw(kind, table, { cube, answer, hasTitle = true }) {
+    const remarks = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, describeLeftOut(answer), describePeriods(answer).join(" \u00b7 ")].filter(Boolean);
+    const content = { kind, series: readSeries(kind, table), title: table.caption, about: describeFilters(table), remarks };
+    this.content = content;
+    this.place.setAttribute("aria-busy", "true");
+    [this.title.textContent, this.about.textContent, this.heading.hidden] = [content.title, content.about, !hasTitle];
+    try {
+      const { levels, series } = content.series;
+      const [colorOf] = await Promise.all([loadColors(cube, kind === "heat" ? [] : levels), loadPlotly()]);
+      if (this.content !== content) return;
+      if (kind !== "heat") for (const each of series) each.color = colorOf(each.path);
+      await this.#show(content);
+    } catch (error) {
+      if (this.content !== content) return;
+      if (!(error instanceof UndrawableError) && window.Plotly) console.error(error);
+      this.picture.hidden = true;
+      this.legend.replaceChildren();
+      this.notes.textContent = error.message;
+    }
+    if (this.content === content) this.place.setAttribute("aria-busy", "false");
+  }
+
+  async #show({ kind, series, title }) {
+    // The legend and the notes take their room first.
+    const { legend, notes } = buildFigure(kind, { ...series }, this.place.clientWidth, 0);
+    this.legend.replaceChildren(...legend.map(({ name, color }) => {
+      const key = el("span");
+      key.style.background = color;
+      return el("li", {}, key, name);
+    }));
+    this.notes.textContent = notes.join(" ");
+    this.picture.hidden = false;
+    this.picture.setAttribute("aria-label", `${CHARTS[kind]}: ${title}. The table has the same numbers.`);
+    if (!this.place.clientWidth) return; // it is drawn when it appears
+    const taken = [this.heading, this.legend, this.notes].reduce((sum, { offsetHeight }) => sum + offsetHeight, 0);
+    await plot(this.canvas, buildFigure(kind, series, this.picture.clientWidth, this.place.clientHeight - taken - 1));
+  }
+
+  // A picture leaves the page, so it has the title, the filters and the notes in it.
+  async toSvg() {
+    const { kind, series, title, about, remarks } = this.content;
+    const Plotly = await loadPlotly();
+    const { data, layout, legend, notes } = buildFigure(kind, series, PICTURE.width, PICTURE.height);
+    const lines = [about, [...notes, ...remarks].join(" ")].flatMap((text) => text.match(new RegExp(`\\S.{0,${PICTURE.letters}}(?=\\s|$)|\\S{1,${PICTURE.letters}}`, "gu")) ?? []);
+    const top = 72 + lines.length * 18;
+    const subtitle = { text: lines.map(escapeText).join("<br>"), font: { size: 13, color: "#55647a" } };
+    const font = { size: Math.max(11, Math.min(20, Math.floor(1900 / title.length))), weight: 600, color: "#17212e" };
+    const keys = legend.map(({ name, color }) => ({ type: "scatter", mode: "markers", x: [null], y: [null], name: escapeText(name), marker: { color, symbol: "square", size: 12 } }));
+    const whole = {
+      ...layout, paper_bgcolor: "#fff", showlegend: keys.length > 0, legend: { traceorder: "normal" },
+      margin: { ...layout.margin, l: 70, r: Math.max(32, layout.margin.r), b: 56, t: layout.margin.t + top + (kind === "heat" ? 50 : 0) },
+      title: { text: escapeText(title), subtitle, font, x: 0.02, xanchor: "left", y: 1 - 28 / layout.height, yanchor: "top" },
+    };
+    const figure = { data: [...data.map((trace) => ({ ...trace, showlegend: false })), ...keys], layout: whole, config: CONFIG };
+    return Plotly.toImage(figure, { format: "svg", width: layout.width, height: layout.height, imageDataOnly: true });
+  }
+}
+
+// Draws a chart of a shown table into a place. `options` has the `cube`, the table's first `answer`, and whether the chart `hasTitle`.
+export const drawChart = (place, kind, table, options) => {
+  if (!charts.has(place)) charts.set(place, new Chart(place));
+  return charts.get(place).draw(kind, table, options);
+};
+
+const svgOf = (place) => {
+  if (!charts.has(place)) throw new Error("There is no chart.");
+  return charts.get(place).toSvg();
+};
+
+// Returns the drawn chart as an SVG file that needs no other file.
+export const chartAsSvg = async (place) => new Blob([await svgOf(place)], { type: "image/svg+xml" });
+
+// Returns it as a PNG file that is sharp enough for a slide. plotly.js would go through a `blob:` address, which the page forbids.
+export const chartAsPng = async (place) => {
+  const picture = new Image();
+  picture.src = `data:image/svg+xml;charset=utf-8,${encodeURIComponent(await svgOf(place))}`;
+  await picture.decode();
+  const canvas = Object.assign(document.createElement("canvas"), { width: picture.width * 2, height: picture.height * 2 });
+  canvas.getContext("2d").drawImage(picture, 0, 0, canvas.width, canvas.height);
+  return new Promise((resolve) => canvas.toBlob(resolve, "image/png"));
+};

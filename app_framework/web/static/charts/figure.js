@@ -1,0 +1,206 @@
+// Turns series into a figure of plotly.js. client/charts.py follows the same rules for notebooks.
+import { writerOf } from "../pivot/model/format.js";
+import { GAIN, LOSS, NEUTRAL, colorAt, withAlpha } from "./colors.js";
+import { escapeText } from "./library.js";
+import { timeAxis, toAxisDate } from "./time_axis.js";
+
+const SCALE_RATIO_MAX = 5; // between the largest numbers of measures that share a panel
+const MARKERS_MAX = 40;
+const LABELS_MAX = 30; // bars that show their numbers
+const LETTER_PX = 6.6;
+const [PANEL_PX, GAP_PX, BAR_PX] = [62, 26, 22];
+const [GRID, EDGE] = [withAlpha(NEUTRAL, 0.22), withAlpha(NEUTRAL, 0.7)];
+
+export class UndrawableError extends Error {}
+
+export const baseLayout = (width, height) => ({
+  width,
+  height,
+  font: { family: 'system-ui, -apple-system, "Segoe UI", Roboto, sans-serif', size: 12, color: "#55647a" },
+  paper_bgcolor: "rgba(0,0,0,0)",
+  plot_bgcolor: "rgba(0,0,0,0)",
+  margin: { l: 8, r: 16, t: 10, b: 8, pad: 4 },
+  showlegend: false,
+  dragmode: false,
+  hovermode: "closest",
+  hoverlabel: { bgcolor: "#17212e", bordercolor: "#66768a", font: { color: "#fff", size: 12 }, align: "left" },
+});
+
+const shorten = (text, letters) => (text.length > letters ? `${[...text].slice(0, letters - 1).join("")}\u2026` : text);
+const largest = ({ values }) => values.reduce((most, value) => Math.max(most, Math.abs(value)), 0);
+const unitOf = ({ format }) => (format ?? "").replace(/[#0.,]+/, "#").replace(/^#$/, "");
+const titleOf = (text) => ({ text: escapeText(text), standoff: 8, font: { size: 12 } });
+
+export const valueAxis = (field, values = []) => {
+  const [before, after = ""] = unitOf(field).split("#").map(escapeText);
+  const unit = (before + after).includes("%") ? { tickformat: ",.2~%" } : { tickprefix: values.some((value) => value < 0) ? "" : before, ticksuffix: after }; // not "$-5"
+  return { ...unit, type: "linear", gridcolor: GRID, zerolinecolor: EDGE, automargin: true, fixedrange: true, separatethousands: true };
+};
+
+// Returns labels of at most some letters. plotly.js would merge equal ones, so invisible spaces tell them apart.
+const labelsOf = (names, letters) => {
+  const seen = new Map();
+  return names.map((name) => {
+    const text = shorten(name, letters);
+    seen.set(text, (seen.get(text) ?? -1) + 1);
+    return escapeText(text) + "\u200b".repeat(seen.get(text));
+  });
+};
+const categoryAxis = (labels) => ({ type: "category", categoryorder: "array", categoryarray: labels, range: [-0.5, labels.length - 0.5], showgrid: false, automargin: true, fixedrange: true });
+
+// Breaks a label into lines, or returns null if it does not fit into three.
+const wrap = (label, letters) => {
+  const lines = [""];
+  for (const word of label.split(" ")) lines.push(lines.at(-1).length + word.length < letters || !lines.at(-1) ? `${lines.pop()} ${word}`.trim() : word);
+  return lines.length <= 3 && lines.every(({ length }) => length <= letters) ? lines.join("<br>") : null;
+};
+
+// Returns the places of the points and the axis on which they are.
+const pointAxis = ({ names, dates, numbers }, width) => {
+  const line = { showgrid: false, automargin: true, zeroline: false, ticks: "outside", ticklen: 4, tickcolor: EDGE, tickangle: 0 };
+  if (dates) return [dates.map(toAxisDate), { ...line, ...timeAxis(dates, Math.max(3, Math.floor(width / 80))) }];
+  if (numbers) return [numbers, { ...line, type: "linear", tickformat: "~f", ...(numbers.at(-1) - numbers[0] < 8 ? { tickvals: numbers } : {}) }];
+  const letters = Math.floor((width - 70) / names.length / LETTER_PX) - 1;
+  const wrapped = labelsOf(names, 60).map((label) => wrap(label, letters));
+  const labels = wrapped.includes(null) ? labelsOf(names, 20) : wrapped;
+  return [labels, { ...categoryAxis(labels), ...(labels === wrapped ? { tickangle: 0 } : { autotickangles: [0, -45, -90] }) }];
+};
+
+// Measures share a panel if they have one unit and a similar size, and if colours are not needed for members.
+const splitIntoPanels = (kind, { series, levels }) => {
+  const panels = [];
+  for (const each of series) {
+    const isAlike = (other) => unitOf(other.field) === unitOf(each.field) && Math.max(largest(other), largest(each)) <= SCALE_RATIO_MAX * Math.min(largest(other), largest(each));
+    const panel = panels.find((found) => (levels.length || kind === "histogram" ? found[0].field.name === each.field.name : found.every(isAlike)));
+    if (panel) panel.push(each);
+    else panels.push([each]);
+  }
+  return panels;
+};
+
+const hoverTexts = ({ names, levels }, { name, field, exact }) => {
+  const write = writerOf(field);
+  return exact.map((value, at) => (value === null ? "" : [names[at], levels.length ? name : "", `${field.caption}: ${write(value)}`].filter(Boolean).map(escapeText).join("<br>")));
+};
+
+const lineTrace = (kind, { values, color }, isStacked) => {
+  const isAlone = (value, at) => value !== null && (values[at - 1] ?? null) === null && (values[at + 1] ?? null) === null;
+  const mode = (values.length <= MARKERS_MAX || values.some(isAlone)) && !isStacked ? "lines+markers" : "lines";
+  const area = isStacked ? { stackgroup: "all", fillcolor: withAlpha(color, 0.55) } : { fill: "tozeroy", fillcolor: withAlpha(color, 0.18) };
+  return { type: "scatter", mode, line: { color, width: values.length > 200 ? 1.5 : 2 }, marker: { color, size: values.length > MARKERS_MAX ? 4 : 6 }, cliponaxis: false, ...(kind === "area" ? area : {}) };
+};
+
+const barTrace = ({ values, exact, field, color, path }, panel, isStacked, room) => {
+  const texts = !isStacked && values.length * panel.length <= LABELS_MAX ? exact.map(writerOf(field)) : [];
+  const fits = texts.length && texts.every(({ length }) => length * LETTER_PX <= room);
+  const colors = panel.length === 1 && !path.length && values.some((value) => value < 0) ? values.map((value) => (value < 0 ? LOSS : color)) : color;
+  return { type: "bar", marker: { color: colors }, ...(fits ? { text: texts.map(escapeText), textposition: "outside", textfont: { size: 11 }, constraintext: "none", cliponaxis: false } : {}) };
+};
+
+// The numbers at the ends of bars need a share of the axis.
+const rangeWithLabels = (values, share) => {
+  const [least, most] = [Math.min(0, ...values), Math.max(0, ...values)];
+  const room = (most - least || 1) * share;
+  return [least < 0 ? least - room : 0, most > 0 || least === 0 ? most + room : 0];
+};
+
+// Lines, areas, bars and histograms: a panel for each scale, below or beside each other.
+const drawPanels = (kind, chart, width, least) => {
+  const panels = splitIntoPanels(kind, chart);
+  const isHorizontal = kind === "horizontal";
+  const isShared = !chart.levels.length && panels.some(({ length }) => length > 1);
+  const series = panels.flat();
+  if (!chart.levels.length) series.forEach((each, at) => (each.color = isShared ? colorAt(at) : GAIN));
+  const isStacked = (panel) => chart.levels.length > 0 && panel[0].addsUp && (kind === "stacked" || (kind === "area" && panel.every(({ values }) => values.every((value) => value >= 0))));
+  const notes = kind === "stacked" && chart.levels.length ? panels.filter((panel) => !isStacked(panel)).map(([{ field }]) => `${field.caption} does not add up, so it is not stacked.`) : [];
+  const hasTitles = panels.length > 1;
+  const widest = Math.max(...panels.map(({ length }) => length));
+  const height = Math.max(least, isHorizontal ? chart.names.length * Math.max(BAR_PX, widest * 9) + 60 : panels.length * (PANEL_PX + GAP_PX) + 40);
+  const layout = { ...baseLayout(width, height), barmode: kind === "stacked" ? "relative" : kind === "histogram" ? "overlay" : "group", bargap: kind === "histogram" ? 0.04 : 0.28, annotations: [] };
+  layout.margin.t = hasTitles ? 24 : 16;
+  const labels = isHorizontal && labelsOf(chart.names, Math.floor(Math.min(36, (width * 0.36) / LETTER_PX)));
+  const [places, along] = isHorizontal ? [labels, { ...categoryAxis(labels), range: [labels.length - 0.5, -0.5], dtick: 1 }] : kind === "histogram" ? [] : pointAxis(chart, width);
+  const [point, value] = isHorizontal ? ["y", "x"] : ["x", "y"];
+  const gap = isHorizontal ? 0.06 : (kind === "histogram" ? 2 * GAP_PX : GAP_PX + 6) / (height - 60);
+  const size = (1 - gap * (panels.length - 1)) / panels.length;
+
+  const data = panels.flatMap((panel, at) => {
+    const id = at ? at + 1 : "";
+    const start = (isHorizontal ? at : panels.length - 1 - at) * (size + gap);
+    const domain = [start, Math.min(1, start + size)];
+    const caption = [...new Set(panel.map(({ field }) => field.caption))].join(", ");
+    const letters = Math.floor((isHorizontal ? size * width * 0.7 : width - 60) / LETTER_PX);
+    if (hasTitles) layout.annotations.push({ text: escapeText(shorten(caption, letters)), xref: "paper", yref: "paper", x: isHorizontal ? start : 0, y: isHorizontal ? 1 : domain[1], xanchor: "left", yanchor: "bottom", yshift: 4, showarrow: false, font: { weight: 600 } });
+    const all = panel.flatMap(({ values }) => values);
+    const nticks = isHorizontal ? Math.max(2, Math.floor((size * width) / 110)) : Math.max(4, Math.floor((size * height) / 45));
+    if (kind === "histogram") {
+      layout[`xaxis${id}`] = { ...valueAxis(panel[0].field, all), anchor: `y${id}`, showgrid: false, zeroline: false, ...(hasTitles ? {} : { title: titleOf(caption) }) };
+      layout[`yaxis${id}`] = { ...valueAxis({}), anchor: `x${id}`, domain, nticks, title: titleOf("Count") };
+      return panel.map(({ name, values, color }) => ({ type: "histogram", name: escapeText(name), x: values.filter((each) => each !== null), xaxis: `x${id}`, yaxis: `y${id}`, marker: { color }, opacity: panel.length > 1 ? 0.6 : 1, hovertemplate: "%{x}<br>Count: %{y}<extra></extra>" }));
+    }
+    const room = isHorizontal ? (size * width) / 5 : (0.8 * (width - 70)) / chart.names.length / panel.length;
+    const traces = panel.map((each, index) => ({
+      ...(kind === "line" || kind === "area" ? lineTrace(kind, each, isStacked(panel)) : { ...barTrace(each, panel, isStacked(panel), room), offsetgroup: isStacked(panel) ? "all" : String(index), alignmentgroup: String(at) }),
+      ...(isHorizontal ? { orientation: "h" } : {}),
+      name: escapeText(each.name), [point]: places, [value]: each.values, [`${value}axis`]: `${value}${id}`, hovertext: hoverTexts(chart, each), hoverinfo: "text",
+    }));
+    layout[`${value}axis${id}`] = { ...valueAxis(panel[0].field, all), anchor: point, domain, nticks, ...(traces.some(({ text }) => text) ? { range: rangeWithLabels(all, isHorizontal ? 0.3 : 20 / (size * height)) } : {}) };
+    return traces;
+  });
+  if (along) layout[`${point}axis`] = { ...along, anchor: isHorizontal || !hasTitles ? value : `y${panels.length}`, ...(chart.numbers ? { title: titleOf(chart.axis) } : {}) };
+  if (chart.dates) layout.dragmode = "zoom";
+  if (kind === "line" || kind === "area") layout.hoverdistance = 60;
+  return { data, layout, notes, legend: chart.levels.length || isShared ? series : [] };
+};
+
+// The first value runs across and the second one up. With one value, its first two columns do.
+const drawPoints = (chart, width, height) => {
+  const { series } = chart;
+  const second = series.filter(({ field }) => field.name !== series[0].field.name);
+  const pairs = second.length ? second.map((up) => [series.find(({ name, field }) => (name === up.name || !up.path.length) && field.name !== up.field.name), up]).filter(([across]) => across) : [series];
+  if (!pairs[0]?.[1]) throw new UndrawableError("A scatter plot needs two values, one for each axis.");
+  const isByMember = second.length > 0 && chart.levels.length > 0;
+  const captionOf = ({ name, field }) => (second.length ? field.caption : `${field.caption}: ${name}`);
+  const data = pairs.map(([across, up]) => {
+    const lines = [across, up].map((each) => each.exact.map(writerOf(each.field)).map((text) => `${captionOf(each)}: ${text}`));
+    const hovertext = chart.names.map((name, at) => [name, isByMember ? up.name : "", lines[0][at], lines[1][at]].filter(Boolean).map(escapeText).join("<br>"));
+    return { type: "scatter", mode: "markers", name: escapeText(up.name), x: across.values, y: up.values, marker: { color: isByMember ? up.color : GAIN, size: chart.names.length > 300 ? 5 : 9, opacity: 0.75 }, hovertext, hoverinfo: "text" };
+  });
+  const [xaxis, yaxis] = pairs[0].slice(0, 2).map((each) => ({ ...valueAxis(each.field, each.values), title: titleOf(captionOf(each)) }));
+  const notes = !second.length && series.length > 2 ? [`Showing the first 2 of ${series.length} columns.`] : [];
+  return { data, layout: { ...baseLayout(width, Math.max(220, height)), xaxis, yaxis }, notes, legend: isByMember ? pairs.map(([, up]) => up) : [] };
+};
+
+// Zero has the palest colour. Losses are red and gains are blue, equally dark at the same distance from zero.
+const drawHeat = (chart, width, least) => {
+  const { names, series } = chart;
+  const most = Math.max(...series.map(largest)) || 1;
+  const hasLosses = series.some(({ values }) => values.some((value) => value < 0));
+  const colorscale = hasLosses ? [[0, withAlpha(LOSS, 0.85)], [0.5, withAlpha(LOSS, 0.04)], [0.5, withAlpha(GAIN, 0.04)], [1, withAlpha(GAIN, 0.85)]] : [[0, withAlpha(GAIN, 0.06)], [1, withAlpha(GAIN, 0.85)]];
+  const y = labelsOf(names, Math.floor(Math.min(30, (width * 0.28) / LETTER_PX)));
+  const room = width - 90 - Math.max(...y.map(({ length }) => length)) * LETTER_PX;
+  const [x, xaxis] = pointAxis({ names: series.map(({ name }) => name) }, room + 70);
+  const byRow = (columns) => names.map((_, at) => columns.map((column) => column[at]));
+  const isSmall = names.length <= 60 && series.length <= 30;
+  const texts = isSmall ? byRow(series.map(({ exact, field }) => exact.map(writerOf(field)))) : [];
+  const fits = isSmall && texts.flat().every(({ length }) => length * LETTER_PX + 4 <= room / series.length);
+  const { tickformat, tickprefix, ticksuffix } = valueAxis(series[0].field, hasLosses ? [-1] : []);
+  const height = Math.max(least, Math.min(names.length, 60) * BAR_PX + 60);
+  const trace = {
+    type: "heatmap", x, y, z: byRow(series.map(({ values }) => values)), colorscale, ...(hasLosses ? { zmin: -most, zmax: most } : {}), xgap: isSmall ? 2 : 0, ygap: isSmall ? 2 : 0,
+    colorbar: { thickness: 10, outlinewidth: 0, lenmode: "pixels", len: Math.min(240, height - 50), y: 1, yanchor: "top", tickformat, tickprefix, ticksuffix },
+    hovertext: byRow(series.map((each) => hoverTexts(chart, each))), hoverinfo: "text", hoverongaps: false,
+    ...(fits ? { text: texts.map((row) => row.map(escapeText)), texttemplate: "%{text}", textfont: { size: 11, color: "#17212e" } } : {}),
+  };
+  return { data: [trace], layout: { ...baseLayout(width, height), xaxis: { ...xaxis, side: "top", ticks: "" }, yaxis: { ...categoryAxis(y), range: [y.length - 0.5, -0.5], ticks: "" } }, notes: [], legend: [] };
+};
+
+// Returns {data, layout, notes, legend} for what `readSeries` has read. Series of members have their `color` already. The figure is
+// higher than asked if its bars or panels need the room.
+export const buildFigure = (kind, chart, width, height) => {
+  if (!chart.series.length) throw new UndrawableError("There are no numbers to draw.");
+  if (kind === "histogram" && chart.names.length < 2) throw new UndrawableError("A histogram shows how a value is distributed over the rows. Add a field to Rows.");
+  const figure = kind === "scatter" ? drawPoints(chart, width, height) : kind === "heat" ? drawHeat(chart, width, height) : drawPanels(kind, chart, width, height);
+  const legend = [...new Map(figure.legend.map(({ name, color }) => [`${name} ${color}`, { name, color }])).values()];
+  return { ...figure, legend, notes: [...chart.notes, ...figure.notes] };
+};

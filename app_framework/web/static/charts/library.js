@@ -1,0 +1,61 @@
+// Loads plotly.js, which the node serves from the Python package `plotly`, and sets it up for the Studio.
+import { addressOfPath } from "../request.js";
+
+const ADDRESS = "/studio/plotly.min.js";
+const STYLE_OF_MAPS = /^[0-9a-f]{64}$/;
+
+// The content security policy forbids the style elements that plotly.js adds; charts.css has the rules that we need. It leaves
+// out its own if it finds a marked element, and that of its maps if it finds one whose id is a hash, which differs by version.
+const load = () => new Promise((resolve, reject) => {
+  const marker = Object.assign(document.createElement("meta"), { id: "plotly.js-style-global", className: "no-inline-styles" });
+  const script = Object.assign(document.createElement("script"), { src: addressOfPath(ADDRESS) });
+  document.getElementById = (id) => (STYLE_OF_MAPS.test(id) ? marker : Document.prototype.getElementById.call(document, id));
+  // Heat maps set style attributes, which the policy forbids too. It allows the same through the style object.
+  SVGElement.prototype.setAttribute = function setAttribute(name, value) {
+    if (name === "style") this.style.cssText = value;
+    else Element.prototype.setAttribute.call(this, name, value);
+  };
+  const finish = () => {
+    delete document.getElementById;
+    if (window.Plotly) return resolve(window.Plotly);
+    marker.remove();
+    script.remove();
+    loading = null;
+    return reject(new Error("The chart library could not be loaded. Reload the page, and check that the package plotly is installed on the node."));
+  };
+  script.addEventListener("load", finish);
+  script.addEventListener("error", finish);
+  document.head.append(marker, script);
+});
+
+export const afterPaint = () => new Promise((resolve) => (document.hidden ? resolve() : requestAnimationFrame(() => setTimeout(resolve))));
+
+let loading = null;
+// Returns the library. It is large, so what the page already has is painted first.
+export const loadPlotly = () => (loading ??= afterPaint().then(load));
+
+const names = (count, options, dateOf) => {
+  const { format } = new Intl.DateTimeFormat(undefined, { timeZone: "UTC", ...options });
+  return Array.from({ length: count }, (_, at) => format(dateOf(at)));
+};
+const months = (month) => names(12, { month }, (at) => Date.UTC(2023, at));
+const days = (weekday) => names(7, { weekday }, (at) => Date.UTC(2023, 0, 1 + at)); // from Sunday
+const signs = Object.fromEntries(new Intl.NumberFormat(undefined, { useGrouping: true }).formatToParts(12_345.5).map(({ type, value }) => [type, value]));
+const isMonthFirst = new Intl.DateTimeFormat(undefined, { month: "short", day: "numeric" }).formatToParts(0)[0].type === "month";
+const format = {
+  months: months("long"), shortMonths: months("short"), days: days("long"), shortDays: days("short"), decimal: signs.decimal, thousands: signs.group ?? ",",
+  dayMonth: isMonthFirst ? "%b %-d" : "%-d %b", dayMonthYear: isMonthFirst ? "%b %-d, %Y" : "%-d %b %Y",
+};
+
+// The axes speak the reader's language.
+export const CONFIG = { displayModeBar: false, showTips: false, showAxisDragHandles: false, doubleClick: "reset", locale: "reader", locales: { reader: { format } } };
+
+// Draws a figure into an element. The drawing scales with the element when it is printed.
+export const plot = async (element, { data, layout }) => {
+  const Plotly = await loadPlotly();
+  await Plotly.react(element, data, layout, CONFIG);
+  for (const layer of element.querySelectorAll(".main-svg")) layer.setAttribute("viewBox", `0 0 ${layout.width} ${layout.height}`);
+};
+
+// Returns text that plotly.js shows as it is. It would read tags as HTML, and dollars as mathematics.
+export const escapeText = (text) => text.replace(/[&<>$]/g, (sign) => `&#${sign.charCodeAt(0)};`);

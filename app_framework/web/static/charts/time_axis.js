@@ -1,0 +1,57 @@
+// Finds the dates that members stand for, and the axis that spaces them in proportion to time.
+
+const DAY_MS = 86_400_000;
+const MONTH_NAMES = ["January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December"];
+// The parts that may follow each other in a date.
+const NEXT = { "": ["year", "week_year"], year: ["quarter", "month", "month_name"], quarter: ["month", "month_name"], month: ["day"], month_name: ["day"], week_year: ["week"], week: [], day: ["hour"], hour: ["minute"], minute: [] };
+
+const isDate = ({ type }) => /^(date|timestamp)/.test(type) && !type.endsWith("[]");
+
+const dateOfParts = ({ year, quarter = 1, month_name: name, month = name ? MONTH_NAMES.indexOf(name) + 1 : quarter * 3 - 2, day = 1, hour = 0, minute = 0, week_year: weekYear, week = 1 }) => {
+  if (weekYear !== undefined) return Date.UTC(weekYear, 0, 4 - ((new Date(Date.UTC(weekYear, 0, 4)).getUTCDay() + 6) % 7) + (week - 1) * 7);
+  const found = Date.UTC(year, month - 1, day, hour, minute);
+  return year >= 100 && new Date(found).getUTCMonth() === month - 1 ? found : NaN;
+};
+
+// Times are drawn as the clocks of the table's zone show them.
+export const readDate = (text) => Date.parse(text.includes("T") ? `${text.replace(/(Z|[+-]\d\d:\d\d)$/, "")}Z` : text);
+
+// Returns {places, dateOf} if some of the levels tell a date together, or null. `places` are their positions, and `dateOf` gives the
+// milliseconds for their members, NaN if these are not a date.
+export const findTime = (levels) => {
+  const finest = levels.findLastIndex(isDate);
+  if (finest >= 0) {
+    const places = [...levels.keys()].filter((at) => at === finest || (at < finest && levels[at].id === levels[finest].id && (levels[at].part || isDate(levels[at]))));
+    return { places, dateOf: (members) => (members.at(-1) === null ? NaN : readDate(members.at(-1))) };
+  }
+  const places = [];
+  for (let last = ""; ;) {
+    const follows = (part) => levels.findIndex((level) => level.part === part && (!places.length || level.dimension === levels[places[0]].dimension));
+    const at = NEXT[last].map(follows).find((each) => each >= 0);
+    if (at === undefined) break;
+    places.push(at);
+    last = levels[at].part;
+  }
+  const dateOf = (members) => (members.includes(null) ? NaN : dateOfParts(Object.fromEntries(places.map((at, index) => [levels[at].part, members[index]]))));
+  return places.length ? { places, dateOf } : null;
+};
+
+// Returns the longest unit at whose beginnings all dates are.
+const unitOf = (dates) => {
+  const all = (test) => dates.every((each) => test(new Date(each)));
+  if (!all((date) => date % DAY_MS === 0)) return "time";
+  if (!all((date) => date.getUTCDate() === 1)) return "day";
+  return all((date) => date.getUTCMonth() === 0) ? "year" : all((date) => date.getUTCMonth() % 3 === 0) ? "quarter" : "month";
+};
+
+export const toAxisDate = (date) => new Date(date).toISOString().replace(/(T00:00:00)?\.000Z$|Z$/, "");
+
+// Returns the settings of an axis for ascending dates, with at most `ticks` labels. No label is finer than the dates.
+export const timeAxis = (dates, ticks) => {
+  const [unit, days] = [unitOf(dates), (dates.at(-1) - dates[0]) / DAY_MS];
+  if (unit === "time") return { type: "date", nticks: ticks };
+  if (unit === "day") return { type: "date", ...(days < ticks ? { dtick: DAY_MS } : { nticks: ticks }) };
+  const least = Math.max({ month: 1, quarter: 3, year: 12 }[unit], days / 30.4 / ticks);
+  const months = [1, 2, 3, 6].find((each) => each >= least) ?? Math.ceil(least / 12) * 12;
+  return { type: "date", tick0: "2000-01-01", dtick: `M${months}`, tickformat: months >= 12 ? "%Y" : unit === "quarter" ? "Q%q\n%Y" : "%b\n%Y" };
+};

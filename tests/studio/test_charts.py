@@ -1,0 +1,153 @@
+"""Charts of the pivot table in Chromium. `window` fails a test if the content security policy forbids anything."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Any
+from xml.etree import ElementTree
+
+import pytest
+from playwright.sync_api import Browser, Page, Route, expect
+
+from tests.chromium import needs_chromium, window
+from tests.studio.pivot_page import Pivot
+from tests.studio.store import MARKUP, SALES, run_store
+
+pytestmark = [pytest.mark.browser, needs_chromium]
+FIGURE = "plot => ({data: plot.data, layout: plot.layout})"
+
+
+@pytest.fixture(scope="module")
+def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with run_store(tmp_path_factory.mktemp("store")) as url:
+        yield url
+
+
+@pytest.fixture(scope="module")
+def page(chromium: Browser, url: str) -> Iterator[Page]:
+    with window(chromium, viewport={"width": 1400, "height": 900}) as page:
+        yield page
+
+
+def draw(page: Page, url: str, **layout: object) -> Any:
+    """Open a layout, and return the traces and the layout that plotly.js has drawn."""
+    page.evaluate("document.querySelector('[data-testid=chart]')?.removeAttribute('aria-busy')")
+    Pivot(page, url).open(**layout)
+    expect(page.get_by_test_id("chart")).to_have_attribute("aria-busy", "false")
+    return page.locator(".js-plotly-plot").evaluate(FIGURE)
+
+
+def export(page: Page, kind: str) -> bytes:
+    page.get_by_role("button", name="Export").click()
+    with page.expect_download() as download:
+        page.get_by_role("menuitem", name=f"Chart as {kind}").click()
+    return download.value.path().read_bytes()
+
+
+def exported_text(page: Page) -> str:
+    return "".join(ElementTree.fromstring(export(page, "SVG")).itertext())
+
+
+def test_the_table_does_not_wait_for_the_chart_library(page: Page, url: str) -> None:
+    held: list[Route] = []
+    page.route("**/plotly.min.js", lambda route: held.append(route))
+    page.goto("about:blank")
+    with page.expect_request("**/plotly.min.js"):
+        pivot = Pivot(page, url).open(rows=["year"], values=["customers"], chart="bar")
+    expect(pivot.table.locator("tbody tr")).to_have_count(4)
+    held[0].continue_()
+    page.unroute("**/plotly.min.js")
+    expect(page.get_by_test_id("chart").locator(".point")).to_have_count(3)
+
+
+@pytest.mark.parametrize("chart", ["line", "bar"])
+def test_a_time_axis_has_every_day_in_its_order_whatever_the_table_sorts_by(page: Page, url: str, chart: str) -> None:
+    amounts: Counter[str] = Counter()
+    for sale in SALES:
+        amounts[sale.day.isoformat()] += sale.amount
+    figure = draw(page, url, rows=["day"], values=["amount"], chart=chart, sort={"by": "amount", "descending": True})
+    (trace,) = figure["data"]
+    assert figure["layout"]["xaxis"]["type"] == "date"
+    assert list(zip(trace["x"], trace["y"], strict=True)) == sorted(amounts.items())
+
+
+def test_a_member_keeps_its_colour_when_others_are_filtered_out(page: Page, url: str) -> None:
+    def colours(**layout: object) -> dict[str, str]:
+        figure = draw(page, url, columns=["channel"], values=["amount"], **layout)
+        return {trace["name"]: trace["marker"]["color"] for trace in figure["data"]}
+
+    every = colours(rows=["item"], chart="bar")
+    page.goto("about:blank")
+    assert len(set(every.values())) == 4
+    some = colours(rows=["day"], chart="line", where={"channel": ["web", "shop"]})
+    assert some == {name: every[name] for name in ("shop", "web")}
+
+
+def test_measures_of_different_scale_have_panels_of_their_own(page: Page, url: str) -> None:
+    figure = draw(page, url, rows=["item"], values=["amount", "customers", "cost", "margin"], chart="bar")
+    assert {trace["name"]: trace["yaxis"] for trace in figure["data"]} == {
+        "amount": "y",
+        "cost": "y",
+        "customers": "y2",
+        "margin": "y3",
+    }
+
+
+@pytest.mark.parametrize(("measure", "stacks"), [("amount", 1), ("cost", 1), ("customers", 4), ("margin", 4)])
+def test_only_what_adds_up_is_stacked(page: Page, url: str, measure: str, stacks: int) -> None:
+    figure = draw(page, url, rows=["item"], columns=["channel"], values=[measure], chart="stacked")
+    assert len({trace["offsetgroup"] for trace in figure["data"]}) == stacks
+    assert ("does not add up" in page.get_by_test_id("chart").inner_text()) == (stacks > 1)
+
+
+def test_a_heat_map_has_a_scale_with_zero_in_its_middle_if_there_are_losses(page: Page, url: str) -> None:
+    (trace,) = draw(page, url, rows=["item"], columns=["channel"], values=["profit"], chart="heat")["data"]
+    assert trace["zmin"] == -trace["zmax"] == -max(abs(value) for row in trace["z"] for value in row)
+    expect(page.locator(".colorbar")).to_be_visible()
+
+
+@pytest.mark.parametrize(
+    ("chart", "marks"), [("bar", 12), ("horizontal", 12), ("stacked", 12), ("line", 12), ("scatter", 4)]
+)
+def test_a_chart_has_a_mark_for_each_cell_and_none_for_a_total(page: Page, url: str, chart: str, marks: int) -> None:
+    draw(
+        page,
+        url,
+        rows=["item"],
+        columns=["channel"],
+        values=["amount"],
+        where={"channel": {"not": [None]}},
+        chart=chart,
+    )
+    expect(page.get_by_test_id("chart").locator(".point")).to_have_count(marks)
+
+
+def test_a_histogram_has_the_value_of_each_row(page: Page, url: str) -> None:
+    (trace,) = draw(page, url, rows=["customer"], values=["amount"], chart="histogram")["data"]
+    assert (len(trace["x"]), sum(trace["x"])) == (40, sum(sale.amount for sale in SALES))
+
+
+def test_a_member_is_text_on_the_page_and_in_a_picture(page: Page, url: str) -> None:
+    for layout in ({"rows": ["item"], "chart": "horizontal"}, {"rows": ["year"], "columns": ["item"], "chart": "bar"}):
+        draw(page, url, values=["amount"], **layout)
+        expect(page.get_by_test_id("chart").get_by_text(MARKUP, exact=True)).to_be_visible()
+        assert MARKUP in exported_text(page)
+    page.locator(".bars .point").first.hover(force=True)
+    expect(page.locator(".hoverlayer")).to_contain_text(MARKUP)
+    expect(page.get_by_test_id("chart").locator("a")).to_have_count(0)
+
+
+def test_a_picture_says_what_it_leaves_out(page: Page, url: str) -> None:
+    amounts: Counter[str] = Counter()
+    for sale in SALES:
+        amounts[sale.item] += sale.amount if sale.channel == "web" else 0
+    others = sum(amount for _, amount in amounts.most_common()[2:])
+    top = {"top": 2, "sort": {"by": "amount", "descending": True}}
+    draw(page, url, rows=["item"], values=["amount"], where={"channel": "web"}, chart="bar", **top)
+    text = exported_text(page)
+    for part in ("amount by item", "channel: web", f"Top 2 by amount. Others (amount: {others:,}) are not shown."):
+        assert part in text
+    assert export(page, "PNG").startswith(b"\x89PNG")
+    draw(page, url, rows=["day"], columns=["customer"], values=["amount"], chart="line")
+    assert "Showing the 12 largest of 40 values of customer." in exported_text(page)
