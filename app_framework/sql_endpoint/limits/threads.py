@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import CancelledError, ThreadPoolExecutor
 from contextlib import nullcontext
 from contextvars import copy_context
 from typing import TypeVar
@@ -31,12 +32,22 @@ class StatementThreads:
 
     async def run(self, work: Callable[[], T], interrupt: Callable[[], None] = lambda: None) -> T:
         """Return the result of blocking work. Cancelling the task interrupts the work and waits for its end."""
-        submitted = self._pool.submit(copy_context().run, work)
-        running = asyncio.wrap_future(submitted)
+        first = threading.Lock()  # taken by the thread that begins the work, or by the cancellation that prevents it
+        context = copy_context()
+
+        def begin() -> T:
+            if not first.acquire(blocking=False):
+                raise CancelledError
+            return context.run(work)
+
+        # Through the loop, because the virtual clock of a test waits only for the threads that its loop knows.
+        running = asyncio.get_running_loop().run_in_executor(self._pool, begin)
         try:
             return await asyncio.shield(running)
         except asyncio.CancelledError:
-            if not submitted.cancel():
+            if first.acquire(blocking=False):
+                running.cancel()
+            else:
                 while not running.done():  # the work may have several statements
                     interrupt()
                     await asyncio.wait([running], timeout=_INTERRUPT_AGAIN_S)
