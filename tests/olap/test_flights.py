@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Callable
 
 import pytest
 
 from app_framework.olap import Cube, CubeQuery
+from tests.examples import sample
 
 
 def numbers(cube: Cube, *measures: str, **question: object) -> dict[object, object]:
@@ -22,10 +24,12 @@ def test_the_grand_total_is_known(flights: Cube) -> None:
     assert row == (336_776, 8_255, pytest.approx(12.639070, abs=5e-7), 4_043, 350_217_607)
 
 
-def test_a_long_answer_does_not_stop_the_event_loop(flights: Cube) -> None:
-    """337,000 rows become Python values while other tasks go on: in one of three trials, for machines with other work.
+@pytest.mark.parametrize("clock", sample(1, [time.thread_time, time.process_time]))
+def test_a_long_answer_does_not_stop_the_event_loop(flights: Cube, clock: Callable[[], float]) -> None:
+    """337,000 rows become Python values while other tasks go on, in at least one of three trials.
 
-    A pause in which this process did not compute is the work of others, so it counts as long as it computed.
+    A pause counts only as long as the loop's thread, or the whole process, computed during it. The process includes
+    the engine's threads, which keep the loop waiting for a core on a busy machine, so that needs a quiet one.
     """
     levels = ["month", "day", "hour", "tailnum", "dest", "Scheduled.time_hour"]
 
@@ -33,9 +37,9 @@ def test_a_long_answer_does_not_stop_the_event_loop(flights: Cube) -> None:
         answering = asyncio.ensure_future(flights.query(CubeQuery(measures=["flights"], levels=levels, totals="grand")))
         pauses = []
         while not answering.done():
-            began, worked = time.perf_counter(), time.process_time()
+            began, worked = time.perf_counter(), clock()
             await asyncio.sleep(0.001)
-            pauses.append(min(time.perf_counter() - began, time.process_time() - worked))
+            pauses.append(min(time.perf_counter() - began, clock() - worked))
         assert len(await answering) == 336_630
         return max(pauses)
 
