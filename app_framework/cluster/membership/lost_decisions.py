@@ -16,6 +16,7 @@ import secrets
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -24,7 +25,7 @@ from app_framework.cluster.errors import ConflictError, NoQuorumError, StoreMove
 from app_framework.cluster.state.registry import KEY, LeaderLease, Registry
 from app_framework.cluster.state.view import UNTAGGED
 from app_framework.cluster.store.interface import ConsensusStore, Entry
-from app_framework.cluster.store.records import write_record
+from app_framework.cluster.store.records import change_record, write_record
 from app_framework.cluster.store.remote import RemoteConsensusStore
 from app_framework.cluster.store.snapshot import PASSING, VOTER_STARTS, Snapshot
 from app_framework.cluster.store.sqlite import LocalConsensusStore
@@ -65,12 +66,13 @@ async def note_start(store: ConsensusStore, revision: int) -> None:
     await write_record(store, STARTS, value, entry.revision if entry else 0)
 
 
-async def bring_back(store: LocalConsensusStore | RemoteConsensusStore, known: Snapshot) -> Returned:
+async def bring_back(store: LocalConsensusStore | RemoteConsensusStore, known: Snapshot, node: str = "") -> Returned:
     """Write the decisions again that a store has lost. After an error, another attempt continues.
 
     Args:
         store: the store.
         known: the copy of a node.
+        node: the name of that node.
 
     Raises:
         NoQuorumError: the store cannot be reached.
@@ -85,7 +87,26 @@ async def bring_back(store: LocalConsensusStore | RemoteConsensusStore, known: S
     await store.continue_after(known.revision)  # so everything that is written from now on is new for every node
     present = {entry.key: entry for entry in await store.entries()}
     founder = Registry.from_bytes(present[KEY].value).founder if KEY in present else ""
-    return await restore_lost_entries(store, known, present, since, earlier_node=founder)
+    returned = await restore_lost_entries(store, known, present, since, earlier_node=founder)
+    await mark_folders_ahead(store, known, node)
+    return returned
+
+
+async def mark_folders_ahead(store: ConsensusStore, known: Snapshot, node: str) -> None:
+    """Tell the tables and databases of a node that they may have acknowledged writes which the other nodes lack.
+
+    They notice that by an age in the store that is below their own (see `FolderAge`). But an age grows only a few times
+    a minute, so a store that has lost only the last seconds may still have the right one.
+    """
+
+    def lower(own: int, entry: Entry | None) -> bytes | None:
+        if entry is None or int(entry.value) > own:  # a larger age shows that the folder is an earlier copy itself
+            return entry.value if entry else None
+        return b"%d" % min(int(entry.value), own - 1)
+
+    for entry in known.entries:
+        if entry.key.startswith("folders.") and entry.key.endswith(f".{node.encode().hex()}"):
+            await change_record(store, entry.key, partial(lower, int(entry.value)))
 
 
 async def restore_lost_entries(
@@ -135,6 +156,7 @@ class StoreComparison:
     """Comparison of the founder's store with the copy of another node, at each start of one of them.
 
     Args:
+        node: the name of this node.
         founder: the name of the founder.
         store: opens the store.
         known: returns the copy of this node.
@@ -143,6 +165,7 @@ class StoreComparison:
 
     def __init__(
         self,
+        node: str,
         founder: str,
         store: Callable[[], RemoteConsensusStore],
         known: Callable[[], Snapshot | None],
@@ -150,6 +173,7 @@ class StoreComparison:
     ) -> None:
         self.done = asyncio.Event()
         """Set while the store has all decisions that this node knows."""
+        self._node = node
         self._founder = founder
         self._store = store
         self._known = known
@@ -182,7 +206,7 @@ class StoreComparison:
             try:
                 with suppress(StoreMovedError):  # voting servers have the decisions now
                     if (known := self._known()) is not None:
-                        self._report(await bring_back(store, known))
+                        self._report(await bring_back(store, known, self._node))
             except (FrameworkError, UserError, OSError) as error:
                 _logger.debug("the decisions are compared later: %s", error)
                 await asyncio.sleep(RETRY_S)

@@ -116,7 +116,7 @@ class ClusterSession:
         self._caught_up_s = 0.0
         self._stopping = False
         self._comparison = StoreComparison(
-            me.identity.founder, self._founders_store, self.known_decisions, self._keep_conflicts
+            me.identity.name, me.identity.founder, self._founders_store, self.known_decisions, self._keep_conflicts
         )
         self._voter_comparison: VoterComparison | None = None
 
@@ -282,7 +282,9 @@ class ClusterSession:
 
     def _compare_with_voters(self, *, is_start: bool) -> None:
         store, folder = self.backend.quorum_store(self.me.identity), conflicts_folder(self.me.folder.path.parent)
-        self._voter_comparison = VoterComparison(store, self.backend, self.known_decisions, folder)
+        self._voter_comparison = VoterComparison(
+            self.me.identity.name, store, self.backend, self.known_decisions, folder
+        )
         if not is_start:  # the decisions have just moved there
             self._voter_comparison.done.set()
         self._keep_running(self._voter_comparison.run, "comparison with the voters")

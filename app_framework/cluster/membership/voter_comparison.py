@@ -20,7 +20,7 @@ from pathlib import Path
 from app_framework.cluster.backends.interface import ClusterBackend, QuorumStore
 from app_framework.cluster.errors import ConflictError
 from app_framework.cluster.membership.conflicts import DECISIONS, EARLIER_DISKS, keep_entries
-from app_framework.cluster.membership.lost_decisions import STARTS_KEPT, restore_lost_entries
+from app_framework.cluster.membership.lost_decisions import STARTS_KEPT, mark_folders_ahead, restore_lost_entries
 from app_framework.cluster.state.registry import KEY
 from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import change_record
@@ -41,6 +41,7 @@ class VoterComparison:
     """Records the start of a node, compares the voters' store with its copy, and restores what the store has lost.
 
     Args:
+        node: the name of this node.
         store: the store of the voters.
         backend: the cluster backend.
         known: returns the copy of this node.
@@ -51,9 +52,10 @@ class VoterComparison:
     """
 
     def __init__(
-        self, store: QuorumStore, backend: ClusterBackend, known: Callable[[], Snapshot | None], folder: Path
+        self, node: str, store: QuorumStore, backend: ClusterBackend, known: Callable[[], Snapshot | None], folder: Path
     ) -> None:
         self.done = asyncio.Event()
+        self._node = node
         self._store = store
         self._backend = backend
         self._known = known
@@ -85,6 +87,7 @@ class VoterComparison:
         # The servers do not notice that their copies differ, so this one would answer with the lost history.
         await self._backend.replace_copies("its copy has decisions that the other voters have lost")
         await _repeat(lambda: self._restore(known, since))
+        await _repeat(lambda: mark_folders_ahead(self._store, known, self._node))
         self._restored = known.revision
 
     async def _restore(self, known: Snapshot, since: int) -> None:

@@ -64,6 +64,8 @@ def test_the_third_node_restores_what_is_lost_and_keeps_what_has_changed_since(t
             await nodes.trio()
             (quorum,) = [each for each in nodes.hub.quorums.values() if each.created]
             await put(quorum.store, {"changed": "1", "deleted": "1", "both": "1"})
+            ages = {f"folders.tables.{node.encode().hex()}": "7" for node in "abc"}
+            await put(quorum.store, ages)
             snapshot = copy_of(quorum.store)
             await put(quorum.store, {"created": "2", "changed": "2", "deleted": None, "both": "2"})
             await asyncio.sleep(30)
@@ -81,6 +83,8 @@ def test_the_third_node_restores_what_is_lost_and_keeps_what_has_changed_since(t
             found = {key: await quorum.store.get(key) for key in ("created", "changed", "deleted", "both")}
             values = {key: entry and entry.value for key, entry in found.items()}
             assert values == {"created": b"2", "changed": b"2", "deleted": None, "both": b"3"}
+            stored = [(await quorum.store.get(key)).value for key in ages]
+            assert stored == [b"7", b"7", b"6"], "the tables of c learn that they are ahead, although no age has grown"
             conflicts = nodes.folder / "conflicts"
             assert (conflicts / "decisions.jsonl").read_text() == '{"key":"both","value":"2"}\n'
             assert "earlier disks" in explain_conflicts(conflicts)

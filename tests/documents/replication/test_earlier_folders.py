@@ -21,6 +21,7 @@ from app_framework.documents.change_stream import check_position, position_of
 from app_framework.documents.errors import ForgottenChangesError, OutdatedReplicaError
 from app_framework.documents.storage.document import change_of
 from app_framework.documents.tasks.subscriptions import Subscriptions
+from app_framework.storage import folder_age
 from app_framework.tables import partition
 from app_framework.tables.errors import PartitionUnavailableError
 from app_framework.tables.keyed_tables import KeyedTables
@@ -204,6 +205,37 @@ def test_both_sides_keep_their_changes_if_the_first_of_two_nodes_has_an_earlier_
             assert {(each["key"], each["entry"]["value"]) for each in map(json.loads, lines)} == (
                 {(key, "new") for key in KEYS[1:3]} if is_alone else set()
             )
+
+    simulate(main)
+
+
+def test_writes_of_the_seconds_after_a_snapshot_come_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """No folder has grown older since the snapshot, and its node goes on alone before the other one is back."""
+    monkeypatch.setattr(folder_age, "GROWS_EVERY_S", 3600.0)
+
+    async def main() -> None:
+        async with hive(tmp_path, "", copies=2, partitions=6, storage="disk") as nodes:
+            await note_start(nodes.store, 0)
+            for node in "ab":
+                await nodes.start(node)
+            await write(nodes, "old")
+            await nodes.until(nodes.is_stable)
+            restore, former = await snapshot(nodes, "a"), await nodes.store.entries()
+            await write(nodes, "new")
+            await nodes.store.create("decided", b"later")
+            known = Snapshot(await nodes.store.entries(), nodes.store.last_revision)
+            await stop_all(nodes)
+            restore()
+            nodes.store = LocalConsensusStore(None, first_revision=max(each.revision for each in former) + 1)
+            nodes.store.import_entries(former)
+            await note_start(nodes.store, max(each.revision for each in former))
+            await nodes.start("a")
+            await asyncio.sleep(40)
+            assert await value(nodes.nodes["a"], KEYS[0]) == "old"
+            await bring_back(nodes.store, known, "b")
+            await nodes.start("b")
+            await nodes.until(nodes.is_stable, 60)
+            assert [await value(nodes.nodes["b"], key) for key in KEYS] == ["new"] * len(KEYS)
 
     simulate(main)
 
