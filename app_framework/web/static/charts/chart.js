@@ -20,7 +20,7 @@ class Chart {
     this.about = el("span");
     this.heading = el("p", { class: "chart-title" }, this.title, " ", this.about);
     this.legend = el("ul", { class: "chart-legend", "aria-label": "Legend" });
-    this.canvas = el("div");
+    this.canvas = el("div", { "aria-hidden": "true" });
     this.picture = el("div", { class: "plot", role: "img" }, this.canvas);
     this.notes = el("p", { class: "chart-notes" });
     place.replaceChildren(this.heading, this.legend, this.picture, this.notes);
