@@ -74,7 +74,6 @@ _DECLARED = {
         POST /studio/cubes/{cube}/workbook
         GET /studio/docs
         GET /studio/openapi.json
-        GET /studio/plotly.min.js
         GET /studio/status
         POST /studio/views
         POST /tables

@@ -16,7 +16,6 @@ from starlette.middleware import Middleware
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import BaseRoute, Match, Router, WebSocketRoute
-from starlette.staticfiles import StaticFiles
 from starlette.types import Scope
 
 from app_framework.boot import ApplicationContext
@@ -25,7 +24,7 @@ from app_framework.boot.definition import describe
 from app_framework.errors import near_matches
 from app_framework.security.access_rules import WEBSOCKET
 from app_framework.web.app import Direct, Later
-from app_framework.web.application.ownership import ASSETS, DOCS, STATIC, STUDIO_DOCS, Owners
+from app_framework.web.application.ownership import ASSETS, DOCS, STUDIO_DOCS, Owners
 from app_framework.web.application.paths import covers, routed_path
 from app_framework.web.application.route_tree import serves_frontend
 from app_framework.web.autowired import REQUEST_CONTEXT, HandlerComponents
@@ -34,6 +33,7 @@ from app_framework.web.problems import Mistake, Problem, ProblemPages, explained
 from app_framework.web.request_middleware import BehindMiddleware, MiddlewareSettings, RequestMiddleware
 from app_framework.web.request_scope.router_layer import wrap_routers
 from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, NodeRoutes, usable
+from app_framework.web.studio.assets import Assets
 
 if TYPE_CHECKING:
     from app_framework.web.application.descriptions import Descriptions
@@ -115,7 +115,7 @@ def _add_node_routes(node: APIRouter, routers: Iterable[Router | Later]) -> None
             node.routes.append(LaterRoutes(node.routes, router))
         else:
             node.routes.extend(router.routes)
-    node.mount(ASSETS, StaticFiles(directory=STATIC, packages=[("fastapi_offline", "static")]), name="assets")
+    node.mount(ASSETS, Assets(), name="assets")
 
 
 def _add_own_routes(api: FastAPI, owners: Owners, handlers: ExceptionHandlers) -> None:

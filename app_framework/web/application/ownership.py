@@ -44,6 +44,8 @@ _logger = logging.getLogger(__name__)
 STATIC = Path(__file__).parent.parent / "static"
 SWAGGER_UI = ("swagger-ui.css", "swagger-ui-bundle.js")
 """The assets that come from the package `fastapi_offline`."""
+CHART_LIBRARY = "plotly.min.js"
+"""The asset that comes from the package `plotly`."""
 ASSETS = "/assets"
 DOCS = ("/docs", "/openapi.json")
 STUDIO_DOCS = ("/studio/docs", "/studio/openapi.json", "/studio/application")
@@ -269,4 +271,4 @@ def _has_file(own: OwnRoute, path: str) -> bool:
 @cache
 def _node_assets() -> frozenset[str]:
     own = (file.relative_to(STATIC).as_posix() for file in STATIC.rglob("*") if file.is_file())
-    return frozenset(f"{ASSETS}/{name}" for name in (*own, *SWAGGER_UI))
+    return frozenset(f"{ASSETS}/{name}" for name in (*own, *SWAGGER_UI, CHART_LIBRARY))

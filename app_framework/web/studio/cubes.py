@@ -24,11 +24,10 @@ from app_framework.web.disconnect import while_connected
 from app_framework.web.encoding import dumps
 from app_framework.web.pages import json_page, redirect, render
 from app_framework.web.request_body import JsonBody
-from app_framework.web.studio.chart_library import send_chart_library
 from app_framework.web.studio.perspective_layout import describe_columns, level_names, read_queries
 from app_framework.web.studio.properties import StudioProperties
 from app_framework.web.studio.routes import Format, describe_node
-from app_framework.web.studio.section import CHART_LIBRARY, CUBES_PAGE, VIEWS_PAGE, cube_url, widest_first
+from app_framework.web.studio.section import CUBES_PAGE, VIEWS_PAGE, cube_url, widest_first
 from app_framework.web.studio.shown_table import ShownTable
 from app_framework.web.studio.views import create_views
 from app_framework.web.workbook import XLSX
@@ -56,7 +55,6 @@ TIMEOUT_DEFAULT_S = 30.0
 def cubes_router(context: ApplicationContext, properties: StudioProperties) -> APIRouter:
     """Return the routes of the pages and their JSON forms."""
     router = APIRouter(include_in_schema=False)
-    router.get(CHART_LIBRARY)(send_chart_library)
     first = RecentValues[object, dict[str, object]](LAYOUTS_MAX)  # by the fingerprint of the model
 
     async def first_layout(manager: Manager, cube: str, described: Mapping[str, Any]) -> dict[str, object]:

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
 CUBES_PAGE = "/studio/cubes"
 VIEWS_PAGE = "/studio/views"
-CHART_LIBRARY = "/studio/plotly.min.js"
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,6 +32,7 @@ class Chart {
     this.content = content;
     this.place.setAttribute("aria-busy", "true");
     [this.title.textContent, this.about.textContent, this.heading.hidden] = [content.title, content.about, !hasTitle];
+    this.picture.setAttribute("aria-label", `${CHARTS[kind]}: ${content.title}. The table has the same numbers.`);
     try {
       const { levels, series } = content.series;
       const [colorOf] = await Promise.all([loadColors(cube, kind === "heat" ? [] : levels), loadPlotly()]);
@@ -48,7 +49,7 @@ class Chart {
     if (this.content === content) this.place.setAttribute("aria-busy", "false");
   }
 
-  async #show({ kind, series, title }) {
+  async #show({ kind, series }) {
     // The legend and the notes take their room first.
     const { legend, notes } = buildFigure(kind, { ...series }, this.place.clientWidth, 0);
     this.legend.replaceChildren(...legend.map(({ name, color }) => {
@@ -58,7 +59,6 @@ class Chart {
     }));
     this.notes.textContent = notes.join(" ");
     this.picture.hidden = false;
-    this.picture.setAttribute("aria-label", `${CHARTS[kind]}: ${title}. The table has the same numbers.`);
     if (!this.place.clientWidth) return; // it is drawn when it appears
     const taken = [this.heading, this.legend, this.notes].reduce((sum, { offsetHeight }) => sum + offsetHeight, 0);
     await plot(this.canvas, buildFigure(kind, series, this.picture.clientWidth, this.place.clientHeight - taken - 1));

@@ -1,7 +1,7 @@
 // Loads plotly.js, which the node serves from the Python package `plotly`, and sets it up for the Studio.
 import { addressOfPath } from "../request.js";
 
-const ADDRESS = "/studio/plotly.min.js";
+const ADDRESS = "/assets/plotly.min.js";
 const STYLE_OF_MAPS = /^[0-9a-f]{64}$/;
 
 // The content security policy forbids the style elements that plotly.js adds; charts.css has the rules that we need. It leaves

@@ -1,4 +1,4 @@
-"""Serves plotly.js from the package `plotly`, without importing it."""
+"""The files below `/assets`: our own, Swagger UI from the package `fastapi_offline`, and plotly.js from `plotly`."""
 
 from __future__ import annotations
 
@@ -11,18 +11,36 @@ from pathlib import Path
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import FileResponse, Response
+from starlette.staticfiles import StaticFiles
+from starlette.types import Scope
+from typing_extensions import override
+
+from app_framework.web.application.ownership import CHART_LIBRARY, STATIC
 
 HEADERS = {"Cache-Control": "private, max-age=86400", "Vary": "Accept-Encoding"}
 MEDIA_TYPE = "text/javascript"
 LOOPBACK = ("127.0.0.1", "::1", "localhost")
 
 
-async def send_chart_library(request: Request) -> Response:
+class Assets(StaticFiles):
+    """Serves the scripts, styles and pictures of the pages."""
+
+    def __init__(self) -> None:
+        super().__init__(directory=STATIC, packages=[("fastapi_offline", "static")])
+
+    @override
+    async def get_response(self, path: str, scope: Scope) -> Response:
+        if path == CHART_LIBRARY and scope["method"] in ("GET", "HEAD"):
+            return await _send_chart_library(Request(scope))
+        return await super().get_response(path, scope)
+
+
+async def _send_chart_library(request: Request) -> Response:
     """Return plotly.js. It has 5 MB, so browsers on other machines get it compressed."""
-    package = find_spec("plotly")
+    package = find_spec("plotly")  # importing it is not needed
     if package is None or package.origin is None:
         raise HTTPException(404, "Charts need the package plotly: pip install plotly")
-    file = Path(package.origin).parent / "package_data" / "plotly.min.js"
+    file = Path(package.origin).parent / "package_data" / CHART_LIBRARY
     if request.url.hostname in LOOPBACK or "gzip" not in request.headers.get("accept-encoding", ""):
         return FileResponse(file, headers=HEADERS, media_type=MEDIA_TYPE)
     compressed = await asyncio.to_thread(_compress, file)
