@@ -158,6 +158,11 @@ class SourceProperties(_FilesByFormat):
         description="Table of PostgreSQL whose changed rows are read, and not all rows of `sql`. A migration has to "
         'call `follow("orders", key="id")`.',
     )
+    compare_every: Duration = Field(
+        default="1h",
+        description="How often a table with `follows` compares a count and a checksum of its rows with the source, and "
+        "copies them again if they differ. 0 turns this off.",
+    )
 
     engine: str = Field(
         default="",
@@ -181,6 +186,10 @@ class SourceProperties(_FilesByFormat):
             raise ValueError("database, every and follows describe sql, and the source has none")
         if self.every is not None and self.every.total_seconds() < EVERY_MIN_S:
             raise ValueError(f"every must be at least {EVERY_MIN_S * 1000:.0f}ms")
+        if "compare_every" in self.model_fields_set and not self.follows:
+            raise ValueError("compare-every needs follows. Without it, all rows of sql are compared at each look")
+        if 0 < self.compare_every.total_seconds() < EVERY_MIN_S:
+            raise ValueError(f"compare-every must be at least {EVERY_MIN_S * 1000:.0f}ms, or 0 for no comparison")
         return self
 
     @property

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
         NoFreeConnectionError as NoFreeConnectionError,
         TransactionError as TransactionError,
     )
-    from app_framework.sql.followed_changes import follow as follow, unfollow as unfollow
+    from app_framework.sql.following.triggers import follow as follow, unfollow as unfollow
     from app_framework.sql.migrations import Migrations as Migrations
     from app_framework.sql.transactions import transaction as transaction, transactional as transactional
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
 from app_framework._internal.lazy_exports import lazy_exports
@@ -118,8 +119,10 @@ class SqlAutoConfiguration:
         self, name: str, properties: SqlProperties, context: ApplicationContext, models: list[MetaData]
     ) -> AsyncIterator[SqlDatabase]:
         """A database with its engines and sessions. Its migrations run before any component can use it."""
-        database = open_database(name, context.environment)
         migrate = properties.by_name[name].migrate
+        is_source = any((each.database or MAIN) == name for each in _copied(context.environment).values())
+        is_own = migrate == "on-start" and bool(_models_of(name, models) or _folder_of(name, context).is_dir())
+        database = open_database(name, context.environment, creates_file=is_own or not is_source)
         try:
             if migrate != "never" or (models and database.settings.url.get_backend_name() == "sqlite"):
                 await migrations_of(name, database, context, models)._prepare(migrate)
@@ -216,7 +219,9 @@ class SqlAutoConfiguration:
         """The queries that tables of the analytic database copy."""
         from app_framework.sql.tables import SqlTableQueries
 
-        return SqlTableQueries(_copied(environment), databases)
+        settings = environment.bind(SqlProperties).by_name
+        migrated = [name for name, each in settings.items() if each.migrate == "on-start"]
+        return SqlTableQueries(_copied(environment), databases, migrated)
 
     @bean(on_condition(copies_queries), on_component("app_framework.database.database:Database"))
     def sql_tables(self, queries: SqlTableQueries, database: Database, properties: SqlProperties) -> SqlTables:
@@ -265,7 +270,7 @@ class SqlAutoConfiguration:
         )
 
 
-def open_database(name: str, environment: Environment) -> SqlDatabase:
+def open_database(name: str, environment: Environment, *, creates_file: bool = True) -> SqlDatabase:
     """Return a database of the configuration."""
     from app_framework.sql.database import DatabaseSettings, SqlDatabase
 
@@ -277,6 +282,7 @@ def open_database(name: str, environment: Environment) -> SqlDatabase:
             own.pool_size,
             own.pool_timeout.total_seconds(),
             own.slow_statement.total_seconds(),
+            creates_file,
         )
     )
 
@@ -287,10 +293,17 @@ def migrations_of(
     """Return the migrations of a database. `MetaData(info={"database": "crm"})` belongs to the database `crm`."""
     from app_framework.sql.migrations import Migrations
 
+    return Migrations(database, _folder_of(name, context), _models_of(name, models))
+
+
+def _folder_of(name: str, context: ApplicationContext) -> Path:
+    """Return the folder of a database's migrations."""
     folder = context.environment.bind(SqlProperties).by_name[name].migrations
-    if folder is None:
-        folder = context.code_folder / "migrations" / ("" if name == MAIN else name)
-    return Migrations(database, folder, [each for each in models if each.info.get("database", MAIN) == name])
+    return context.code_folder / "migrations" / ("" if name == MAIN else name) if folder is None else folder
+
+
+def _models_of(name: str, models: Iterable[MetaData]) -> list[MetaData]:
+    return [each for each in models if each.info.get("database", MAIN) == name]
 
 
 def _transaction_of(request: Mapping[str, Any]) -> RequestTransaction:

@@ -27,6 +27,7 @@ from app_framework.sql.session import SharedSession
 from app_framework.sql.session_classes import AsyncModelSession, ModelSession
 from app_framework.sql.session_makers import AsyncSessionMaker, SessionMaker
 from app_framework.sql.sqlite import READ_ONLY, WRITES_FIRST as WRITES_FIRST, SqliteFile
+from app_framework.sql.sqlite_source import require_file
 from app_framework.sql.transactions import DATABASE, Transaction, note_commit
 from app_framework.sql.waiting import spare_thread
 
@@ -50,6 +51,7 @@ class DatabaseSettings:
     pool_size: int = 10  # the number of connections of each engine
     pool_timeout_s: float = 10.0  # how long work waits for a free connection
     slow_s: float = 1.0  # statements that take longer are logged; 0 for none
+    creates_file: bool = True  # whether a missing SQLite file is created
 
 
 def read_address(address: str, password: str | None = None, folder: Path = Path()) -> URL:
@@ -113,7 +115,7 @@ class SqlDatabase:
         self._is_sqlite = settings.url.get_backend_name() == "sqlite"
         self._file = SqliteFile(settings.section, settings.pool_timeout_s)
         self._bound_to: AsyncConnection | Connection | None = None
-        if self._is_sqlite and not str(settings.url.database).startswith("file:"):
+        if self._is_sqlite and settings.creates_file and not str(settings.url.database).startswith("file:"):
             Path(str(settings.url.database)).parent.mkdir(parents=True, exist_ok=True)
 
     @cached_property
@@ -260,6 +262,8 @@ class SqlDatabase:
     def _add_listeners(self, engine: Engine) -> None:
         if self._is_sqlite:
             self._file.manage(engine)
+            if not self.settings.creates_file:
+                require_file(engine)
         else:
             _note_commits(engine)
         if engine.dialect.name == "postgresql":

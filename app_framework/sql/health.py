@@ -34,18 +34,28 @@ class SqlHealth(HealthIndicator):
 
 
 class SqlTablesHealth(HealthIndicator):
-    """UP while all tables get the changes of their queries. UNKNOWN during the first copy."""
+    """UP while all tables get the changes of their queries. UNKNOWN during the first copy.
+
+    The details have the time at which each table last had exactly the rows of its source.
+    """
 
     def __init__(self, feeds: Sequence[TableFeed]) -> None:
         self._feeds = feeds
 
     def health(self) -> Health:
         """Return the present health."""
+        reports = {feed.table: feed.report() for feed in self._feeds}
+        details: dict[str, object] = {
+            "tables": len(reports),
+            "lastAgreement": {table: each["lastAgreement"] for table, each in reports.items()},
+        }
+        if warnings := {table: each["warning"] for table, each in reports.items() if each["warning"]}:
+            details["warnings"] = warnings
         if broken := {feed.table: feed.state.trouble for feed in self._feeds if feed.state.trouble}:
-            return Health.down("; ".join(f"{table}: {trouble}" for table, trouble in broken.items()))
+            return Health.down("; ".join(f"{table}: {trouble}" for table, trouble in broken.items()), **details)
         if copying := [feed.table for feed in self._feeds if not feed.state.is_complete]:
-            return Health.unknown(reason=f"not complete yet: {', '.join(copying)}", tables=len(self._feeds))
-        return Health.up(tables=len(self._feeds))
+            return Health.unknown(reason=f"not complete yet: {', '.join(copying)}", **details)
+        return Health.up(**details)
 
 
 class SqlTablesEndpoint(Endpoint):

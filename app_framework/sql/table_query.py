@@ -7,14 +7,14 @@ from __future__ import annotations
 import os
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any
 
-from sqlalchemy import Connection, TextClause, inspect, text, types
+from sqlalchemy import Connection, inspect, text, types
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.sql import column
 from typing_extensions import override
@@ -25,6 +25,7 @@ from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import TableSchema
 from app_framework.errors import ServiceUnavailableError
 from app_framework.sql.database import SqlDatabase
+from app_framework.sql.plain_text import plain_text
 
 PIECE = 10_000
 """The number of rows that are converted at a time."""
@@ -35,6 +36,10 @@ BYTES = "has bytes, which tables cannot keep. Leave it out of the query"
 
 class SourceUnavailableError(ServiceUnavailableError):
     """Raised when a database refuses a query for a table, or stops answering."""
+
+
+class OutdatedSnapshotError(SourceUnavailableError):
+    """Raised when a table was rewritten or replaced after the snapshot was taken, in which it then looks empty."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,13 +169,43 @@ _EMPTY_TABLE = ("TABLE", "SELECT * FROM ({}\n) source WHERE 1 = 0")
 _DESCRIBED = {"sqlite": ("VIEW", "{}"), "mysql": _EMPTY_TABLE, "mariadb": _EMPTY_TABLE}
 
 
+_NOTATION = (
+    "SELECT set_config('timezone', 'UTC', true), set_config('datestyle', 'ISO', true),"
+    " set_config('extra_float_digits', '3', true)"
+)
+# TRUNCATE and ALTER TABLE ignore snapshots. The function reads the present catalogue, and `pg_class` that of the
+# snapshot. Objects of users have numbers from 16384.
+_RELATIONS_READ = """
+SELECT relation, pg_class.oid IS NULL OR relfilenode <> coalesce(pg_relation_filenode(relation), 0) AS is_rewritten,
+    relkind IN ('r', 'p', 'v', 'm', 'f') AND relnamespace IS DISTINCT FROM to_regnamespace('app_framework') AS is_source
+FROM (SELECT DISTINCT relation FROM pg_locks WHERE pid = pg_backend_pid() AND relation >= 16384) AS locked
+LEFT JOIN pg_class ON pg_class.oid = relation
+"""
+
+
 class PostgresQuery(TableQuery):
     """A query of PostgreSQL, which sends many rows as text, with all their digits."""
 
     def _begin(self, connection: Connection) -> None:
-        connection.execution_options(isolation_level="REPEATABLE READ", postgresql_readonly=True)
-        connection.execute(text("SET LOCAL timezone = 'UTC'"))
-        connection.execute(text("SET LOCAL datestyle = 'ISO'"))
+        # After SQLAlchemy's option, the connection would begin its transactions READ WRITE, which a standby refuses.
+        connection.execute(text("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY"))
+        connection.execute(text(_NOTATION))
+
+    def renew_snapshot(self, connection: Connection) -> None:
+        """Let the following statements see the rows as they are now."""
+        connection.rollback()
+        self._begin(connection)
+
+    def relations_read(self, connection: Connection) -> Sequence[int]:
+        """Return the tables and views that the transaction has read.
+
+        Raises:
+            OutdatedSnapshotError: one of them is not as it was in the snapshot.
+        """
+        found = connection.execute(text(_RELATIONS_READ)).all()
+        if any(each.is_rewritten for each in found):
+            raise OutdatedSnapshotError("a table of the query was truncated, rewritten or replaced while it was read")
+        return sorted(each.relation for each in found if each.is_source)
 
     @override
     def columns(self, connection: Connection) -> Mapping[str, QueryColumn]:
@@ -196,6 +231,7 @@ class PostgresQuery(TableQuery):
             for block in blocks:
                 check()
                 pipe.write(block)
+        self.relations_read(connection)
 
 
 @contextmanager
@@ -232,11 +268,6 @@ def _by_name(columns: Any) -> dict[str, QueryColumn]:
             raise SourceUnavailableError(f"the query has two columns {name!r}. Give one of them another name with `as`")
         found[name] = each
     return found
-
-
-def plain_text(sql: str) -> TextClause:
-    """Return a statement in which a colon is only a colon, and not the beginning of a parameter."""
-    return text(sql.replace(":", r"\:"))
 
 
 def _postgres_column(kind: str) -> QueryColumn:

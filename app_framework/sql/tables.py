@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from sqlalchemy.exc import OperationalError
 from typing_extensions import override
@@ -20,10 +20,12 @@ from app_framework.database.model.table_queries import TableQueries
 from app_framework.database.properties import SourceProperties
 from app_framework.errors import near_matches
 from app_framework.sql.database import SqlDatabase, has_blocking_driver
-from app_framework.sql.followed_changes import FollowedChanges
+from app_framework.sql.following.catalogue import Recording, quote_table, read_recording
+from app_framework.sql.following.feed import FollowingFeed, FollowSettings
+from app_framework.sql.following.triggers import upgrade_triggers
 from app_framework.sql.properties import MAIN
 from app_framework.sql.table_feed import SqlTableFeed
-from app_framework.sql.table_query import NO_TYPE, QueryColumn, SourceUnavailableError, TableQuery
+from app_framework.sql.table_query import NO_TYPE, PostgresQuery, QueryColumn, SourceUnavailableError, TableQuery
 
 _logger = logging.getLogger(__name__)
 
@@ -40,9 +42,16 @@ class SqlTableQueries(TableQueries):
     Args:
         sources: the source of each table that copies a query.
         databases: the relational databases by name.
+        migrated: the names of those that a start may change.
     """
 
-    def __init__(self, sources: Mapping[str, SourceProperties], databases: Mapping[str, SqlDatabase]) -> None:
+    def __init__(
+        self,
+        sources: Mapping[str, SourceProperties],
+        databases: Mapping[str, SqlDatabase],
+        migrated: Collection[str] = (),
+    ) -> None:
+        self._migrated = migrated
         self.tables = sources.keys()
         self._sources = sources
         self._databases = databases
@@ -58,17 +67,14 @@ class SqlTableQueries(TableQueries):
             database: the analytic database.
             keep_s: the time for which records of changes are kept.
         """
-        return [
-            SqlTableFeed(
-                name,
-                self._query(name),
-                source.every_s,
-                database,
-                FollowedChanges(source.follows) if source.follows else None,
-                keep_s,
-            )
-            for name, source in self._sources.items()
-        ]
+        return [self._feed(name, database, keep_s) for name in self._sources]
+
+    def _feed(self, table: str, database: Database, keep_s: float) -> SqlTableFeed:
+        source, query = self._sources[table], self._query(table)
+        if not (source.follows and isinstance(query, PostgresQuery)):
+            return SqlTableFeed(table, query, source.every_s, database)
+        settings = FollowSettings(source.follows, keep_s, source.compare_every.total_seconds())
+        return FollowingFeed(table, query, source.every_s, database, settings)
 
     def _query(self, table: str) -> TableQuery:
         source = self._sources[table]
@@ -77,12 +83,20 @@ class SqlTableQueries(TableQueries):
     def _read_columns(self, tables: Sequence[Table]) -> dict[str, Mapping[str, str]]:
         found: dict[str, Mapping[str, str]] = {}
         problems = [problem for table in tables for problem in self._database_problems(table)]
+        outdated = {*self._migrated}
         for table in tables if not problems else ():
             query, source = self._query(table.name), self._sources[table.name]
             try:
+                if source.follows and (source.database or MAIN) in outdated:
+                    outdated.remove(source.database or MAIN)
+                    with query.database.engine.connect() as connection:
+                        upgrade_triggers(connection)
                 with query.snapshot() as connection:
                     columns = query.columns(connection)
-                    recorded = FollowedChanges(source.follows).recorded_key(connection) if source.follows else None
+                    if source.follows:
+                        recording = read_recording(
+                            connection, quote_table(source.follows), source.follows, table.key[0]
+                        )
             except OperationalError as error:
                 _logger.warning("the columns of table %r are those of the last start: %s", table.name, error.orig)
             except SourceUnavailableError as error:
@@ -90,7 +104,7 @@ class SqlTableQueries(TableQueries):
             else:
                 problems += _column_problems(table, columns)
                 if source.follows:
-                    problems += _follow_problems(table, source.follows, recorded, columns)
+                    problems += _follow_problems(table, source.follows, recording, columns)
                 found[table.name] = {
                     name: table.columns.get(name, column.type.sql if column.type else "")
                     for name, column in columns.items()
@@ -118,13 +132,15 @@ class SqlTableQueries(TableQueries):
 
 
 def _follow_problems(
-    table: Table, followed: str, recorded: str | None, columns: Mapping[str, QueryColumn]
+    table: Table, followed: str, recording: Recording, columns: Mapping[str, QueryColumn]
 ) -> Iterator[ModelProblem]:
     """Yield a problem if the changes of a table are not recorded, or with the values of another column than its key."""
-    key = table.key[0]
+    key, recorded = table.key[0], recording.key
     migration = f'Add a migration with `follow("{followed}", key="{key}")`'
-    if recorded is None:
-        yield _problem(table, "follows", f"nothing records the changes of table {followed!r}. {migration}")
+    if recording.is_absent:
+        yield _problem(table, "follows", recording.gap)
+    elif not recording.has_key:
+        yield _problem(table, "follows", recording.warning)
     elif recorded != key and recorded in columns:  # the query may give the recorded column another name
         text = f"the changes of table {followed!r} are recorded by {recorded!r}, and the key is {key!r}. {migration}"
         yield _problem(table, "follows", text)

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import shutil
 import signal
+import sqlite3
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
@@ -25,8 +28,8 @@ from app_framework.database.feeding import row_copy
 from app_framework.sql import Migrations, follow, table_feed, unfollow
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.sql.database import read_address
-from app_framework.sql.followed_changes import remove_old_records
-from app_framework.sql.health import SqlTablesHealth
+from app_framework.sql.following.records import remove_old_records
+from app_framework.sql.health import SqlHealth, SqlTablesHealth
 from app_framework.sql.tables import SqlTables
 from app_framework.testing import ContextRunner, fresh_database
 from app_framework.testing.sql import PostgresServer
@@ -194,12 +197,44 @@ def test_rows_without_a_key_of_their_own_are_refused(address: str, engine: Engin
         ({"source": {"sql": "select 1", "follows": "orders"}, "key": "id"}, "only PostgreSQL records changes"),
         ({"source": {"sql": "select 1 from missing"}, "key": "id"}, "no such table: missing"),
         ({"source": {"sql": "select 1", "where": "id > 1"}, "key": "id"}, "Write the condition into the query"),
+        ({"source": {"sql": "select 1", "compare-every": "5m"}, "key": "id"}, "compare-every needs follows"),
         ({"source": {"csv": "x.csv", "every": "5m"}}, "every and follows describe sql"),
     ],
 )
 def test_mistakes_are_refused_at_the_start(sqlite_address: str, table: object, message: str) -> None:
+    Path(sqlite_address.removeprefix("sqlite:///")).touch()
     urls = {"sql.url": sqlite_address, "sql.databases.crm.url": sqlite_address}
     assert message in str(runner.properties({**urls, "database.tables.orders": table}).fails().analysis)
+
+
+def write_export(path: Path, *keys: int) -> None:
+    """Replace an SQLite file, as a nightly export does."""
+    path.parent.mkdir(exist_ok=True)
+    with closing(sqlite3.connect(path.with_suffix(".new"))) as file, file:
+        file.execute("CREATE TABLE orders (id integer PRIMARY KEY)")
+        file.executemany("INSERT INTO orders VALUES (?)", [(key,) for key in keys])
+    path.with_suffix(".new").replace(path)
+
+
+@pytest.mark.usefixtures("_no_wait_for_rows")
+@pytest.mark.parametrize("form", sample(1, ["sqlite:///{}", "sqlite:///file:{}?uri=true"]))
+def test_a_missing_sqlite_source_is_not_created(tmp_path: Path, caplog: pytest.LogCaptureFixture, form: str) -> None:
+    file = tmp_path / "volume" / "my shop.db"
+    application = copying(form.format(file)).properties({"database.path": str(tmp_path / "rows.db")})
+    write_export(file, 1)
+    with application.run() as context:
+        until(lambda: rows(context, "FROM orders") == [(1,)])
+    shutil.rmtree(file.parent)
+    with application.run() as context:
+        until(lambda: context[SqlTables].feeds[0].state.trouble)
+        assert context.call(context[SqlHealth].health()).status == Status.DOWN
+        assert rows(context, "FROM orders") == [(1,)]
+        assert f"there is no file {file}" in caplog.text
+        assert not file.parent.exists()
+        write_export(file, 2)
+        until(lambda: rows(context, "FROM orders") == [(2,)])
+        write_export(file, 3)
+        until(lambda: rows(context, "FROM orders") == [(3,)])
 
 
 def test_a_query_needs_a_relational_database() -> None:

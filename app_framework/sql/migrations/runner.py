@@ -26,6 +26,7 @@ from sqlalchemy.exc import SQLAlchemyError
 from app_framework.errors import ServiceUnavailableError
 from app_framework.sql.database import WRITES_FIRST, SqlDatabase
 from app_framework.sql.errors import MigrationError, MissingMigrationsError
+from app_framework.sql.following.triggers import upgrade_triggers
 from app_framework.sql.migrations.comparison import Comparison, describe_models
 from app_framework.sql.migrations.history import list_drops, read_declared_tables
 from app_framework.sql.migrations.locks import lock_tables
@@ -69,7 +70,12 @@ class Migrations:
                 self._call(command.upgrade, config, "heads")
             return missing
 
-        return await self._migrate(run) if await self.missing() else []
+        done: list[str] = []
+        if await self.missing():
+            await self._upgrade_triggers()  # those of version 0.2 would fail after a key is renamed
+            done = await self._migrate(run)
+        await self._upgrade_triggers()
+        return done
 
     async def missing(self) -> list[str]:
         """Return the migrations that the database lacks, the first one first."""
@@ -177,6 +183,11 @@ class Migrations:
                 "--reload does not run new migrations. Review them and run `af migrate`: %s", ", ".join(missing)
             )
         await self._map_schemas()
+
+    async def _upgrade_triggers(self) -> None:
+        """Renew the triggers that `follow` has created, if they are outdated."""
+        if self._database.settings.url.get_backend_name() == "postgresql" and self._scripts():
+            await self._database.run(upgrade_triggers)
 
     async def _draft(self, message: str) -> tuple[Path, list[str]]:
         """Write a migration, and return its file with what its author has to know."""

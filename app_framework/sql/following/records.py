@@ -1,0 +1,121 @@
+"""The records of changed rows, and the position up to which a table has them."""
+
+# ruff: noqa: S608 - names are quoted, texts are literals
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from sqlalchemy import Connection, text
+
+from app_framework.database.model.quoting import literal, quote
+from app_framework.database.model.schema import TableSchema
+from app_framework.sql.plain_text import plain_text
+
+EXAMINED_MAX = 1_000_000
+RUNNING_MAX = 10_000
+"""The numbers of transactions that one look examines on a standby, and lists as running. Later ones are read again."""
+
+# A copy of the files that is simply started keeps identifier and timeline, and uses transaction IDs again. So each
+# start of a primary counts as another server. Standbys of one primary have the same history.
+_POSITION = """
+SELECT concat_ws('/', system_identifier, timeline_id, (SELECT oid FROM pg_database WHERE datname = current_database()),
+        CASE WHEN NOT pg_is_in_recovery() THEN extract(epoch FROM pg_postmaster_start_time()) END),
+    CAST(pg_current_snapshot() AS text), pg_is_in_recovery()
+FROM pg_control_system(), pg_control_checkpoint()
+"""
+_RUNNING = f"""
+SELECT id FROM (
+    SELECT unnest(CAST(:running AS bigint[])) UNION ALL SELECT generate_series(CAST(:first AS bigint), :last)
+) AS candidates(id) WHERE pg_xact_status(CAST(CAST(id AS text) AS xid8)) = 'in progress'
+ORDER BY id LIMIT {RUNNING_MAX + 1}
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class CopiedChanges:
+    """The changes that a table has."""
+
+    server: str  # identifies the server and its history, in which transactions have their numbers
+    snapshot: str  # the transactions that had ended, as a `pg_snapshot`
+
+    def continues(self, earlier: CopiedChanges) -> bool:
+        """Return whether both positions are from one history, and this one is not older."""
+        return self.server == earlier.server and _parse(self.snapshot)[1] >= _parse(earlier.snapshot)[1]
+
+
+def read_position(connection: Connection) -> tuple[CopiedChanges, bool]:
+    """Return the position of all rows that the transaction of a connection sees, and whether it is on a standby."""
+    server, snapshot, is_standby = connection.execute(text(_POSITION)).one()
+    return CopiedChanges(server, snapshot), is_standby
+
+
+def add_running(connection: Connection, position: CopiedChanges, earlier: CopiedChanges | None) -> CopiedChanges:
+    """Return the position of a standby with its running transactions, which its snapshots leave out.
+
+    Transactions may end while they are examined, so the position only holds for a snapshot that is taken afterwards.
+    """
+    oldest, end, _ = _parse(position.snapshot)
+    first, known = oldest, list[int]()
+    if earlier is not None and position.continues(earlier):
+        _, examined, known = _parse(earlier.snapshot)
+        first = max(oldest, examined)
+    end = min(end, first + EXAMINED_MAX)
+    candidates = {"running": [each for each in known if each >= oldest], "first": first, "last": end - 1}
+    running = [*connection.scalars(text(_RUNNING), candidates)]
+    if len(running) > RUNNING_MAX:
+        end = running.pop()
+    return CopiedChanges(position.server, f"{oldest}:{end}:{','.join(map(str, running))}")
+
+
+def read_keys(connection: Connection, source: str, position: CopiedChanges, limit: int) -> Sequence[str] | None:
+    """Return the keys of the rows that have changed since a position; None if all rows have to be read again."""
+    changed = f"SELECT key FROM ({_select_keys(source, position)}) AS changed LIMIT {limit + 1}"
+    keys = [key for (key,) in connection.execute(plain_text(changed))]
+    return None if None in keys or len(keys) > limit else keys
+
+
+def changed_since(source: str, position: CopiedChanges, table: TableSchema) -> str:
+    """Return the SQL condition for the rows of a query that have changed since a position.
+
+    Args:
+        source: the name of the followed table in the records.
+        position: the position.
+        table: the table that copies the query. It has one key column.
+    """
+    column = table.columns[table.key[0]]
+    keys = f"SELECT key FROM ({_select_keys(source, position)}) AS changed"
+    if column.type.family in ("integer", "uuid"):  # an index is of the type of the column
+        kind = "uuid" if column.type.family == "uuid" else "bigint"
+        return f"{quote(column.name)} IN (SELECT CAST(key AS {kind}) FROM ({keys}) AS keys)"
+    return f"CAST({quote(column.name)} AS text) IN ({keys})"
+
+
+def remove_old_records(connection: Connection, keep_s: float) -> None:
+    """Remove records that are older than `keep_s`, unless this was done less than an hour ago."""
+    connection.execute(text("SELECT app_framework.remove_old_changes(make_interval(secs => :keep))"), {"keep": keep_s})
+
+
+def _select_keys(source: str, position: CopiedChanges) -> str:
+    """Return the query for the changed keys. Their transactions have ended since, in whatever order they began.
+
+    A dump of another server brings transaction IDs that this one has not reached. They would be new at every look.
+    """
+    seen, reached = f"{literal(position.snapshot)}::pg_snapshot", "pg_snapshot_xmax(pg_current_snapshot())"
+    return (
+        f"SELECT key FROM app_framework.changes WHERE source = {literal(source)}"
+        f" AND xid >= pg_snapshot_xmin({seen}) AND xid < {reached} AND NOT pg_visible_in_snapshot(xid, {seen})"
+        " UNION SELECT NULL FROM app_framework.ended_transactions"
+        f" WHERE is_removed AND ended_before > pg_snapshot_xmin({seen}) AND ended_before <= {reached}"
+    )
+
+
+def _parse(snapshot: str) -> tuple[int, int, list[int]]:
+    """Return the oldest running transaction of a snapshot, the first one after it, and the running ones.
+
+    >>> _parse("10:20:10,14")
+    (10, 20, [10, 14])
+    """
+    oldest, end, running = snapshot.split(":")
+    return int(oldest), int(end), [int(each) for each in running.split(",") if each]
