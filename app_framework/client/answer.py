@@ -5,11 +5,13 @@ from __future__ import annotations
 import json
 from collections import namedtuple
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from copy import copy
 from dataclasses import dataclass
 from datetime import date, datetime, time
 from decimal import Decimal
 from functools import cached_property, lru_cache, partial
 from html import escape
+from itertools import product
 from typing import TYPE_CHECKING, Any, Self
 
 from app_framework._internal.format import Format, FormatError, NumberFormat, time_format
@@ -25,12 +27,15 @@ from app_framework.client.text import (
     terminal_width,
     text_table,
 )
-from app_framework.errors import did_you_mean, near_matches
+from app_framework.errors import ServiceUnavailableError, UserError, did_you_mean, near_matches
 
 if TYPE_CHECKING:
     import pandas
     import polars
     import pyarrow
+
+    from app_framework.client.answer_source import AnswerSource
+    from app_framework.client.charts import ChartKind
 
 Row = tuple[Any, ...]
 
@@ -222,6 +227,8 @@ class Answer(Rows):
         elapsed_ms: the time that the node needed.
     """
 
+    _source: AnswerSource | None = None
+
     def __init__(self, document: Mapping[str, Any]) -> None:
         super().__init__(document)
         self.grouping: tuple[int, ...] = tuple(document.get("grouping") or ())
@@ -261,7 +268,8 @@ class Answer(Rows):
     def pivot(self, columns: Names, *, exact: bool = False) -> pandas.DataFrame:
         """Return a pandas data frame with the members of a level, or of several, as columns.
 
-        ``cube.query("flights", ["month", "origin"]).pivot("origin").plot()`` draws a line for each origin.
+        With ``totals``, it has the totals of its rows and of its columns. The cube computes those that the answer
+        lacks, from the same version of the data.
 
         Args:
             columns: the levels that become columns. The other levels are the index.
@@ -274,7 +282,28 @@ class Answer(Rows):
         wanted = names(columns)
         if not wanted or not {*wanted} <= {*self._levels}:
             raise ValueError(f"the columns are levels of the answer: {', '.join(self._levels) or 'it has none'}")
-        return pivot(self.to_pandas(index=True, exact=exact), wanted)
+        return pivot(self._with_cross_totals(wanted).to_pandas(index=True, exact=exact), wanted, len(self))
+
+    def plot(self, kind: ChartKind | None = None, *, columns: Names | None = None) -> Any:
+        """Return the chart that the Studio draws, as a figure of plotly. A notebook shows it.
+
+        Args:
+            kind: ``line``, ``area``, ``bar``, ``stacked``, ``horizontal``, ``scatter``, ``histogram`` or ``heat``. By
+                default, dates get lines and other levels get bars.
+            columns: the levels whose members get a colour each. The others run along the axis. By default, the date or
+                else the first level runs along the axis.
+
+        Raises:
+            MissingLibraryError: if plotly is not installed.
+            ValueError: if the answer does not have one of the levels, or the numbers for this kind of chart.
+        """
+        from app_framework.client.charts import ChartModel, plot_answer
+
+        by = None if columns is None else names(columns)
+        if not {*(by or ())} <= {*self._levels}:
+            raise ValueError(f"the columns are levels of the answer: {', '.join(self._levels) or 'it has none'}")
+        model = self._source.describe_for_chart(self) if self._source else ChartModel({}, self.__getitem__)
+        return plot_answer(self, model, kind, by)
 
     @property
     def note(self) -> str:
@@ -290,6 +319,31 @@ class Answer(Rows):
     @property
     def _levels(self) -> list[str]:
         return [column.name for column in self.columns if column.role == "level"]
+
+    def _with_cross_totals(self, columns: Sequence[str]) -> Answer:
+        """Return the answer followed by the totals that a pivot table has, and that are no prefix of the levels."""
+        across, known = sum(1 << self._levels.index(name) for name in {*columns}), {*self.grouping}
+        crossed = {row & ~across | column & across for row, column in product(known, known)}
+        whole = copy(self)
+        for bits in sorted(crossed - known):
+            kept = [at for at in range(len(self._levels)) if not bits >> at & 1]
+            try:
+                if self._source is None:
+                    raise UserError("this answer is a copy, or does not come from `query`")
+                totals = self._source.query_totals(self, kept)
+            except (ServiceUnavailableError, UserError) as error:
+                warn(f"some totals of the pivot table are missing: {error}")
+                break
+            places = [kept.index(at) if at in kept else None for at in range(len(self._levels))]
+            whole.rows += tuple(
+                (*(None if at is None else row[at] for at in places), *row[len(kept) :]) for row in totals.rows
+            )
+            whole.grouping += (bits,) * len(totals)
+        return whole
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Leave out the connection to the node."""
+        return {name: value for name, value in vars(self).items() if name != "_source"}
 
     def _frame(self) -> pyarrow.Table:
         """Return the table of a data frame. Without totals, it does not need the column that marks them."""

@@ -14,6 +14,7 @@ from urllib.parse import quote, urlencode
 from app_framework._internal.deprecation import renamed_argument
 from app_framework._internal.format import seconds_of
 from app_framework.client.answer import Answer, CellRows
+from app_framework.client.answer_source import AnswerSource
 from app_framework.client.description import (
     Document,
     LevelTypes,
@@ -79,7 +80,12 @@ class Cubes(Mapping[str, "Cube"]):
         body = self._client.post("/cubes/query", queries, replaces=True, timeout_s=limit_s)
         answers = json.loads(body, parse_float=Decimal)
         url = f"{self._client.url}/cubes/query"
-        return [problem_error(url, int(a["status"]), a) if "code" in a else Answer(a) for a in answers]
+        return [
+            problem_error(url, int(answer["status"]), answer)
+            if "code" in answer
+            else self[query.pop("cube")]._attach(Answer(answer), query)
+            for query, answer in zip(queries, answers, strict=True)
+        ]
 
     def __getitem__(self, name: str) -> Cube:
         """Return a cube. If it does not exist, its first request fails."""
@@ -240,7 +246,7 @@ class Cube:
             ProblemError: if the query has mistakes. The attribute ``errors`` lists all of them.
             UnavailableProblemError: if a required node does not answer.
         """
-        return Answer.of_json(self.ask("query", query))
+        return self._attach(Answer.of_json(self.ask("query", query)), query)
 
     @_with_parameters_of(_question)
     def follow(self, query: Document) -> Following:
@@ -333,13 +339,20 @@ class Cube:
         limit_s = _time_limit_s(self._client, question)
         return self._client.post(f"{self._path}/{door}", question, replaces=True, accept=accept, timeout_s=limit_s)
 
+    def _attach(self, answer: Answer, query: Document) -> Answer:
+        """Let an answer know its cube and its query."""
+        answer._source = AnswerSource(self, query)
+        return answer
+
     def __repr__(self) -> str:
         """Return the measures and levels as tables, for an interactive shell."""
         return or_reason(f"Cube {self.name!r} of {self._client.url}", lambda: cube_text(self._read(), terminal_width()))
 
     def _repr_html_(self) -> str:
-        """Return the measures and levels as a tree, for a notebook. All texts are escaped."""
-        return or_reason(f"Cube {self.name!r} of {self._client.url}", lambda: cube_html(self._read()), escape)
+        """Return the measures and levels as a tree, and a link to the Studio, for a notebook. All texts are escaped."""
+        page = escape(f"{self._client.url}/studio{self._path}")
+        link = f'<p><a href="{page}" target="_blank" rel="noopener">Open a pivot table in the Studio</a></p>'
+        return or_reason(f"Cube {self.name!r} of {self._client.url}", lambda: cube_html(self._read()) + link, escape)
 
     def __getattr__(self, name: str) -> Any:
         """Say which methods return data."""

@@ -89,6 +89,10 @@ class ProblemError(UserError):
             return f"{self.detail} (request_id={request})" if request and self.code == "INTERNAL" else self.detail
         return "\n".join(_mistake(each) for each in self.errors)
 
+    def _render_traceback_(self) -> list[str]:
+        """Return the lines that a notebook shows in place of a traceback through this library."""
+        return f"{type(self).__name__}: {self}".splitlines()
+
 
 def _mistake(error: Mapping[str, Any]) -> str:
     field, hint = error.get("field"), did_you_mean(error.get("near") or ())

@@ -133,17 +133,19 @@ def to_index(frame: pandas.DataFrame, levels: Sequence[str], rolled_up: Sequence
     return frame.set_index([*levels])
 
 
-def pivot(frame: pandas.DataFrame, levels: Sequence[str]) -> pandas.DataFrame:
+def pivot(frame: pandas.DataFrame, levels: Sequence[str], count: int) -> pandas.DataFrame:
     """Return a data frame with the members of some levels as columns. Rows and columns keep the order of the answer.
 
     Args:
         frame: the data frame, with all levels as index.
         levels: the levels that become columns. With one measure, its name is left out of the columns.
+        count: the number of first rows that decide the rows and columns. Later ones only fill their cells.
     """
     library = _library("pandas", "pandas frames")
     kept = [name for name in frame.index.names if name not in levels]
     places = {key: place for place, key in enumerate(zip(_members(frame, kept), _members(frame, levels), strict=True))}
-    rows, columns = _in_order(places), _in_order((column, row) for row, column in places)
+    first = [key for key, place in places.items() if place < count]
+    rows, columns = _in_order(first), _in_order((column, row) for row, column in first)
     found: dict[Key, Any] = {}
     for measure in frame.columns:
         values = frame[measure].reset_index(drop=True)

@@ -1,0 +1,346 @@
+"""Charts of answers for notebooks, as figures of plotly. They follow the rules of the Studio's `charts/figure.js`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, get_args
+
+from app_framework.client.errors import MissingLibraryError
+
+if TYPE_CHECKING:
+    from app_framework.client.answer import Answer, Column
+
+ChartKind: TypeAlias = Literal["bar", "stacked", "horizontal", "line", "area", "scatter", "histogram", "heat"]
+Key: TypeAlias = tuple[Any, ...]
+Settings: TypeAlias = dict[str, Any]
+
+PALETTE = (
+    *("#3b7dd8", "#e07b1a", "#2a9d6f", "#c653a8", "#8a6fdf", "#1a9fb5"),
+    *("#b08f12", "#d9556b", "#6b8e23", "#a9714b", "#5c7f99", "#5f6fe8"),
+)
+GAIN, LOSS, NEUTRAL = PALETTE[0], "#d64545", "#8b96a5"
+MEMBERS_MAX = 1_000
+"""The members of a level whose positions decide their colours."""
+SERIES_MAX = 12
+SCALE_RATIO_MAX = 5
+"""The ratio between the largest numbers of measures that share a panel."""
+MARKERS_MAX = 40
+ADDITIVE = ("count", "long", "short", "square_sum", "sum", "sum_product")
+DATE_PARTS = (("year",), ("year", "quarter"), ("year", "month"), ("year", "quarter", "month"))
+
+_PART = re.compile(r"(?:[\w\"]+\.)*\"?(year|quarter|month|day)\"?(?:\(.*\))?", re.IGNORECASE)
+
+
+@dataclass(frozen=True, slots=True)
+class ChartModel:
+    """The facts about a cube that a chart needs besides an answer."""
+
+    fields: Mapping[str, Mapping[str, Any]]  # the descriptions of levels and measures, by each of their names
+    list_members: Callable[[str], Sequence[Any]]  # returns the first members of a level
+    filters: str = ""  # the filters of the query, in a few words
+    notes: Sequence[str] = ()  # the rows that the query has left out
+
+
+@dataclass(slots=True)
+class _Series:
+    name: str
+    path: Key  # the members that tell it apart
+    measure: Column
+    exact: list[Any]
+    color: str = GAIN
+
+    @property
+    def values(self) -> list[float | None]:
+        return [None if value is None else float(value) for value in self.exact]
+
+    @property
+    def largest(self) -> float:
+        return max((abs(value) for value in self.values if value is not None), default=0.0)
+
+
+def plot_answer(answer: Answer, model: ChartModel, kind: ChartKind | None, columns: Sequence[str] | None) -> Any:
+    """Return the figure for `Answer.plot`."""
+    if kind is not None and kind not in get_args(ChartKind):
+        raise ValueError(f"there is no chart {kind!r}; the kinds are {', '.join(get_args(ChartKind))}")
+    try:
+        from plotly.graph_objects import Figure
+    except ModuleNotFoundError as error:
+        raise MissingLibraryError(error.name or "plotly", "Charts") from error
+    return Figure(_Chart(answer, model, kind, columns).build())
+
+
+class _Chart:
+    """The detail rows of an answer as series, and their figure."""
+
+    def __init__(self, answer: Answer, model: ChartModel, kind: ChartKind | None, by: Sequence[str] | None) -> None:
+        self._answer, self._model = answer, model
+        self._notes = [*model.notes, *filter(None, [answer.note])]
+        self._parts: tuple[str, ...] = ()  # the parts of a date that the levels along the axis are
+        self._levels = [column for column in answer.columns if column.role == "level"]
+        free = [level for level in self._levels if level.name not in (by or ())]
+        time = self._find_time(free)
+        self._kind = kind or ("line" if time else "bar")
+        self._along = free if by is not None or self._kind == "histogram" else time or free[:1]
+        self._is_time = bool(time) and self._along == time and self._kind in ("line", "area", "bar", "stacked")
+        self._others = [level for level in self._levels if level not in self._along]
+        measures = [column for column in answer.columns if column.role != "level"]
+        self._measures = [each for each in measures if each.is_number and not each.type.endswith("[]")]
+        self._measures = self._measures[: {"heat": 1, "scatter": 2}.get(self._kind)]
+        if left := [self._caption(each) for each in measures if each not in self._measures]:
+            self._notes.append(f"Not shown: {'; '.join(left)}.")
+        self._points, self._series = self._read_series()
+        self._names = [self._name(self._along, point) or "All" for point in self._points]
+
+    def build(self) -> Settings:
+        """Return the data and the layout of the figure."""
+        if not self._series:
+            raise ValueError("the answer has no numbers to draw")
+        draw = {"scatter": self._draw_points, "heat": self._draw_heat}.get(self._kind, self._draw_panels)
+        data, layout = draw()
+        by = f" by {', '.join(map(self._caption, self._levels))}" if self._levels else ""
+        lines = [_escape(text) for text in (self._model.filters, " ".join(self._notes)) if text]
+        title = {
+            "text": _escape(", ".join(map(self._caption, self._measures)) + by),
+            "subtitle": {"text": "<br>".join(lines)},
+            "x": 0.01,
+        }
+        look = {"template": "plotly_white", "title": title, "font": {"family": "system-ui, sans-serif", "size": 12}}
+        return {"data": data, "layout": {**look, "hovermode": "closest", **layout}}
+
+    def _caption(self, column: Column) -> str:
+        return str(self._model.fields.get(column.name, {}).get("caption", column.name))
+
+    def _name(self, levels: Sequence[Column], members: Key) -> str:
+        return " \u203a ".join(level.text(member) for level, member in zip(levels, members, strict=True))
+
+    def _find_time(self, levels: Sequence[Column]) -> list[Column]:
+        """Return the levels that tell a date together, the finest last."""
+        texts = (str(self._model.fields.get(level.name, {}).get("expression") or level.name) for level in levels)
+        found = zip(levels, map(_PART.fullmatch, texts), strict=True)
+        parts = {part[1].lower(): level for level, part in found if part and level.is_number}
+        if dates := [level for level in levels if level.type.startswith(("date", "timestamp"))]:
+            return [*(level for level in levels[: levels.index(dates[-1])] if level in parts.values()), dates[-1]]
+        self._parts = next((each for each in reversed(DATE_PARTS) if parts.keys() >= {*each}), ())
+        self._parts += ("day",) if "month" in self._parts and "day" in parts else ()
+        return [parts[part] for part in self._parts]
+
+    def _date_of(self, members: Key) -> str | None:
+        """Return the place of some members on a time axis, as the clocks of the query's zone show it."""
+        if not self._along[-1].is_number:
+            return members[-1] and re.sub(r"(T00:00:00)?(Z|[+-]\d\d:\d\d)?$", "", members[-1])
+        known = dict(zip(self._parts, members, strict=True))
+        try:
+            month = known.get("month") or known.get("quarter", 1) * 3 - 2
+            day = datetime(known["year"], month, known.get("day", 1))  # noqa: DTZ001
+        except (TypeError, ValueError):
+            return None
+        return day.date().isoformat() if all(members) else None
+
+    def _read_series(self) -> tuple[list[Key], list[_Series]]:
+        answer = self._answer
+        place = {column: at for at, column in enumerate(answer.columns)}
+        groups: dict[Key, dict[Key, Key]] = {}
+        found: dict[Key, None] = {}
+        for row, bits in zip(answer.rows, answer.grouping or [0] * len(answer), strict=True):
+            if not bits:
+                point = tuple(row[place[level]] for level in self._along)
+                groups.setdefault(tuple(row[place[level]] for level in self._others), {})[point] = row
+                found[point] = None
+        points = [*found]
+        if self._is_time:
+            points = sorted(filter(self._date_of, points), key=lambda point: self._date_of(point) or "")
+            if len(points) < len(found):
+                self._notes.append("Rows without a valid date are not shown.")
+        positions = [{str(member): at for at, member in enumerate(self._members(level))} for level in self._others]
+        paths = sorted(groups, key=lambda path: _sort_key(path, positions))
+        if len(paths) > SERIES_MAX and self._kind != "heat" and self._measures:
+            first = place[self._measures[0]]
+            sizes = {path: sum(abs(row[first] or 0) for row in groups[path].values()) for path in paths}
+            kept = sorted(paths, key=lambda path: -sizes[path])[:SERIES_MAX]
+            of = " \u203a ".join(map(self._caption, self._others))
+            self._notes.append(f"Showing the {SERIES_MAX} largest of {len(paths):,} values of {of}.")
+            paths = [path for path in paths if path in kept]
+        series = [
+            _Series(
+                self._name(self._others, path) or self._caption(measure),
+                path,
+                measure,
+                [groups[path][point][place[measure]] if point in groups[path] else None for point in points],
+                _color_of(path, positions),
+            )
+            for measure in self._measures
+            for path in paths
+        ]
+        return points, [each for each in series if any(value is not None for value in each.exact)]
+
+    def _members(self, level: Column) -> list[Any]:
+        known = self._model.list_members(level.name) if level.name in self._model.fields else self._answer[level.name]
+        return [member for member in dict.fromkeys(known) if member is not None]
+
+    def _hover_texts(self, series: _Series) -> list[str]:
+        own = [series.name] if series.path else []
+        return [
+            "<br>".join(map(_escape, [name, *own, f"{self._caption(series.measure)}: {series.measure.text(value)}"]))
+            for name, value in zip(self._names, series.exact, strict=True)
+        ]
+
+    def _split_into_panels(self) -> list[list[_Series]]:
+        """Measures share a panel if they have one unit and a similar size, and colours are not needed for members."""
+
+        def is_alike(one: _Series, other: _Series) -> bool:
+            if self._others or self._kind == "histogram":
+                return one.measure == other.measure
+            least, most = sorted([one.largest, other.largest])
+            return _unit_of(one.measure) == _unit_of(other.measure) and most <= SCALE_RATIO_MAX * least
+
+        panels: list[list[_Series]] = []
+        for each in self._series:
+            panel = next((panel for panel in panels if all(is_alike(each, other) for other in panel)), None)
+            if panel is None:
+                panels.append(panel := [])
+            panel.append(each)
+        return panels
+
+    def _is_stacked(self, panel: Sequence[_Series]) -> bool:
+        has_losses = any(value is not None and value < 0 for each in panel for value in each.values)
+        if not self._others or self._kind not in ("stacked", "area") or (self._kind == "area" and has_losses):
+            return False
+        adds_up = self._model.fields.get(panel[0].measure.name, {}).get("kind") in ADDITIVE
+        if not adds_up and self._kind == "stacked":
+            self._notes.append(f"{self._caption(panel[0].measure)} is not a sum or a count, so it is not stacked.")
+        return adds_up
+
+    def _draw_panels(self) -> tuple[list[Settings], Settings]:
+        panels, is_horizontal = self._split_into_panels(), self._kind == "horizontal"
+        is_shared = not self._others and any(len(panel) > 1 for panel in panels)
+        for at, each in enumerate(each for panel in panels for each in panel if is_shared):
+            each.color = _color_at(at)
+        point, value = "yx" if is_horizontal else "xy"
+        places = [self._date_of(each) for each in self._points] if self._is_time else _make_labels(self._names)
+        along = {"type": "date"} if self._is_time else _category_axis(places, is_reversed=is_horizontal)
+        layout: Settings = {
+            f"{point}axis": {**along, "anchor": value if is_horizontal or len(panels) == 1 else f"y{len(panels)}"},
+            "barmode": {"stacked": "relative", "histogram": "overlay"}.get(self._kind, "group"),
+            "height": max(450, min(3_000, 22 * len(places) + 180) if is_horizontal else 170 * len(panels) + 160),
+            "showlegend": bool(self._others) or is_shared,
+        }
+        data, gap, in_legend = [], 0.3 / len(panels), set()
+        size = (1 - gap * (len(panels) - 1)) / len(panels)
+        for at, panel in enumerate(panels):
+            number, is_stacked = str(at + 1) if at else "", self._is_stacked(panel)
+            start = (at if is_horizontal else len(panels) - 1 - at) * (size + gap)
+            caption = ", ".join(dict.fromkeys(self._caption(each.measure) for each in panel))
+            axis, domain = _value_axis(panel[0].measure, caption), [start, min(1, start + size)]
+            if self._kind == "histogram":
+                layout[f"xaxis{number}"] = {**axis, "anchor": f"y{number}"}
+                layout[f"yaxis{number}"] = {"title": {"text": "Count"}, "anchor": f"x{number}", "domain": domain}
+            else:
+                layout[f"{value}axis{number}"] = {**axis, "anchor": point, "domain": domain}
+            for index, each in enumerate(panel):
+                name = _escape(each.name)
+                trace = {"name": name, "legendgroup": name, "showlegend": name not in in_legend}
+                trace |= {f"{value}axis": f"{value}{number}", "marker": {"color": each.color}}
+                in_legend.add(name)
+                if self._kind == "histogram":
+                    data.append({**trace, "type": "histogram", "x": each.values, "xaxis": f"x{number}"})
+                    continue
+                trace |= {point: places, value: each.values, "hovertext": self._hover_texts(each), "hoverinfo": "text"}
+                if self._kind in ("line", "area"):
+                    data.append(trace | self._line_style(each, is_stacked=is_stacked))
+                    continue
+                if len(panel) == 1 and not each.path and any((one or 0) < 0 for one in each.values):
+                    trace["marker"] = {"color": [LOSS if (one or 0) < 0 else each.color for one in each.values]}
+                bar = {"offsetgroup": "all" if is_stacked else str(index), "alignmentgroup": str(at)}
+                data.append({**trace, **bar, "type": "bar", "orientation": "h" if is_horizontal else "v"})
+        return data, layout
+
+    def _line_style(self, series: _Series, *, is_stacked: bool) -> Settings:
+        has_markers = (len(series.exact) <= MARKERS_MAX or None in series.exact) and not is_stacked
+        area = {} if self._kind != "area" else {"stackgroup": "all"} if is_stacked else {"fill": "tozeroy"}
+        mode = "lines+markers" if has_markers else "lines"
+        return {"type": "scatter", "mode": mode, "line": {"color": series.color}, **area}
+
+    def _draw_points(self) -> tuple[list[Settings], Settings]:
+        if len(self._measures) < 2:
+            raise ValueError("a scatter plot needs two measures, one for each axis")
+        across = {each.path: each for each in self._series if each.measure == self._measures[0]}
+        data = [
+            {
+                "type": "scatter", "mode": "markers", "name": _escape(up.name), "hoverinfo": "text+x",
+                "x": across[up.path].values, "y": up.values, "hovertext": self._hover_texts(up),
+                "marker": {"color": up.color, "size": 9, "opacity": 0.75},
+            }
+            for up in self._series
+            if up.measure == self._measures[1] and up.path in across
+        ]
+        xaxis, yaxis = (_value_axis(each, self._caption(each)) for each in self._measures)
+        return data, {"xaxis": xaxis, "yaxis": yaxis}
+
+    def _draw_heat(self) -> tuple[list[Settings], Settings]:
+        """Zero has the palest colour. Losses are red and gains are blue."""
+        series, most = self._series, max(each.largest for each in self._series) or 1
+        scale: Settings = {"colorscale": [[0, "#f3f7fd"], [1, GAIN]]}
+        if any((value or 0) < 0 for each in series for value in each.values):
+            scale = {"colorscale": [[0, LOSS], [0.5, "#fafafa"], [1, GAIN]], "zmin": -most, "zmax": most}
+        x, y = _make_labels([each.name for each in series]), _make_labels(self._names)
+        trace = {
+            "type": "heatmap", "x": x, "y": y, "hoverinfo": "text", "hoverongaps": False, **scale,
+            "z": [[*row] for row in zip(*(each.values for each in series), strict=True)],
+            "hovertext": [[*row] for row in zip(*map(self._hover_texts, series), strict=True)],
+            "colorbar": {"tickformat": _value_axis(series[0].measure, "").get("tickformat")},
+        }
+        return [trace], {"xaxis": _category_axis(x), "yaxis": _category_axis(y, is_reversed=True)}
+
+
+def _escape(text: str) -> str:
+    """Return text that plotly.js shows as it is. It would read tags as HTML, and dollars as mathematics."""
+    return re.sub(r"[&<>$]", lambda sign: f"&#{ord(sign[0])};", text)
+
+
+def _make_labels(names: Sequence[str]) -> list[str]:
+    """Return the labels of an axis. plotly.js would merge equal ones, so invisible spaces tell them apart."""
+    seen: dict[str, int] = {}
+    labels = []
+    for name in names:
+        seen[name] = seen.get(name, -1) + 1
+        labels.append(_escape(name) + "\u200b" * seen[name])
+    return labels
+
+
+def _category_axis(labels: Sequence[str | None], *, is_reversed: bool = False) -> Settings:
+    order = {"autorange": "reversed"} if is_reversed else {}
+    return {"type": "category", "categoryorder": "array", "categoryarray": labels, "showgrid": False, **order}
+
+
+def _value_axis(measure: Column, caption: str) -> Settings:
+    return {"title": {"text": _escape(caption)}, **({"tickformat": ",.2~%"} if "%" in _unit_of(measure) else {})}
+
+
+def _unit_of(measure: Column) -> str:
+    return re.sub(r"[#0.,]+", "", measure.format or "")
+
+
+def _sort_key(path: Key, positions: Sequence[Mapping[str, int]]) -> list[int]:
+    return [known.get(str(member), len(known)) for member, known in zip(path, positions, strict=True)]
+
+
+def _color_of(path: Key, positions: Sequence[Mapping[str, int]]) -> str:
+    """Return the colour of some members, which follows from their positions among all members of their levels."""
+    if path == (None,):
+        return NEUTRAL
+    position = 0
+    for member, known in zip(path, positions, strict=True):
+        name, own = "null" if member is None else str(member), 0
+        for letter in name:
+            own = (own * 31 + ord(letter)) % 9973
+        position = position * (len(known) + 1) + known.get(name, len(PALETTE) + own)
+    return _color_at(position)
+
+
+def _color_at(position: int) -> str:
+    if position < len(PALETTE):
+        return PALETTE[position]
+    return f"hsl({int(position * 137.508) % 360},58%,{42 + position % 3 * 9}%)"
