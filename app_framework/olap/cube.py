@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from app_framework.olap.execution.cellstream import CellStream
     from app_framework.olap.execution.drillthrough import Drillthrough, RowPlan, RowSet
     from app_framework.olap.execution.external_engine import OutsideRows
+    from app_framework.olap.execution.kept_calendars import CalendarReader, KeptCalendars
     from app_framework.olap.function_run import FunctionRun
     from app_framework.olap.model.aggregation import Aggregations
     from app_framework.olap.model.cube_model import CubeModel
@@ -234,6 +235,13 @@ class Cube:
 
         rows_min = BITMAPS_FROM if self._bitmaps_from is None else self._bitmaps_from
         return DistinctBitmaps(rows_min, self.database.limits)
+
+    @cached_property
+    def _calendars(self) -> KeptCalendars:
+        """The calendars that queries have computed."""
+        from app_framework.olap.execution.kept_calendars import KeptCalendars
+
+        return KeptCalendars()
 
     def advise(self) -> Advice:
         """Return the aggregates that would be useful for the queries so far. This blocks the calling thread."""
@@ -571,12 +579,14 @@ class Cube:
         from app_framework.olap.planner.statement import write_sql
 
         of_rows, bitmaps, counted = plan, True, False
+        calendars: CalendarReader | None = None
 
         def read(view: DataView) -> Reading[T]:
-            nonlocal of_rows, counted
+            nonlocal of_rows, counted, calendars
             of_rows = plan.at(view.sources)
+            calendars = self._read_calendars(cursor, plan, view, query.branch)
             with (
-                self._seen(plan, view, query.branch) as seen,
+                calendars.prepare(of_rows) if calendars else self._seen(plan, view, query.branch) as seen,
                 running_functions(cursor, seen, self.rows_max) as run,
                 self._aggregating(cursor, query.timeout_s) as aggregate,
             ):
@@ -593,17 +603,32 @@ class Cube:
             version = view.version if self.outside is None else self.outside.version
             return Reading(version, final, statement, rows, tuple(run.statements) if run else ())
 
+        def read_version() -> Reading[T]:
+            reading = self.database.read(cursor, read, self._version_of(query), query.branch)
+            if calendars is not None:  # those of a first attempt may have rows of two versions
+                calendars.keep()
+            return reading
+
         with cursor.in_time_zone(plan.time_zone):
             try:
                 try:
-                    return self.database.read(cursor, read, self._version_of(query), query.branch)
+                    return read_version()
                 except (EngineError, ResultTooLargeError) as error:
                     if not (counted and hindered_by(error)):
                         raise
                 bitmaps = False
-                return self.database.read(cursor, read, self._version_of(query), query.branch)
+                return read_version()
             except EngineError as error:
                 raise diagnose(cursor, of_rows, error, self._aggregating) from error
+
+    def _read_calendars(self, cursor: Cursor, plan: QueryPlan, view: DataView, branch: str) -> CalendarReader | None:
+        """Return the reader of the calendars of a plan, None if it has none or its statement has to compute them."""
+        if plan.calculations is None or not plan.calculations.calendars or self.outside is not None or plan.measured:
+            return None
+        from app_framework.olap.execution.kept_calendars import CalendarReader
+
+        choose = partial(self._seen, view=view, branch=branch)
+        return CalendarReader(self._calendars, cursor, (branch, view.version), choose)
 
     def _aggregating(
         self, cursor: Cursor, timeout_s: float = MEMBERS_TIMEOUT_S

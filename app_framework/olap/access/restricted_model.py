@@ -323,7 +323,8 @@ def write_rule(rule: Condition, facts: RowSource) -> str:
 class _LiteralWriter(ConditionWriter):
     """Writes conditions with their values as SQL literals."""
 
-    def _bind(self, value: object) -> str:
+    def bind(self, value: object) -> str:
+        """Return a value as SQL."""
         if isinstance(value, bool | int | Decimal):
             return str(value)
         if isinstance(value, float):

@@ -157,6 +157,7 @@ class AggregateRows(RowSource):
 
     def __init__(self, aggregate: Aggregate, later: str = "", renewed: str = "", rule: Condition | None = None) -> None:
         self.aggregate = aggregate
+        self.size = aggregate.rows
         self._later = later
         self._renewed = renewed
         self._rule = rule

@@ -5,4 +5,5 @@
 3. A measure along time turns this set into another one, and reads its measure there (`day_sets.py`).
 
 Start reading at `table.py`. `membership.py` decides which levels belong to a calendar, and `levels.py` compares them.
+`days.py` keeps a calendar between queries, and `spans.py` groups its days so that the rows are read only once.
 """

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from calendar import monthrange
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import date, timedelta
 from types import MappingProxyType
 
@@ -152,7 +152,12 @@ class Period:
 
     def after(self, sql: str) -> str:
         """Return the SQL of the time one period after another."""
-        return replace(self, months=-self.months, days=-self.days, seconds=-self.seconds).before(sql)
+        return self.reversed.before(sql)
+
+    @property
+    def reversed(self) -> Period:
+        """The period of the same length in the other direction."""
+        return Period(self.text, -self.months, -self.days, -self.seconds)
 
     def subtract_from(self, time: date) -> date | None:
         """Return the date or time one period before another, None if Python has no such year.

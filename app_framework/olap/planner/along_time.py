@@ -6,7 +6,7 @@ Rows, aggregates, nodes and engines are asked only for cells by day. None of the
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import date
 
 from app_framework.olap.calendars.levels import (
@@ -19,6 +19,7 @@ from app_framework.olap.calendars.levels import (
 )
 from app_framework.olap.calendars.table import FIRST_DAY, LAST_DAY, Calendar
 from app_framework.olap.model.calculation import AtEnd, DateShift, LastMember
+from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Condition, Level, Predicate, place_of, read_by
 from app_framework.olap.planner.cuboids import Cuboid, CuboidView, Key
 from app_framework.olap.query import Between, In
@@ -39,9 +40,16 @@ class TimePlanner:
 
     filters: tuple[Condition, ...]  # the filters of the query
     complete: tuple[Level, ...]  # the levels of which all members are shown
+    # Each step of a plan asks for the same calendars again.
+    _calendars: dict[object, CalendarSource] = field(default_factory=dict, init=False)
+    _moved: dict[Cuboid, tuple[CalendarSource, Cuboid]] = field(default_factory=dict, init=False)
 
     def find_calendar(self, cuboid: Cuboid, path: Sequence[Level], *, forward: bool = False) -> CalendarSource:
         """Return the calendar of the cells of a cuboid, for a measure that moves along the last level of a path."""
+        key = cuboid, tuple(path), forward
+        return self._calendars.get(key) or self._calendars.setdefault(key, self._plan_calendar(*key))
+
+    def _plan_calendar(self, cuboid: Cuboid, path: Sequence[Level], forward: bool) -> CalendarSource:
         way = path[-1]
         read = [*(key.level for key in cuboid.keys), *(e for one in cuboid.held(self.filters) for e in read_by(one))]
         is_complete = any(is_in_calendar(level, way) for level in self.complete)
@@ -54,8 +62,8 @@ class TimePlanner:
         facts = self._list_members(cuboid, [*calendar.levels, *slicing])
         if calendar.moves:  # the last day with facts must not depend on the other measures of the query
             facts = replace(facts, applications=frozenset())
-        listed = Cuboid((), without=self.filters, members=True, only_listed=True).plus(calendar.listed)
-        return CalendarSource(calendar, facts, listed if calendar.listed else None)
+        in_table, listed = Cuboid((), without=self.filters, members=True, only_listed=True), calendar.listed
+        return CalendarSource(calendar, facts, in_table.plus(listed) if listed else None)
 
     def _list_members(self, cuboid: Cuboid, levels: Iterable[Level]) -> Cuboid:
         """Return the cuboid of all members of some levels. Only filters on slicing hierarchies apply."""
@@ -90,6 +98,9 @@ class TimePlanner:
 
     def find_moved(self, cuboid: Cuboid) -> tuple[CalendarSource, Cuboid]:
         """Return the calendar of a cuboid whose days are moved, and the cuboid with the rows of each day."""
+        return self._moved.get(cuboid) or self._moved.setdefault(cuboid, self._plan_moved(cuboid))
+
+    def _plan_moved(self, cuboid: Cuboid) -> tuple[CalendarSource, Cuboid]:
         move = cuboid.windows[-1]
         assert isinstance(move, DateShift)
         source = self.find_calendar(cuboid, move.path)
@@ -133,6 +144,14 @@ def needs_order(cuboid: Cuboid, level: Level) -> bool:
     """Return whether only the calendar knows the order of a level in time, as of the months of a fiscal year."""
     path = [key.level for key in cuboid.path(level)]
     return bool(path) and level.day is not None and is_placed(path) and not tells_time(path)
+
+
+def is_valued_by_day(source: CalendarSource, last: LastMember, base: AggregateMeasure) -> bool:
+    """Return whether the rows of a calendar alone can say at which members an aggregate has a value."""
+    is_single = {*source.calendar.clock} <= {*last.path}
+    # A deviation may have a value in a month, but on none of its days.
+    is_any = base.kind in ("sum", "count", "min", "max", "avg")
+    return not last.own and not last.context and base.stored_state is not None and (is_single or is_any)
 
 
 def find_rows_at_ends(cuboid: Cuboid, end: AtEnd) -> Cuboid:

@@ -46,6 +46,8 @@ class RowSource(Protocol):
 
     grouping: str = ""
     """The SQL of a row's grouping, if the source has separate rows for each grouping, without rolled-up members."""
+    size: int | None = None
+    """About how many rows the source has, if that is known."""
 
     def level(self, level: Level) -> str:
         """Return the SQL of a level's member over a row."""
@@ -215,14 +217,14 @@ class ConditionWriter:
         if isinstance(filter_, NotIn):
             return self._not_in(level, filter_.members)
         if isinstance(filter_, StartsWith):
-            return f"starts_with({self._facts.level(level)}, {self._bind(filter_.prefix)})"
+            return f"starts_with({self._facts.level(level)}, {self.bind(filter_.prefix)})"
         return self._between(level, filter_)
 
     def _in(self, level: Level, members: Sequence[object]) -> str:
         possible, sql = _possible(level.type, members), self._facts.level(level)
         parts = []
         if len(possible) == 1:
-            parts.append(f"{sql} = {self._bind(possible[0])}")
+            parts.append(f"{sql} = {self.bind(possible[0])}")
         elif possible:
             parts.append(f"{sql} IN ({self._list(level.type, possible)})")
         if None in members:
@@ -240,7 +242,7 @@ class ConditionWriter:
 
     def _list(self, kind: DataType, members: Sequence[object]) -> str:
         if len(members) <= LIST_LONG:
-            return ", ".join(self._bind(member) for member in members)
+            return ", ".join(self.bind(member) for member in members)
         return f"SELECT {self._array(kind, members)}"
 
     def _between(self, level: Level, bounds: Between) -> str:
@@ -258,7 +260,7 @@ class ConditionWriter:
             bound = at_scale(kind, bound, ROUND_CEILING if sign in (">=", "<") else ROUND_FLOOR)
             if not has_width(kind, bound):
                 return f"{sql} IS NOT NULL" if (bound < 0) == (sign in (">=", ">")) else "false"
-        return f"{sql} {sign} {self._bind(_clamped(kind, bound))}"
+        return f"{sql} {sign} {self.bind(_clamped(kind, bound))}"
 
     def _any_path(self, condition: AnyPath) -> str:
         parts: list[str] = []
@@ -283,7 +285,8 @@ class ConditionWriter:
         ]
         return self._facts.under(levels, f"SELECT {', '.join(arrays)}")
 
-    def _bind(self, value: object) -> str:
+    def bind(self, value: object) -> str:
+        """Bind a value, and return the SQL that stands for it."""
         self.parameters.append(_bindable(value))
         return "CAST(? AS TIMESTAMPTZ)" if isinstance(value, datetime) and value.tzinfo is not None else "?"
 

@@ -9,7 +9,7 @@ A grouping is a number as in answers: bit i is set if key i is rolled up.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from app_framework.database.model.datatype import BIGINT
@@ -219,6 +219,14 @@ class Cuboid:
     # the cuboid whose cells it has, too, although they may read no rows: a day without rows has a balance
     beside_of: Cuboid | None = None
     only_listed: bool = False  # whether, of its members, only those in a referenced table are needed
+    _hash: int = field(default=0, init=False, compare=False, repr=False)
+
+    def __hash__(self) -> int:
+        # Plans look up each cuboid many times, and hashing its levels again would take a third of their time.
+        if not self._hash:
+            parts = self.keys, self.without, self.apart, self.members, self.ends, self.reached, self.windows
+            object.__setattr__(self, "_hash", hash(parts))
+        return self._hash
 
     def held(self, conditions: Iterable[Condition]) -> tuple[Condition, ...]:
         """Return the conditions of the query that apply to the rows."""

@@ -14,6 +14,7 @@ from decimal import Decimal
 from app_framework.database.expressions.parser import Expression
 from app_framework.database.model.datatype import DataType
 from app_framework.errors import near_matches
+from app_framework.olap.calendars.days import DayTable
 from app_framework.olap.cellset import CellColumn
 from app_framework.olap.errors import (
     INVALID_QUERY,
@@ -47,6 +48,7 @@ from app_framework.olap.model.dimension import (
     shown,
     why_several,
 )
+from app_framework.olap.planner.along_time import CalendarSource
 from app_framework.olap.planner.cells import BaseRows, RowSource
 from app_framework.olap.planner.cuboids import (
     Cuboid,
@@ -60,6 +62,7 @@ from app_framework.olap.planner.cuboids import (
 )
 from app_framework.olap.planner.measure_levels import MeasuredRows
 from app_framework.olap.planner.requirements import CalculationPlan, asked_groupings
+from app_framework.olap.planner.span_cells import SpanCells
 from app_framework.olap.query import (
     AtPath,
     Between,
@@ -121,6 +124,8 @@ class QueryPlan:
         having: the conditions on measures, which may be others than those of the answer.
         time_zone: the time zone of times with a zone; an empty text for UTC.
         measured: for each level from a measure that the query reads, the plan of its members.
+        calendars: the calendars that are known already, so that the statement does not compute them.
+        spans: the cells, if they are merged from spans of days.
     """
 
     cube: str
@@ -140,6 +145,8 @@ class QueryPlan:
     having: tuple[MeasureCondition, ...] = ()
     time_zone: str = ""
     measured: tuple[tuple[Level, QueryPlan], ...] = ()
+    calendars: Mapping[CalendarSource, DayTable] | None = None
+    spans: SpanCells | None = None
 
     @property
     def common_conditions(self) -> tuple[Condition, ...]:
@@ -280,6 +287,8 @@ class QueryPlan:
             )
             steps += map(str, self.having)
         steps += self._computing() if self.calculations is None else list(self.calculations.lines())
+        if self.spans is not None:
+            steps[-1:] = self.spans.lines()
         steps += [f"Filter {shown(condition)}" for condition in self.common_conditions]
         for level, plan in self.measured:
             where = " and ".join(map(shown, plan.common_conditions))

@@ -65,6 +65,7 @@ from app_framework.olap.planner.along_time import (
     TimePlanner,
     find_rows_at_ends,
     group_at_ends,
+    is_valued_by_day,
     needs_order,
 )
 from app_framework.olap.planner.cuboids import (
@@ -114,6 +115,7 @@ class CalculationPlan:
         views: for each view, the measures that are not aggregates, in an order in which they can be computed.
         filters: the filters of the query.
         time: finds calendars.
+        calendars: the calendars, each with the aggregates for which it can say on which days they have a value.
         ordered: for each cuboid, the levels whose order in time its cells take from a calendar.
     """
 
@@ -136,7 +138,7 @@ class CalculationPlan:
         self.views: dict[CuboidView, dict[str, FormulaMeasure | CalculatedMeasure]] = {}
         self._known = known
         self._complete = complete
-        self._calendars: dict[tuple[Level, ...], None] = {}
+        self.calendars: dict[CalendarSource, dict[str, AggregateMeasure]] = {}
         self.time = TimePlanner(filters, complete)
         self.ordered: dict[Cuboid, dict[Level, None]] = {}
         self.filters = filters
@@ -189,7 +191,7 @@ class CalculationPlan:
             for name, measure in reversed(measures.items()):
                 text = measure.written if isinstance(measure, FormulaMeasure) else f"{measure.kind}({measure.text})"
                 yield f"Compute {name} = {text}{within}{over}"
-        for levels in self._calendars:
+        for levels in dict.fromkeys(source.calendar.levels for source in self.calendars):
             yield f"Calendar of {', '.join(level.full_name for level in levels)}"
         for cuboid, needs in self.cuboids.items():
             numbers = [
@@ -278,7 +280,7 @@ class CalculationPlan:
         return needs
 
     def _need_calendar(self, source: CalendarSource) -> None:
-        self._calendars[source.calendar.levels] = None
+        self.calendars.setdefault(source, {})
         for cuboid in filter(None, (source.facts, source.listed)):
             self.cuboids.setdefault(cuboid, CuboidNeeds())
 
@@ -582,6 +584,8 @@ class CalculationPlan:
         """Require the calendar in which the last members of a cuboid are found, and the members with a value."""
         source, valued = self.time.find_valued(cuboid, last)
         self._need_calendar(source)
+        if isinstance(base := self.measure(last.base), AggregateMeasure) and is_valued_by_day(source, last, base):
+            self.calendars[source][base.name] = base
         needs, key = self._need(valued, {0}), (valued.context, last.base)
         is_new = key not in needs.answered
         self._require(valued, last.base, {0})

@@ -15,6 +15,7 @@ from types import MappingProxyType
 from typing import Protocol
 
 from app_framework.database.model.quoting import literal, quote
+from app_framework.olap.calendars.days import DayTable
 from app_framework.olap.model.aggregation import (
     AS_IT_IS,
     COUNT,
@@ -50,6 +51,7 @@ from app_framework.olap.model.dimension import (
     Condition,
     JoinTree,
 )
+from app_framework.olap.planner.along_time import CalendarSource
 from app_framework.olap.planner.cells import (
     COMBINATIONS_MAX,
     EMPTY,
@@ -73,6 +75,7 @@ from app_framework.olap.planner.cells import (
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView, Key, is_unfiltered, target
 from app_framework.olap.planner.missing_members import with_all, with_moved
 from app_framework.olap.planner.requirements import CalculationPlan, CuboidNeeds
+from app_framework.olap.planner.span_cells import SpanCells
 from app_framework.olap.planner.time_stages import (
     TimeStageWriter,
     join_last_cell,
@@ -163,6 +166,8 @@ class StageWriter:
         conditions: returns the conditions on the rows of a cuboid.
         before: tables that the rows are joined with.
         aggregate: aggregates rows elsewhere.
+        calendars: the calendars that are known already.
+        spans: the cells of the only cuboid, if they are merged from spans of days.
     """
 
     def __init__(
@@ -179,7 +184,10 @@ class StageWriter:
         conditions: Callable[[Cuboid], Sequence[Condition]],
         before: Iterable[StatementTable] = (),
         aggregate: AggregateRows | None = None,
+        calendars: Mapping[CalendarSource, DayTable] | None = None,
+        spans: SpanCells | None = None,
     ) -> None:
+        self._spans = spans
         self._tree = tree
         self._aggregated = aggregate
         self._conditions = conditions
@@ -204,6 +212,7 @@ class StageWriter:
             lambda name, sql: self._share(self._table(name, sql)),
             lambda cuboid: self._share(self._with_arrays(cuboid)),
             lambda view: self._read(self._end(view)),
+            calendars or {},
         )
         self._states: dict[tuple[Cuboid, str], PartialState] = {}
 
@@ -294,6 +303,9 @@ class StageWriter:
     def _cells(self, cuboid: Cuboid) -> str:
         """Write the cells of a cuboid, unless they exist, with every aggregate that any of its views needs."""
         if cuboid in self._cells_of:
+            return self._cells_of[cuboid]
+        if self._spans is not None:
+            self._cells_of[cuboid] = self._table("cells", self._spans.write(self._facts(cuboid), self._where))
             return self._cells_of[cuboid]
         if cuboid.windows:
             self._cells_of[cuboid] = self._table("merged", self._merged(cuboid))

@@ -141,6 +141,8 @@ class _Writer:
             conditions=lambda cuboid: cuboid.held(self._plan.conditions),
             before=measured,
             aggregate=self._aggregate,
+            calendars=self._plan.calendars,
+            spans=self._plan.spans,
         )
         tables, self._source = stages.write(2 if twice and not self._plan.having else 1)
         tables += [f"{quote(KEPT)} AS{once} (\n{indented(self._having())}\n)"] if self._plan.having else []

@@ -24,11 +24,19 @@ from app_framework.olap.calendars.day_sets import (
     write_places,
     write_reach,
 )
+from app_framework.olap.calendars.days import DayTable, valued_column
 from app_framework.olap.calendars.levels import divides, filters_calendar, is_in_calendar
 from app_framework.olap.calendars.table import HAS_FACTS, NUMBER, Calendar, Columns, write_calendar
 from app_framework.olap.model.calculation import AtEnd, LastMember
+from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Level, Path, read_by
-from app_framework.olap.planner.along_time import CalendarSource, group_at_ends, list_decided, list_grain
+from app_framework.olap.planner.along_time import (
+    CalendarSource,
+    group_at_ends,
+    is_valued_by_day,
+    list_decided,
+    list_grain,
+)
 from app_framework.olap.planner.cells import EMPTY, ConditionWriter, RowSource, sort_key
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView, Key, target
 from app_framework.olap.planner.windows import by_grouping, has_value, left_join, order_column
@@ -53,6 +61,7 @@ class TimeStageWriter:
     add: Callable[[str, str], str]  # adds a table that is computed only once, and returns its name
     cells: Callable[[Cuboid], str]  # returns such a table with the cells of a cuboid
     measures: Callable[[CuboidView], str]  # returns such a table with all measures of a view
+    known: Mapping[CalendarSource, DayTable]  # the calendars that have been computed before the statement
     _written: dict[object, str] = field(default_factory=dict, init=False)
 
     def _add_once(self, name: str, key: object, write: Callable[[], str]) -> str:
@@ -62,11 +71,11 @@ class TimeStageWriter:
 
     def _write_calendar(self, source: CalendarSource) -> str:
         def read(cuboid: Cuboid) -> tuple[str, Columns]:
-            names = _name_keys(cuboid)
-            table = f"(SELECT * FROM {self.cells(cuboid)} WHERE {_GROUPING} = 0)"
-            return table, lambda level: (quote(names[level]), quote(sort_key(names[level])))
+            return f"(SELECT * FROM {self.cells(cuboid)} WHERE {_GROUPING} = 0)", read_columns(cuboid)
 
         def write() -> str:
+            if source in self.known:
+                return self.known[source].write_table(self.where.bind)
             return write_calendar(source.calendar, read(source.facts), read(source.listed) if source.listed else None)
 
         return self._add_once("days", source, write)
@@ -113,7 +122,7 @@ class TimeStageWriter:
                 f"{pairs} AS p JOIN {days} AS t ON t.{NUMBER} = p.{NUMBER} JOIN {days} AS s ON {read[0]}"
                 f"\nJOIN {cells} AS f ON {' AND '.join([*read[1:], *same])}"
             )
-        members, parts = _CalendarRows(calendar, names), []
+        members, parts = CalendarRows(calendar, names), []
         for grouping, join in joins.items():
             keys = [key for _, key in cuboid.shown(grouping)]
             values = [members.level(key.level) for key in keys]
@@ -142,7 +151,7 @@ class TimeStageWriter:
         calendar, days = source.calendar, self._write_calendar(source)
         levels = [level for level in calendar.levels if last.decides(level)]
         places = f"({write_places(calendar, days, levels)})"
-        valued = self.add("valued", self._write_valued(calendar, last, view, places))
+        valued = self.add("valued", self._write_valued(source, last, view, places))
         times = _list_times(cuboid, last)
         alike: dict[tuple[Key, ...], list[int]] = {}
         for grouping in groupings:
@@ -166,7 +175,7 @@ class TimeStageWriter:
         parts = []
         for keys, of in alike.items():
             cell_days = _CellDays(calendar, last, keys, apart[keys] if calendar.moves else [])
-            conditions = [self.where.over(_CalendarRows(calendar, {})).write(one) for one in filters]
+            conditions = [self.where.over(CalendarRows(calendar, {})).write(one) for one in filters]
             # A weekday is not a period: along years, it ends with the last year in which it has facts.
             read = [
                 *(key.level for key in keys if key.level not in last.own),
@@ -182,9 +191,12 @@ class TimeStageWriter:
             parts.append(f"SELECT {', '.join(columns)}\nFROM ({ends}) AS e JOIN {days} AS m ON m.{NUMBER} = e.{PLACE}")
         return "\nUNION ALL\n".join(parts)
 
-    def _write_valued(self, calendar: Calendar, last: LastMember, view: CuboidView, places: str) -> str:
+    def _write_valued(self, source: CalendarSource, last: LastMember, view: CuboidView, places: str) -> str:
         """Write the places of the members at which a measure has a value, for each account."""
-        names = _name_keys(view.cuboid)
+        known, base = self.known.get(source), self.plan.measure(last.base)
+        if known and isinstance(base, AggregateMeasure) and is_valued_by_day(source, last, base):
+            return f"SELECT DISTINCT {PLACE} FROM {places} WHERE {valued_column(known.valued.index(base.name))}"
+        calendar, names = source.calendar, _name_keys(view.cuboid)
         own = [f"v.{quote(names[level])} AS {quote(f'#own {i}')}" for i, level in enumerate(last.own)]
         same = [
             f"v.{quote(names[level])} IS NOT DISTINCT FROM {calendar.column(level, 'm.')}"
@@ -202,7 +214,7 @@ class TimeStageWriter:
         if (source := self.plan.time.find_gaps(members)) is None:
             return cells
         calendar, days = source.calendar, self._write_calendar(source)
-        levels, rows = [key.level for key in members.keys], _CalendarRows(source.calendar, {})
+        levels, rows = [key.level for key in members.keys], CalendarRows(source.calendar, {})
         filters = [one for one in self.plan.filters if filters_calendar(one, calendar.levels[len(levels) - 1])]
         columns = [f"{rows.level(key.level)} AS {quote(key.name)}" for key in members.keys]
         ordered = [key for key in members.keys if key.level.order.key]
@@ -257,7 +269,7 @@ class _CellDays:
         return write_last_days(self.last, read, valued, {name: f"d.{name}" for name in names}, accounts, same)
 
 
-class _CalendarRows(RowSource):
+class CalendarRows(RowSource):
     """The days `t` of a calendar as a row source, joined with cells `f` that have the other levels."""
 
     def __init__(self, calendar: Calendar, others: Mapping[Level, str]) -> None:
@@ -396,6 +408,12 @@ def _match_time(last: LastMember, coarse: Cuboid, alias: str) -> str:
 def _is_apart(level: Level, calendar: Calendar) -> bool:
     """Return whether each member of a level has a first and a last day of its own, as actual and plan do."""
     return level.slicing and not calendar.has(level) and calendar.asked is None
+
+
+def read_columns(cuboid: Cuboid) -> Columns:
+    """Return the columns that the levels of a calendar have among the cells of a cuboid."""
+    names = _name_keys(cuboid)
+    return lambda level: (quote(names[level]), quote(sort_key(names[level])))
 
 
 def _name_keys(cuboid: Cuboid) -> dict[Level, str]:

@@ -1,0 +1,189 @@
+"""The calendars of a cube, computed once for each version of its data, and the spans of recent queries.
+
+A calendar depends on all rows, but on no filter except those on slicing hierarchies. Computing it would take longer
+than the rest of most queries.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
+
+from app_framework._internal.recent import RecentValues
+from app_framework.database.model.quoting import quote
+from app_framework.olap.calendars.days import DAYS_MAX, DayTable, can_keep, list_columns, valued_column
+from app_framework.olap.calendars.spans import DaySpans, find_spans
+from app_framework.olap.calendars.table import HAS_FACTS, NUMBER, write_calendar
+from app_framework.olap.model.cube_model import AggregateMeasure
+from app_framework.olap.model.dimension import Condition, Slice, levels_of
+from app_framework.olap.planner.along_time import CalendarSource
+from app_framework.olap.planner.cells import (
+    ConditionWriter,
+    key_expressions,
+    select_cells,
+    sort_key_columns,
+    with_rowless_members,
+)
+from app_framework.olap.planner.cuboids import Cuboid
+from app_framework.olap.planner.plan import QueryPlan
+from app_framework.olap.planner.span_cells import SpanCells, SpanPlan, plan_spans
+from app_framework.olap.planner.time_stages import CalendarRows, read_columns
+from app_framework.olap.planner.windows import has_value
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+
+CALENDARS_MAX = 16
+SPANS_MAX = 64
+_FACTS, _LISTED = quote("#facts"), quote("#listed")
+
+Choose = Callable[[QueryPlan], AbstractContextManager[QueryPlan]]
+"""Returns a plan over the rows of the version that is read, or over aggregates that cover it."""
+
+
+class KeptCalendars:
+    """The calendars and spans of one cube that were used last. None in a tuple stands for one that is too large."""
+
+    def __init__(self) -> None:
+        self.days = RecentValues[Hashable, tuple[DayTable | None]](CALENDARS_MAX)
+        self.spans = RecentValues[Hashable, tuple[DaySpans | None]](SPANS_MAX)
+
+
+@dataclass(eq=False, repr=False)
+class CalendarReader:
+    """Finds the calendars of one query in one version."""
+
+    kept: KeptCalendars
+    cursor: Cursor
+    version: Hashable  # the branch and its version
+    choose: Choose
+    _days: dict[Hashable, tuple[DayTable | None]] = field(default_factory=dict, init=False)
+    _spans: dict[Hashable, tuple[DaySpans | None]] = field(default_factory=dict, init=False)
+
+    def keep(self) -> None:
+        """Keep what was computed. Call this only when it is certain that no commit came between the statements."""
+        for key, days in self._days.items():
+            self.kept.days.keep(key, days)
+        for key, spans in self._spans.items():
+            self.kept.spans.keep(key, spans)
+
+    @contextmanager
+    def prepare(self, plan: QueryPlan) -> Iterator[QueryPlan]:
+        """Yield a plan like `choose`, with its spans if it can use them, and else with its calendars."""
+        assert plan.calculations is not None
+        steps = None if plan.has_derived else plan_spans(plan.calculations, [each.name for each in plan.computed])
+        if steps is None or (spans := self._find_spans(plan, steps)) is None:
+            sources = plan.calculations.calendars.items()
+            found = {source: self._find_days(plan, source, tuple(valued.values())) for source, valued in sources}
+            with self.choose(replace(plan, calendars={each: days for each, days in found.items() if days})) as chosen:
+                yield chosen
+            return
+        # An aggregate with all levels of the calendar also has the calendar itself, and no more groups for that.
+        cuboid = steps.cuboid.plus(steps.source.calendar.levels)
+        conditions = tuple(one for one in plan.conditions if one not in steps.filters)
+        rows = _plan_groups(plan, cuboid, conditions, (each.base for each in steps.measures.values()))
+        with self.choose(rows) as chosen:
+            cells = SpanCells(steps, spans, conditions, frozenset(join.path for join in rows.joins))
+            yield replace(
+                plan,
+                tree=chosen.tree,
+                joins=rows.joins,
+                aggregates=rows.aggregates,
+                calculations=steps.calculations,
+                facts={steps.cuboid: chosen.facts[Cuboid(cuboid.keys)]} if chosen.facts else None,
+                spans=cells,
+            )
+
+    def _find_spans(self, plan: QueryPlan, steps: SpanPlan) -> DaySpans | None:
+        valued = tuple({each.base.name: each.base for each in steps.measures.values() if each.route.end}.values())
+        shown, routes = tuple(dict.fromkeys(steps.shown.values())), steps.routes
+        key = self._name_days(plan, steps.source, valued), steps.filters, shown, routes
+        if (found := self.kept.spans.get(key)) is None:
+            days = self._find_days(plan, steps.source, valued)
+            spans = find_spans(days, self._filter_days(days, steps.filters), shown, routes) if days else None
+            found = self._spans[key] = (spans,)
+        return found[0]
+
+    def _filter_days(self, days: DayTable, filters: Sequence[Condition]) -> Sequence[int]:
+        """Return the positions of the days that pass some filters."""
+        numbers = days.columns[NUMBER]
+        if not filters:
+            return range(len(numbers))
+        where = ConditionWriter(CalendarRows(days.calendar, {}))
+        source = f"({days.write_table(where.bind)}) AS t"
+        sql = select_cells([f"CAST({NUMBER} AS VARCHAR)"], source, [*map(where.write, filters)], "")
+        passing = {number for (number,) in self.cursor.rows(sql, where.parameters)}
+        return [day for day, number in enumerate(numbers) if number in passing]
+
+    def _name_days(self, plan: QueryPlan, source: CalendarSource, valued: Sequence[AggregateMeasure]) -> Hashable:
+        """Return everything on which the rows of a calendar depend."""
+        measures = tuple((measure.name, measure.kind, measure.sql) for measure in valued)
+        return self.version, plan.time_zone, source.calendar, source.facts.held(plan.conditions), measures
+
+    def _find_days(
+        self, plan: QueryPlan, source: CalendarSource, valued: Sequence[AggregateMeasure]
+    ) -> DayTable | None:
+        if not can_keep(source.calendar):
+            return None
+        key = self._name_days(plan, source, valued)
+        if (found := self._days.get(key) or self.kept.days.get(key)) is None:
+            found = self._days[key] = (self._read_days(plan, source, valued),)
+        return found[0]
+
+    def _read_days(
+        self, plan: QueryPlan, source: CalendarSource, valued: Sequence[AggregateMeasure]
+    ) -> DayTable | None:
+        cuboid, names = Cuboid(()).plus(source.calendar.levels), tuple(measure.name for measure in valued)
+        with self.choose(_plan_groups(plan, cuboid, source.facts.held(plan.conditions), valued)) as rows:
+            where = ConditionWriter(rows.facts_of(cuboid))
+            found = self.cursor.rows(_write_days(rows, source, where), where.parameters)
+        if len(found) > DAYS_MAX:
+            return None
+        columns = enumerate(list_columns(source.calendar, names))
+        texts = {name: [None if row[i] is None else str(row[i]) for row in found] for i, name in columns}
+        return DayTable(source.calendar, names, texts)
+
+
+def _plan_groups(
+    plan: QueryPlan, cuboid: Cuboid, conditions: Iterable[Condition], measures: Iterable[AggregateMeasure]
+) -> QueryPlan:
+    """Return the plan that groups the rows of another one, without any calculation."""
+    held = tuple(one.default if isinstance(one, Slice) else one for one in conditions)
+    aggregates = tuple({measure.name: measure for measure in measures}.values())
+    paths = {path for key in cuboid.keys for path in key.level.joins | key.level.order.joins}
+    paths |= {path for one in held for level in levels_of(one) for path in level.joins}
+    paths |= {path for measure in aggregates for path in measure.joins}
+    return QueryPlan(
+        plan.cube, plan.tree, plan.tree.needed(paths), held, cuboid.keys, "none", aggregates, time_zone=plan.time_zone
+    )
+
+
+def _write_days(rows: QueryPlan, source: CalendarSource, where: ConditionWriter) -> str:
+    """Write the query for the columns of a calendar as texts, given the plan of the members that its facts have."""
+    calendar, values = source.calendar, [replace(each, name=f"#value {i}") for i, each in enumerate(rows.aggregates)]
+    tables, listed = [f"{_FACTS} AS MATERIALIZED ({_write_facts(rows, values, where)})"], None
+    if source.listed and (members := with_rowless_members("", source.listed.keys, rows.tree, (), where, alone=True)):
+        tables.append(f"{_LISTED} AS ({members})")
+        listed = _LISTED, read_columns(source.listed)
+    days = write_calendar(calendar, (_FACTS, read_columns(Cuboid(rows.keys))), listed)
+    same = [f"f.{quote(key.name)} IS NOT DISTINCT FROM d.{calendar.column(key.level)}" for key in rows.keys]
+    flags = {valued_column(i): f"d.{HAS_FACTS} AND {has_value(value)}" for i, value in enumerate(values)}
+    texts = [f"CAST({flags.get(name, f'd.{name}')} AS VARCHAR)" for name in list_columns(calendar, flags)]
+    join = f" LEFT JOIN {_FACTS} AS f ON {' AND '.join(same)}" if values else ""
+    return (
+        f"WITH {', '.join(tables)}\nSELECT {', '.join(texts)}\nFROM ({days}) AS d{join}"
+        f"\nORDER BY d.{NUMBER} LIMIT {DAYS_MAX + 1}"
+    )
+
+
+def _write_facts(rows: QueryPlan, values: Sequence[AggregateMeasure], where: ConditionWriter) -> str:
+    """Write the members that facts have, with the aggregates of a plan under the names of `values`."""
+    facts = rows.facts_of(Cuboid(rows.keys))
+    keys = key_expressions(rows.keys, facts)
+    columns = [f"{sql} AS {quote(key.name)}" for key, sql in zip(rows.keys, keys, strict=True)]
+    columns += sort_key_columns([(key.name, key.level) for key in rows.keys], keys, facts, grouped=False)
+    columns += [f"{facts.measure(value)} AS {quote(value.name)}" for value in values]
+    source = facts.source(join.path for join in rows.joins)
+    return select_cells(columns, source, [*map(where.write, rows.conditions)], ", ".join(keys))
