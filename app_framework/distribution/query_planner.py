@@ -75,6 +75,9 @@ class QueryPlanner:
     def plan_cell(self, view: View, drillthrough: Drillthrough, known: Sequence[QueryProblem] = ()) -> QueryPlan:
         """Return the plan of the cell whose rows are requested. Raises the same errors as `plan`."""
         known = (*known, *self._state_problems(view, drillthrough.query))
+        if drillthrough.define:
+            text = "a query cube lists rows only by the levels of its model; use these instead of defined ones."
+            raise QueryError.of([*known, QueryProblem(INVALID_QUERY, "define", text)])
         try:
             plan = plan_cell(view.federated.model, drillthrough.coordinates, drillthrough.query, known)
             for level, _ in plan.measured:

@@ -18,8 +18,8 @@ from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.long_queries import is_long, run_aside
 from app_framework.olap.manager import Manager
 from app_framework.olap.model.aggregation import ADDITIVE
-from app_framework.olap.query import DEFINED_MAX, CubeQuery, is_period
-from app_framework.olap.relative_dates import pin_periods
+from app_framework.olap.query import DEFINED_MAX, is_period
+from app_framework.olap.relative_dates import dates_of, pin_periods
 
 ESTIMATED = frozenset({"avg", "formula"})
 """The kinds of measures for which the values and rows of the members tell which of them have the largest effects."""
@@ -43,6 +43,7 @@ class ChangeQuestion:
         where: the filters of both.
         levels: the levels to explain the change with; all others than those of the periods if there are none.
         limit: the largest number of members for each level.
+        scope: further fields of a query that hold for both periods: `any`, `define`, `time-zone`, `branch`, `version`.
     """
 
     measure: str
@@ -51,6 +52,12 @@ class ChangeQuestion:
     where: Mapping[str, Any] = field(default_factory=dict)
     levels: Sequence[str] = ()
     limit: int = 5
+    scope: Mapping[str, Any] = field(default_factory=dict)
+
+    def query_of(self, period: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the document of a query for the measure in a period."""
+        given = {name: value for name, value in self.scope.items() if value}
+        return {**given, "measures": [self.measure], "levels": [*self.levels], "where": {**self.where, **period}}
 
 
 async def explain_change(manager: Manager, cube: str, question: ChangeQuestion) -> dict[str, Any]:
@@ -60,14 +67,12 @@ async def explain_change(manager: Manager, cube: str, question: ChangeQuestion) 
         QueryError: the question has mistakes, or the measure is not a number.
     """
     described: Mapping[str, Any] = manager.describe(cube)
-    question = await _pinned(manager, cube, question)
-    for where in (question.before, question.after):
-        filters = {**question.where, **where}
-        query = {"measures": [question.measure], "levels": [*question.levels], "where": filters}
-        read = manager.read(cube, query)
+    for period in (question.before, question.after):
+        read = manager.read(cube, question.query_of(period))
         if problems := await run_aside(partial(manager.cube(cube).check, read), if_long=is_long(read)):
             raise QueryError.of(problems)
-    measure = next(each for each in described["measures"] if each["name"] == question.measure)
+    question = await _pinned(manager, cube, question)
+    measure = await _describe_measure(manager, cube, question, described)
     if not measure["type"].startswith(NUMERIC) or measure["type"].endswith("[]"):
         text = f"measure {question.measure!r} is {measure['type']}; only a number has a change to explain."
         raise QueryError.of([QueryProblem(INVALID_QUERY, "measure", text)])
@@ -90,13 +95,24 @@ async def explain_change(manager: Manager, cube: str, question: ChangeQuestion) 
     }
 
 
+async def _describe_measure(
+    manager: Manager, cube: str, question: ChangeQuestion, described: Mapping[str, Any]
+) -> Mapping[str, Any]:
+    """Return the type and the kind of the measure. Only an answer tells the type of one that the question defines."""
+    if known := next((each for each in described["measures"] if each["name"] == question.measure), None):
+        return {"type": known["type"], "kind": known["kind"]}
+    cells = await manager.query(cube, manager.read(cube, {**question.query_of(question.after), "limit": 0}))
+    kind = next((key for key in question.scope["define"][question.measure] if key in ADDITIVE | ESTIMATED), "")
+    return {"type": cells.columns[-1].type, "kind": kind}
+
+
 async def _pinned(manager: Manager, cube: str, question: ChangeQuestion) -> ChangeQuestion:
     """Return a question with dates in its relative periods, so that its queries agree also around midnight."""
 
     async def pinned(where: Mapping[str, Any]) -> Any:
         if not any(map(is_period, where.values())):
             return where
-        query = await pin_periods(manager.cube(cube), CubeQuery([question.measure], where=where))
+        query = await pin_periods(manager.cube(cube), manager.read(cube, {**question.query_of({}), "where": where}))
         return query.to_dict()["where"]
 
     before, after = await pinned(question.before), await pinned(question.after)
@@ -113,6 +129,10 @@ class _Explainer:
         self._is_additive, self._is_estimated = kind in ADDITIVE, kind in ESTIMATED
         bounds = MEMBERS_MAX if self._is_additive or self._is_estimated else COMPUTED_MAX
         self._members_max = bounds[bool(question.levels)]
+        # Reading only the rows of the periods is faster, but would change the members of levels from measures.
+        dates = dates_of(manager.cube(cube))
+        has_cohorts = dates is not None and any(level.measured for level in dates.read_levels().model.levels)
+        self._reads_periods = not has_cohorts and not question.scope.get("any")
         self._totals: tuple[Any, Any] = (None, None)
         self._explained: list[tuple[str, Counter[str]]] = []
         self.left_out: list[str] = []
@@ -194,13 +214,14 @@ class _Explainer:
     async def _without_change(self, level: str, *groups: Sequence[Any]) -> Sequence[Any]:
         """Return the measure in the second period for each group of members, as if they had their rows of the first."""
         question, found = self._question, list[Any]()
-        for first in range(0, len(groups), DEFINED_MAX):
+        at_once = max(1, DEFINED_MAX - len(question.scope.get("define", ())))
+        for first in range(0, len(groups), at_once):
             define = {
                 f"without {number}": {
                     "filter": question.measure,
                     "any": [{**question.after, level: {"not": members}}, {**question.before, level: members}],
                 }
-                for number, members in enumerate(groups[first : first + DEFINED_MAX])
+                for number, members in enumerate(groups[first : first + at_once])
             }
             found += (await self._ask({"measures": [*define], "define": define})).rows[0]
         return found
@@ -213,15 +234,19 @@ class _Explainer:
             for period, where in (("before", question.before), ("after", question.after)):
                 define[f"{name} {period}"] = {"filter": measure, "where": where}
         measures = [name for name in define if name != "all rows"]
-        return await self._ask(
-            {"measures": measures, "levels": levels, "define": define, "limit": self._members_max + 1}
-        )
+        query = {"measures": measures, "levels": levels, "define": define, "limit": self._members_max + 1}
+        if levels and not self._reads_periods:
+            define["rows of both"] = {"formula": '"rows before" + "rows after"'}
+            query["having"] = {"rows of both": {"above": 0}}
+        return await self._ask(query)
 
     async def _ask(self, query: Mapping[str, Any]) -> CellSet:
-        """Return cells over the rows of both periods."""
+        """Return cells with the filters of the question, of the version that the first answer had."""
         question = self._question
-        shared = {"where": question.where, "any": [question.before, question.after], "version": self.versions or None}
-        return await self._manager.query(self._cube, self._manager.read(self._cube, {**shared, **query}))
+        shared = question.query_of({}) | {"levels": []} | ({"version": self.versions} if self.versions else {})
+        shared |= {"any": [question.before, question.after]} if self._reads_periods else {}
+        document = {**shared, **query, "define": {**shared.get("define", {}), **query["define"]}}
+        return await self._manager.query(self._cube, self._manager.read(self._cube, document))
 
 
 def _other_levels(described: Mapping[str, Any], question: ChangeQuestion) -> Iterator[tuple[str, bool]]:

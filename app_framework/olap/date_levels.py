@@ -150,8 +150,13 @@ class DateLevels:
         """Return the expression of a level over the rows."""
         return self._origins.get(level.full_name) or level.expression.text
 
+    def find_span(self, level: Level) -> str:
+        """Return the unit that each member of a level of dates or times stands for; "" for other levels."""
+        own = self._as_dates(level)
+        return own.unit if own else ""
+
     def _find_for(self, level: Level) -> DayLevels | None:
-        own, part = self._as_dates(level), self._read_part(level)
+        own, part = self._as_dates(level), self.read_part(level)
         if own is not None and own.unit == "day":
             return own
         if own is None and part is None:
@@ -174,16 +179,16 @@ class DateLevels:
     def _as_path(self, hierarchy: Hierarchy, level: Level) -> DayLevels | None:
         """Return the first levels of a hierarchy, as far as they are parts of the same date as `level`."""
         parts: list[tuple[str, str]] = []
-        unit, own = "", self._read_part(level)
+        unit, own = "", self.read_part(level)
         for each in hierarchy.levels:
-            part = self._read_part(each)
+            part = self.read_part(each)
             if part is None or own is None or part[1] != own[1] or part[0] not in _STEPS.get(unit, ()):
                 break
             unit = _STEPS[unit][part[0]]
             parts.append((part[0], unit))
         return DayLevels(hierarchy.levels[: len(parts)], unit, tuple(parts)) if unit in _UNITS else None
 
-    def _read_part(self, level: Level) -> tuple[str, str] | None:
+    def read_part(self, level: Level) -> tuple[str, str] | None:
         """Return the part of a date that a level is, and the date; "" if the level is a column named after the part."""
         text = self._spelling(level)
         found = next(filter(None, (pattern.fullmatch(text) for pattern in (*_COMPUTED, _COLUMN))), None)

@@ -96,10 +96,9 @@ class RelativeDates:
         expanded = _with_filters(query, expander.expand)
         return Expansion(expanded, tuple(expander.periods), tuple(expander.problems))
 
-    def list_units(self) -> dict[str, str]:
-        """Return the finest unit of time for each level that takes relative periods, by its full name."""
-        dates = self._date_levels(CubeQuery([_ROWS]))
-        return {each.full_name: found.unit for each in dates.model.levels if (found := dates.find(each.full_name))}
+    def read_levels(self) -> DateLevels:
+        """Return the levels of the cube that take relative periods."""
+        return self._date_levels(CubeQuery([_ROWS]))
 
     def _date_levels(self, query: CubeQuery) -> DateLevels:
         return DateLevels(self._model_for(_copied(query, define=_defined_levels(query))))

@@ -56,6 +56,8 @@ def gather(
         if not {level, first.name} & {*where, *coordinates}:
             members = list_members(cube, level, versions, query)
             slices = [{**each, level: member} for each in slices for member in members]
+    named = {name.rpartition(".")[2] for name in (*where, *coordinates)}
+    define = {name: body for name, body in query.definitions.items() if name in named and "expression" in body}
     with ExitStack() as opened:
         for each in slices:
             drillthrough = Drillthrough(
@@ -66,6 +68,7 @@ def gather(
                 version=_readable(cube, versions),
                 timeout=TIMEOUT_S,
                 time_zone=query.time_zone,
+                define=define,
             )
             yield from opened.enter_context(cube.drillthrough_sync(drillthrough)).record_batches()
 

@@ -79,6 +79,7 @@ class NaiveModel:
         self.undecided: dict[NaiveLevel, str] = {}
         self.dates: dict[str, str] = {}
         self.measures: dict[str, MeasureDefinition] = {measure.name: measure for measure in definition.measures}
+        self._texts: dict[str, str] = {}  # the expression of each level over columns
         self._known = columns
         self._parser, self._describe = parser, describe
         names = [level.name for level in definition.levels]
@@ -108,6 +109,23 @@ class NaiveModel:
         if len(found) != 1:
             raise NotVerifiedError(f"the level {name!r} is not in the model, or there are several")
         return found[0]
+
+    def define_level(self, name: str, text: str) -> None:
+        """Add a level that a query defines as an expression over other levels."""
+        reads: set[str] = set()
+
+        def resolve(parts: tuple[str, ...]) -> Name:
+            level = self.level(".".join(parts))
+            if level.reason:
+                raise NotVerifiedError(level.reason)
+            reads.update(level.reads)
+            return Name(parts, expression=self._parser.read(self._texts[level.full_name], self._name))
+
+        sql, place = without_brackets(plainly(self._parser.read(text, resolve).sql)), f"{name}.{name}"
+        column, family = named(f"level {name}"), self.family_of(sql)
+        level = NaiveLevel(name, f"{place}.{name}", place, column, sql, frozenset(reads), family)
+        self.computed[level.column] = sql
+        self.levels[level.full_name], self.hierarchies[place] = level, (level,)
 
     def hierarchy(self, name: str) -> str:
         """Return the full name of a hierarchy with a name."""
@@ -196,7 +214,9 @@ class NaiveModel:
             if not self._is_part:
                 raise
             sql, reads, unordered = "", frozenset(), "it is computed from a hidden column"
+        self._texts[full] = level.text
         if self._is_part and sql not in self.columns and not (len(reads) == 1 and self.is_time(*reads)):
+            self._texts[full] = quote(full)
             sql, reads = self._read_level(quote(full))
         if sql in self.columns:
             return NaiveLevel(name, full, hierarchy, sql, sql, reads, self.family_of(sql), unordered=unordered)

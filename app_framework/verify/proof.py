@@ -107,6 +107,9 @@ def prove(cube: Queryable, query: CubeQuery, coordinates: Mapping[str, object]) 
         raise NoProofError("A partial answer cannot be proved: some rows are on nodes that do not answer.")
     raw = RawRows.of(cube)
     try:
+        for name, body in query.definitions.items():
+            if "expression" in body:
+                raw.model.define_level(name, str(body["expression"]))
         levels = [raw.model.level(name) for name in query.levels]
         cell, value = _cell_of(answer, levels, coordinates)
         return _proved(cube, raw, query, cell, value, answer.versions)

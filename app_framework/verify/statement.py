@@ -332,11 +332,10 @@ def defined_by(question: Question) -> dict[str, MeasureDefinition]:
     """Return the measures that a question defines."""
     define = question.get("define") or {}
     assert isinstance(define, Mapping)
-    if not define:
+    measures = {name: body for name, body in define.items() if "expression" not in body}
+    if not measures:
         return {}
-    if any("expression" in body for body in define.values()):
-        raise NotVerifiedError("a level that a question defines")
-    read = CubeDefinition.of("question", base="rows", dimensions={}, measures=dict(define))
+    read = CubeDefinition.of("question", base="rows", dimensions={}, measures=measures)
     return {measure.name: measure for measure in read.measures}
 
 

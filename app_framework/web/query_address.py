@@ -87,11 +87,12 @@ def _levels(description: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
 
 
 def _value(name: str, value: str) -> object:
-    if name in LISTS:
+    is_json = name in (*LISTS, "order") and value.startswith(('["', "[{"))  # for names with commas
+    if name in LISTS and not is_json:
         return _names(value)
-    if name == "order":
+    if name == "order" and not is_json:
         return [{"by": each.removeprefix("-"), "descending": each.startswith("-")} for each in _names(value)]
-    if name in OBJECTS or (name == "version" and value.startswith("{")):
+    if is_json or name in OBJECTS or (name == "version" and value.startswith("{")):
         try:
             return loads_exact(value.encode())
         except ValueError as error:

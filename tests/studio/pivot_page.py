@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import csv
 import json
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from urllib.parse import quote
 
 from playwright.sync_api import Locator, Page, expect
@@ -23,6 +25,7 @@ FOLLOW = """([url, hash]) => {
   return location.href !== before;
 }"""
 """Follows a link within an open page, unless something of an earlier test is open there."""
+CHANGED = """(before) => location.href !== before && !document.querySelector("[data-testid=sheet][aria-busy=true]")"""
 
 
 def address_of(**layout: object) -> str:
@@ -60,6 +63,42 @@ class Pivot:
             self.page.goto(self.url + address)
         expect(self.page.locator("[data-pivot][data-ready]")).to_have_count(1, timeout=60_000)
         return self
+
+    def back_to(self, **layout: object) -> None:
+        """Open a layout unless the page has it already."""
+        if not self.page.url.endswith(address_of(**layout)):
+            self.open(**layout)
+
+    @contextmanager
+    def changing(self) -> Iterator[None]:
+        """Wait after the block until the page shows the table that the block has asked for."""
+        before = self.page.url
+        yield
+        self.page.wait_for_function(CHANGED, arg=before)
+
+    def choose(self, *choices: str) -> None:
+        """Click the first choice with a text in each menu that opens."""
+        for choice in choices:
+            self.page.get_by_role("menuitem", name=choice).first.click()
+
+    def choose_for_value(self, value: str, *choices: str) -> None:
+        """Choose from the menu of a value."""
+        self.place("Values").get_by_role("button", name=value, exact=True).click()
+        self.choose(*choices)
+
+    def copy_data_link(self) -> str:
+        """Return the data link of the table."""
+        self.page.get_by_role("button", name="Export").click()
+        self.choose("Copy a data link")
+        expect(self.page.get_by_test_id("told")).to_contain_text("Data link copied")
+        return str(self.page.evaluate("navigator.clipboard.readText()"))
+
+    def export_csv(self) -> list[list[str]]:
+        """Return the lines of the table as CSV."""
+        self.page.get_by_role("button", name="Export").click()
+        with self.page.expect_download() as download:
+            self.choose("Table as CSV")
+        return [*csv.reader(download.value.path().read_text("utf-8-sig").splitlines())]
 
     @property
     def table(self) -> Locator:

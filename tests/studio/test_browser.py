@@ -6,6 +6,7 @@ import base64
 import csv
 import json
 import re
+from calendar import month_name
 from collections.abc import Iterator
 from datetime import date
 from pathlib import Path
@@ -138,7 +139,7 @@ def test_rows_and_columns_have_all_their_totals(pivot: Pivot) -> None:
         ("cup", "1", "", "1", ""),
         ("tea", "1", "1", "", "1"),
     )
-    assert pivot.heads == ["items\nversion \u203a item", "Total", "1", "2", "10"]
+    assert pivot.heads == ["items\nversion \u203a item", "Total", "January", "February", "October"]
 
 
 def test_several_values_and_levels_of_columns_have_headings(pivot: Pivot) -> None:
@@ -147,7 +148,7 @@ def test_several_values_and_levels_of_columns_have_headings(pivot: Pivot) -> Non
         "lines => lines.map(line => [...line.cells].map(cell => [cell.textContent, cell.colSpan, cell.rowSpan]))"
     )
     assert cells[0] == [["item", 1, 3], ["Total", 2, 2], ["fact", 4, 1], ["plan", 8, 1]]
-    assert cells[1] == [[name, 2, 1] for name in ("Total", "2", "Total", "1", "2", "10")]
+    assert cells[1] == [[name, 2, 1] for name in ("Total", "February", "Total", "January", "February", "October")]
     assert cells[2] == [["lines", 1, 1], ["amount", 1, 1]] * 7
 
 
@@ -194,10 +195,10 @@ def test_times_are_those_of_the_cube_for_every_reader(chromium: Browser, others:
 def test_a_click_on_a_heading_sorts_by_this_column(pivot: Pivot) -> None:
     """By the value of one member of the columns too. Rows without a value are last, the total stays where it is."""
     pivot.open(rows=["item"], columns=["month"], values=["amount"])
-    pivot.head("2").click()
-    expect(pivot.head("2")).to_have_attribute("aria-sort", "descending")
+    pivot.head("February").click()
+    expect(pivot.head("February")).to_have_attribute("aria-sort", "descending")
     assert [row[0] for row in pivot.rows] == ["Total", "cup", "pot", "tea"]
-    pivot.head("2").click()
+    pivot.head("February").click()
     assert [row[0] for row in pivot.rows] == ["Total", "cup", "pot", "tea"]
     pivot.head("Total").first.click()
     assert [row[0] for row in pivot.rows] == ["Total", "tea", "cup", "pot"]
@@ -209,8 +210,8 @@ def test_the_total_decides_the_order_when_its_column_is_left_out(pivot: Pivot) -
     """Otherwise, the first rows would be any rows."""
     by_month_1 = {"by": "amount", "at": [1], "descending": False}
     page = pivot.open(rows=["item"], columns=["month"], values=["amount"], sort=by_month_1, top=1).page
-    pivot.head("1").click(button="right")
-    page.get_by_role("menuitem", name="Exclude month 1").click()
+    pivot.head("January").click(button="right")
+    page.get_by_role("menuitem", name="Exclude January").click()
     expect(pivot.head("Total").first).to_have_attribute("aria-sort", "ascending")
     assert [row[:2] for row in pivot.rows] == [["Total", "19"], ["tea", "5"], ["Others", "14"]]
 
@@ -238,9 +239,9 @@ def test_a_change_is_explained_since_a_time_of_several_levels(pivot: Pivot) -> N
     page = pivot.open(rows=["city"], columns=["month", "day"], values=["items"]).page
     pivot.table.locator("tbody tr").nth(1).locator("td").nth(4).click()
     page.get_by_role("menuitem", name="Why did it change since").click()
-    page.get_by_role("menuitem", name="month 1, 01/03/2025").click()
+    page.get_by_role("menuitem", name="01/03/2025").click()
     change = page.get_by_test_id("change")
-    expect(change.get_by_role("status")).to_contain_text("month 2, 02/01/2025: 1.")
+    expect(change.get_by_role("status")).to_contain_text("02/01/2025: 1.")
     expect(change.get_by_role("row")).to_have_text([re.compile("item"), "cup01+1", "tea10-1"])
 
 
@@ -595,7 +596,7 @@ def test_a_number_shows_its_rows(pivot: Pivot) -> None:
     pivot.table.locator("td", has_text="6.75").first.click()
     page.get_by_role("menuitem", name="Show rows").click()
     rows = page.get_by_test_id("rows")
-    expect(rows).to_contain_text("revenue 6.75: item cup")
+    expect(rows).to_contain_text("revenue 6.75: cup")
     expect(rows.get_by_role("status")).to_have_text("2 rows")
     expect(rows.locator("tbody tr")).to_have_count(2)
     with page.expect_download() as download:
@@ -627,8 +628,8 @@ def test_a_measure_is_shown_along_time(others: str, page: Page) -> None:
     pivot.shows(
         ("Total", "111", "10", "11", "111"),
         ("2024", "111", "10", "11", "111"),
-        ("1", "101", "1", "1", "101"),
-        ("2", "10", "10", "11", "111"),
+        ("January", "101", "1", "1", "101"),
+        ("February", "10", "10", "11", "111"),
     )
     # An array has no share, rank or running total.
     pivot.open(rows=["month"], values=["results"])
@@ -636,7 +637,7 @@ def test_a_measure_is_shown_along_time(others: str, page: Page) -> None:
     expect(page.get_by_role("menuitem", name="Add on the last day")).to_be_visible()
     expect(page.get_by_role("menuitem", name="Add rank")).to_have_count(0)
     page.get_by_role("menuitem", name="Add mean of lowest 5%").click()
-    pivot.shows(("Total", "[11, 20]", "11"), ("1", "[3, 13]", "3"), ("2", "[8, 7]", "7"))
+    pivot.shows(("Total", "[11, 20]", "11"), ("January", "[3, 13]", "3"), ("February", "[8, 7]", "7"))
 
 
 def test_a_measure_is_shown_as_a_share_a_rank_and_a_change(pivot: Pivot) -> None:
@@ -648,11 +649,11 @@ def test_a_measure_is_shown_as_a_share_a_rank_and_a_change(pivot: Pivot) -> None
     pivot.shows(
         ("Total", "22", "", "100.0%", "100.0%", "1"),
         ("fact", "10", "", "45.5%", "45.5%", "2"),
-        ("2", "10", "", "45.5%", "100.0%", "1"),
+        ("February", "10", "", "45.5%", "100.0%", "1"),
         ("plan", "12", "", "54.5%", "54.5%", "1"),
-        ("1", "3", "", "13.6%", "25.0%", "3"),
-        ("2", "4", "1", "18.2%", "33.3%", "2"),
-        ("10", "5", "1", "22.7%", "41.7%", "1"),
+        ("January", "3", "", "13.6%", "25.0%", "3"),
+        ("February", "4", "1", "18.2%", "33.3%", "2"),
+        ("October", "5", "1", "22.7%", "41.7%", "1"),
     )
     pivot.place("Rows").get_by_role("button", name="Remove month").click()
     pivot.shows(
@@ -665,22 +666,22 @@ def test_a_measure_is_shown_as_a_share_a_rank_and_a_change(pivot: Pivot) -> None
 def test_two_months_are_compared(pivot: Pivot) -> None:
     """A change since the previous month is one since the month before it in the table."""
     page = pivot.open(rows=["version"], columns=["month"], values=["amount"]).page
-    pivot.table.locator("thead th", has_text=re.compile("^10$")).click(button="right")
+    pivot.table.locator("thead th", has_text="October").click(button="right")
     page.get_by_role("menuitem", name="Compare with").click()
-    page.get_by_role("menuitem", name="month 1", exact=True).click()
+    page.get_by_role("menuitem", name="January").click()
     pivot.shows(("Total", "8", "3", "5", "2", "66.7%"), ("plan", "8", "3", "5", "2", "66.7%"))
-    assert pivot.heads[-3:] == ["amount", "difference from 1", "% change from 1"]
+    assert pivot.heads[-3:] == ["amount", "difference from January", "% change from January"]
     pivot.open(rows=["month"], values=["amount", "amount~previous:month"], where={"month": [1, 10]})
-    pivot.shows(("Total", "8", ""), ("1", "3", ""), ("10", "5", "2"))
+    pivot.shows(("Total", "8", ""), ("January", "3", ""), ("October", "5", "2"))
 
 
 def test_the_menus_of_numbers_and_members_ask_on(pivot: Pivot) -> None:
     page = pivot.open(rows=["version"], columns=["month"], values=["amount"]).page
     pivot.table.locator("td", has_text="14").click()
     page.get_by_role("menuitem", name="Why did it change since").click()
-    page.get_by_role("menuitem", name="month 1", exact=True).click()
+    page.get_by_role("menuitem", name="January").click()
     reasons = page.get_by_test_id("change")
-    expect(reasons).to_contain_text("month 1: 3")
+    expect(reasons).to_contain_text("January: 3")
     expect(reasons.get_by_role("row", name="pot 7 +7")).to_be_visible()
     page.keyboard.press("Escape")
     pivot.head("plan").click()
@@ -704,8 +705,8 @@ def test_a_filter_has_members_or_a_range(pivot: Pivot) -> None:
     dialog.get_by_label("Search members").fill("1")
     dialog.get_by_role("button", name="Select all matches").click()
     dialog.get_by_role("button", name="Apply").click()
-    pivot.shows(("Total", "2"), ("1", "1"), ("10", "1"))
-    pivot.place("Filters").get_by_role("button", name="month: 1, 10").click()
+    pivot.shows(("Total", "2"), ("January", "1"), ("October", "1"))
+    pivot.place("Filters").get_by_role("button", name="month: January, October").click()
     dialog.get_by_role("radio", name="Range").check()
     expect(dialog.get_by_label("Search members")).to_be_hidden()
     for typed, reason in (("abc", "is not a number"), ("1,5", "is not a number"), ("2.5", "whole numbers only")):
@@ -715,7 +716,7 @@ def test_a_filter_has_members_or_a_range(pivot: Pivot) -> None:
     dialog.get_by_role("textbox", name="From").fill("2")
     dialog.get_by_role("textbox", name="to").fill("1,000")
     dialog.get_by_role("button", name="Apply").click()
-    pivot.shows(("Total", "5"), ("2", "4"), ("10", "1"))
+    pivot.shows(("Total", "5"), ("February", "4"), ("October", "1"))
 
 
 def test_rows_are_filtered_by_a_measure(pivot: Pivot) -> None:
@@ -787,10 +788,10 @@ def test_members_that_cannot_be_added_up_have_no_total(others: str, page: Page) 
 def test_members_without_rows_are_shown_on_request(pivot: Pivot) -> None:
     """In rows and in columns, also for months in which nothing at all was sold; a count of nothing is 0."""
     pivot.open(rows=["version", "month"], values=["lines"], where={"item": "cup"})
-    pivot.shows(("Total", "3"), ("fact", "2"), ("2", "2"), ("plan", "1"), ("2", "1"))
+    pivot.shows(("Total", "3"), ("fact", "2"), ("February", "2"), ("plan", "1"), ("February", "1"))
     pivot.place("Rows").get_by_role("button", name="month", exact=True).click()
     pivot.page.get_by_role("menuitem", name="Show items with no data").click()
-    months = [[(str(month), count if month == 2 else "0") for month in range(1, 11)] for count in "21"]
+    months = [[(month_name[month], count if month == 2 else "0") for month in range(1, 11)] for count in "21"]
     pivot.shows(("Total", "3"), ("fact", "2"), *months[0], ("plan", "1"), *months[1])
     pivot.open(rows=["version"], columns=["month"], values=["lines"], where={"item": "cup"}, all=["month"])
     pivot.shows(*((name, n, "0", n, *"0" * 8) for name, n in (("Total", "3"), ("fact", "2"), ("plan", "1"))))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from calendar import month_name
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -80,7 +81,8 @@ def test_a_cell_has_the_number_of_its_own_query(node: ApplicationContext, page: 
 
 def expected(node: ApplicationContext, measure: str, where: dict[str, str]) -> str:
     """Return the number that a query for one cell returns, written by hand."""
-    members = {name: None if text == "N/A" else int(text) if name == "month" else text for name, text in where.items()}
+    known = {"N/A": None, **{name: number for number, name in enumerate(month_name)}}
+    members = {name: known.get(text, text) for name, text in where.items()}
     query = CubeQuery(measures=[*dict.fromkeys([measure, "lines"])], where=members)
     (values,) = node[Manager].query_sync("sales", query).rows
     if not values[-1]:

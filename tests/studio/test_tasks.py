@@ -93,7 +93,7 @@ class Person:
     def choice(self, *names: str) -> None:
         """Use a choice of each menu."""
         for name in names:
-            self.use(self.page.get_by_role("menuitem", name=name, exact=True))
+            self.use(self.page.get_by_role("menuitem").filter(has=self.page.get_by_text(name, exact=True)))
 
     def fields(self) -> None:
         """Show the fields, which a phone hides."""
@@ -170,22 +170,22 @@ def test_the_share_of_each_airport(person: Person) -> None:
 @WITH_THE_KEYBOARD
 def test_two_months_are_compared(person: Person) -> None:
     person.pivot.open(rows=["month"], values=["planes"])
-    person.use(person.pivot.head("7"))
-    person.choice("Compare with\N{HORIZONTAL ELLIPSIS}", "month 1")
+    person.use(person.pivot.head("July"))
+    person.choice("Compare with\N{HORIZONTAL ELLIPSIS}", "January")
     expect(person.pivot.table.locator("tbody tr")).to_have_count(3)
     difference = int(planes(month=7)) - int(planes(month=1))
-    assert person.pivot.rows[-1][:3] == ["7", planes(month=7), str(difference)]
-    person.use(person.pivot.head("7"))
-    person.choice("Keep only month 7")
+    assert person.pivot.rows[-1][:3] == ["July", planes(month=7), str(difference)]
+    person.use(person.pivot.head("July"))
+    person.choice("Keep only July")
     expect(person.pivot.table.locator("tbody tr")).to_have_count(2)
-    assert person.pivot.rows[-1][:3] == ["7", planes(month=7), str(difference)]
+    assert person.pivot.rows[-1][:3] == ["July", planes(month=7), str(difference)]
 
 
 @ON_A_PHONE
 def test_one_month_is_left_out(person: Person) -> None:
     """A finger opens the menu of a heading, and the other ways have a right button or a key for it."""
     person.pivot.open(rows=["airline"], columns=["month"], values=["planes"])
-    month = person.pivot.head("2")
+    month = person.pivot.head("February")
     if person.way == "phone":
         month.tap()
         person.choice("Sort by this column")
@@ -197,9 +197,9 @@ def test_one_month_is_left_out(person: Person) -> None:
             person.page.keyboard.press(key)
     else:
         month.click(button="right")
-    person.choice("Exclude month 2")
+    person.choice("Exclude February")
     expect(month).to_have_count(0)
-    assert person.pivot.heads[1:] == ["Total", "1", "7"]
+    assert person.pivot.heads[1:] == ["Total", "January", "July"]
 
 
 @WITH_THE_KEYBOARD
@@ -208,7 +208,7 @@ def test_a_number_is_kept_and_proved(person: Person, tmp_path: Path) -> None:
     person.pivot.open(rows=["airline"], columns=["month"], values=["planes"])
     number = person.pivot.table.locator("tbody tr").last.locator("td").last
     person.use(number)
-    person.choice("Keep only Air 7, month 7")
+    person.choice("Keep only Air 7, July")
     expect(person.pivot.table.locator("tbody tr")).to_have_count(2)
     assert person.pivot.rows[-1] == ["Air 7", planes(airline="Air 7", month=7), planes(airline="Air 7", month=7)]
     person.use(number)
@@ -225,7 +225,7 @@ def test_a_number_is_kept_and_proved(person: Person, tmp_path: Path) -> None:
 def test_why_a_number_is_high(person: Person) -> None:
     person.pivot.open(rows=["airport"], columns=["month"], values=["delay"])
     person.use(person.pivot.table.locator("tbody tr").first.locator("td").last)
-    person.choice("Why did it change since\N{HORIZONTAL ELLIPSIS}", "month 1")
+    person.choice("Why did it change since\N{HORIZONTAL ELLIPSIS}", "January")
     expect(person.page.get_by_test_id("change").get_by_role("row", name=re.compile("EWR"))).to_be_visible()
     person.button("Close")
     person.use(person.pivot.table.locator("tbody tr").first.locator("td").last)
@@ -266,12 +266,12 @@ def test_a_saved_view_with_a_filter(person: Person) -> None:
     person.pivot.open(rows=["airport"], values=["flights"])
     person.fields()
     person.choose("Add a filter", "month")
-    person.page.get_by_role("checkbox", name="7").press("Space")
+    person.page.get_by_role("checkbox", name="July").press("Space")
     person.button("Apply")
     person.save(f"July {person.way}")
     person.page.goto(f"{person.url}/studio")
     person.use(person.page.get_by_role("link", name=f"July {person.way}"))
-    expect(person.pivot.place("Filters")).to_contain_text("month: 7")
+    expect(person.pivot.place("Filters")).to_contain_text("month: July")
     expect(person.page.get_by_test_id("view")).to_contain_text(f"July {person.way}")
 
 
@@ -285,7 +285,7 @@ def test_several_views_with_one_filter(person: Person) -> None:
     for name in names:
         person.choose("Add a view", f"{name} (flights)")
     person.choose("Add a filter", "month")
-    person.page.get_by_role("checkbox", name="7").check()
+    person.page.get_by_role("checkbox", name="July").check()
     person.button("Apply")
     count = str(sum(month == 7 for _, month, *_ in ROWS))
     for card in person.page.get_by_role("article").all():

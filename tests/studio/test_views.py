@@ -68,7 +68,7 @@ def test_views_of_a_node_are_on_one_page_with_shared_filters(tmp_path: Path, chr
             page.get_by_role("menuitem", name="Amounts").click()
             choose(page, "Add a view", "Lines by <item> / month")
             choose(page, "Add a filter", "month")
-            page.get_by_role("checkbox", name="2", exact=True).check()
+            page.get_by_role("checkbox", name="February", exact=True).check()
             page.get_by_role("button", name="Apply").click()
             amounts, lines = page.get_by_role("article").all()
             expect(lines.locator("tbody tr").first).to_have_text("\u25beTotal4")

@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from app_framework.database.versions.history import DataView
 
 COLUMNS_MAX = 1_000
-_SHARED = ("where", "any", "limit", "branch", "version", "timeout", "time-zone")
+_SHARED = ("where", "any", "limit", "branch", "version", "timeout", "time-zone", "define")
 """The fields with the same meaning in a query."""
 
 _FIELDS = ("coordinates", "columns", *_SHARED)
@@ -65,6 +65,7 @@ class Drillthrough:
         timeout: the time until the last row must be read.
         any: the alternatives to `where` of that query.
         time_zone: the time zone of that query.
+        define: the levels that that query defines, if `coordinates` or the filters name them.
     """
 
     coordinates: Mapping[str, object] = field(default_factory=dict)
@@ -76,6 +77,7 @@ class Drillthrough:
     timeout: float | str = 30.0
     any: Sequence[Mapping[str, object]] = ()
     time_zone: str | None = None
+    define: Mapping[str, Mapping[str, object]] = field(default_factory=dict)
     query: CubeQuery = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:

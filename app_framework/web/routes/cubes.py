@@ -223,6 +223,11 @@ class ChangeBody(RequestBody):
     where: dict[str, Any] = Field({}, description="Filters for both, as in a query.")
     levels: list[str] = Field([], max_length=50, description="The levels to explain it with; by default all others.")
     limit: int = Field(5, ge=1, le=20, description="The most members for each level.")
+    alternatives: list[dict[str, Any]] = Field([], description="Alternatives for both, as in a query.", alias="any")
+    define: dict[str, Any] = Field({}, description="Measures and levels, as in a query.")
+    time_zone: str | None = Field(None, description="The time zone, as in a query.", alias="time-zone")
+    branch: str = Field(MASTER, description="The branch to read.")
+    version: int | dict[str, int] | None = Field(None, description="The data version to read, as in a query.")
 
 
 EFFECT = Annotated[float, about("How much smaller the change is if this member stays as before.")]
@@ -249,9 +254,10 @@ async def explain_change_of_measure(
     cube: CubeName, body: JsonBody[ChangeBody], request: Request, manager: Autowired[Manager]
 ) -> Response:
     """Explain why a measure changed between two periods: the members that moved it, by level, largest first."""
-    question = ChangeQuestion(body.measure, body.before, body.after, body.where, body.levels, body.limit)
-    filters = {**body.where, **body.before, **body.after}
-    read = access_of(request).check_query(cube, CubeQuery([body.measure], body.levels, filters))
+    scope = body.model_dump(include={"alternatives", "define", "time_zone", "branch", "version"}, by_alias=True)
+    question = ChangeQuestion(body.measure, body.before, body.after, body.where, body.levels, body.limit, scope)
+    query = manager.read(cube, question.query_of({**body.before, **body.after}))
+    read = access_of(request).check_query(cube, query)
     answer = await while_connected(request, explain_change(manager, cube, question))
     read.note(sum(len(level["members"]) for level in answer["levels"]))
     return Response(dump_answer(answer), media_type=JSON)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Body
@@ -14,7 +13,7 @@ from starlette.responses import Response, StreamingResponse
 
 from app_framework._internal.recent import RecentValues
 from app_framework.boot import ApplicationContext
-from app_framework.errors import ServiceUnavailableError, UserError
+from app_framework.errors import ServiceUnavailableError
 from app_framework.olap import Manager
 from app_framework.olap.model.aggregation import ADDITIVE
 from app_framework.security.access_rules import VIEWS_DATABASE
@@ -24,6 +23,7 @@ from app_framework.web.disconnect import while_connected
 from app_framework.web.encoding import dumps
 from app_framework.web.pages import json_page, redirect, render
 from app_framework.web.request_body import JsonBody
+from app_framework.web.studio.field_traits import FieldTraits, find_traits
 from app_framework.web.studio.perspective_layout import describe_columns, level_names, read_queries
 from app_framework.web.studio.properties import StudioProperties
 from app_framework.web.studio.routes import Format, describe_node
@@ -77,7 +77,7 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
         """Return the pivot table of a cube, or its fields as JSON."""
         described = manager.describe(cube)
         document = {
-            **describe_fields(described, _units_of_time(manager, cube)),
+            **describe_fields(described, find_traits(manager, cube)),
             **_settings(context, properties),
             "first": await first_layout(manager, cube, described),
         }
@@ -155,15 +155,27 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
     return router
 
 
-def describe_fields(cube: Mapping[str, Any], units: Mapping[str, str] | None = None) -> dict[str, Any]:
-    """Return the dimensions and measures of a cube for its page, each level with the shortest name that only it has.
+def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, Any]:
+    """Return the fields and dates of a cube for its page, each level with the shortest name that only it has.
 
     Args:
         cube: the description of the cube, as ``GET /cubes/{cube}`` returns it.
-        units: the finest unit of time for each level that takes relative periods, by its full name.
+        traits: further keys of its fields.
     """
-    names, counted = iter(level_names(cube)), {name: {"unit": unit} for name, unit in (units or {}).items()}
+    levels = (level for each in cube["dimensions"] for part in each["hierarchies"] for level in part["levels"])
+    names = dict(zip((level["full_name"] for level in levels), level_names(cube), strict=True))
     shown = ("name", "caption", "description", "format", "visible", "type")
+
+    def describe_level(level: Mapping[str, Any]) -> dict[str, object]:
+        own = traits.levels.get(level["full_name"], {})
+        date = {"date": names[str(own["date"])]} if "date" in own else {}
+        return {**{key: level[key] for key in shown}, "name": names[level["full_name"]], **own, **date}
+
+    def describe_measure(measure: Mapping[str, Any]) -> dict[str, object]:
+        own = {key: measure[key] for key in (*shown, "folder", "kind")} | {"additive": measure["kind"] in ADDITIVE}
+        formula = {"formula": measure["expression"]} if measure["kind"] == "formula" else {}
+        return {**own, **formula, **traits.measures.get(measure["name"], {})}
+
     return {
         "name": cube["name"],
         "caption": cube["caption"],
@@ -178,34 +190,19 @@ def describe_fields(cube: Mapping[str, Any], units: Mapping[str, str] | None = N
                         "caption": hierarchy["caption"],
                         "visible": hierarchy["visible"],
                         "slicing": hierarchy["slicing"],
-                        "levels": [
-                            {
-                                **{key: level[key] for key in shown},
-                                "name": next(names),
-                                **counted.get(level["full_name"], {}),
-                            }
-                            for level in hierarchy["levels"]
-                        ],
+                        "levels": [describe_level(level) for level in hierarchy["levels"]],
                     }
                     for hierarchy in dimension["hierarchies"]
                 ],
             }
             for dimension in cube["dimensions"]
         ],
-        "measures": [
-            {key: measure[key] for key in (*shown, "folder", "kind")} | {"additive": measure["kind"] in ADDITIVE}
-            for measure in cube["measures"]
+        "measures": [describe_measure(measure) for measure in cube["measures"]],
+        "dates": [
+            {"name": names[date.level], "names": date.names, "unit": date.unit, "day": date.day}
+            for date in traits.dates
         ],
     }
-
-
-def _units_of_time(manager: Manager, cube: str) -> Mapping[str, str]:
-    """Return the finest unit of time for each level that takes relative periods."""
-    from app_framework.olap.relative_dates import dates_of
-
-    with suppress(ServiceUnavailableError, UserError):  # a query cube without a model
-        return dates.list_units() if (dates := dates_of(manager.cube(cube))) else {}
-    return {}
 
 
 def _settings(context: ApplicationContext, properties: StudioProperties) -> dict[str, object]:

@@ -1,5 +1,8 @@
 // Creates elements. Text from the node is always set as text, never as HTML.
 
+const CHOICES_MAX = 50; // of a menu at a time
+const SEARCH_FROM = 16;
+
 // el("button", { class: "main", "aria-label": "Close", onclick: close }, "×")
 export const el = (tag, attributes = {}, ...children) => {
   const made = document.createElement(tag);
@@ -36,18 +39,35 @@ export const rove = (place, selector) => {
 
 export const one = (name) => document.querySelector(`[data-testid="${name}"]`);
 
-// Shows choices below a button. `choices` are [text, function] pairs; null is a line between two groups.
-export const openMenu = (button, label, choices) => {
+// Selects a choice, which a link may have added to those of the page.
+export const select = (place, value, text) => {
+  if (![...place.options].some((each) => each.value === String(value))) place.add(new Option(text, value));
+  place.value = value;
+};
+
+export const radio = (name, value, text, checked, onchange) => el("label", {}, el("input", { type: "radio", name, value, checked, onchange }), ` ${text}`);
+
+// Shows choices below a button. A choice is [text, function], perhaps with a function that returns a hint; null is a line
+// between two groups. A long menu can be searched.
+export const openMenu = (button, label, choices, { heading = null } = {}) => {
   document.querySelector(".menu")?.remove();
-  const menu = el("div", { class: "menu", role: "menu", "aria-label": label, popover: "auto" });
-  for (const choice of choices) {
-    if (!choice) menu.append(el("hr"));
-    else menu.append(el("button", { type: "button", role: "menuitem", onclick: () => (menu.hidePopover(), choice[1]()) }, choice[0]));
-  }
+  const list = el("div", { role: "menu", "aria-label": label });
+  const rest = el("p", { class: "small", role: "status" });
+  const item = ([text, act, hint]) => el("button", { type: "button", role: "menuitem", onclick: () => (menu.hidePopover(), act()) }, el("span", {}, text), hint ? el("small", {}, ` ${hint()}`) : null);
+  const show = (words) => {
+    const found = words ? choices.filter((choice) => choice?.[0].toLowerCase().includes(words)) : choices;
+    list.replaceChildren(...found.slice(0, CHOICES_MAX).map((choice) => (choice ? item(choice) : el("hr"))));
+    list.hidden = !found.length;
+    rest.textContent = found.length > CHOICES_MAX ? `Search to find ${(found.length - CHOICES_MAX).toLocaleString()} more.` : found.length ? "" : "No matches.";
+  };
+  const search = choices.length >= SEARCH_FROM && el("input", { type: "search", placeholder: "Search", "aria-label": `Search: ${label}`, autocomplete: "off", oninput: () => show(search.value.trim().toLowerCase()) });
+  const menu = el("div", { class: "menu", popover: "auto" }, heading && el("p", { class: "heading" }, heading), search, list, search && rest);
+  show("");
   menu.addEventListener("keydown", (event) => {
-    const items = [...menu.querySelectorAll("button")];
+    const items = [...menu.querySelectorAll("input, button")];
     const at = items.indexOf(document.activeElement);
-    const to = { ArrowDown: at + 1, ArrowUp: at - 1, Home: 0, End: items.length - 1 }[event.key];
+    if (event.target === search && event.key === "Enter") items[1]?.click();
+    const to = { ArrowDown: at + 1, ArrowUp: at - 1, ...(event.target === search ? { Enter: at } : { Home: 0, End: items.length - 1 }) }[event.key];
     if (to === undefined) return;
     event.preventDefault();
     items.at(to % items.length).focus();
@@ -64,7 +84,7 @@ export const openMenu = (button, label, choices) => {
   const below = place.bottom + 4 + menu.offsetHeight <= innerHeight;
   menu.style.left = `${left}px`;
   menu.style.top = `${below ? place.bottom + 4 : Math.max(8, place.top - menu.offsetHeight - 4)}px`;
-  menu.querySelector("button")?.focus();
+  menu.querySelector(matchMedia("(pointer: coarse)").matches ? "button" : "input, button")?.focus(); // a phone would open its keyboard
 };
 
 // Shows a dialog with a form. `submit` gets the button of the form; the dialog closes after it, unless it throws an error, which

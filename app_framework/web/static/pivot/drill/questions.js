@@ -1,118 +1,143 @@
 // The questions that follow a number or a member: its rows, only this one, all others, split by something else.
-import { isTime } from "../model/derived.js";
 import { openMenu } from "../dom.js";
-import { nameOf } from "../model/format.js";
-import { withFilter } from "../model/layout.js";
+import { baseOf, comparisonOf, isTime, versusOf } from "../model/derived.js";
+import { isNumeric, nameOf, nameOfMembers, writerOf } from "../model/format.js";
+import { withoutComparison } from "../period/comparison.js";
+import { COMPARISONS, dateOf, earlierOf, filterOf } from "../period/period.js";
+import { cohortsIn, levelsIn, scopeOf } from "../query/scope.js";
+import { Cell, membersOf, narrow } from "./cell.js";
+import { neighboursOf } from "./neighbours.js";
 
-const UNSORTED = { sort: null, toggled: [], depth: null, top: null, totals: true };
-
-// The members of a row and a column by level.
-export const membersOf = ({ rows, columns }, row, column) => Object.fromEntries([
-  ...(row?.path ?? []).map((member, at) => [rows[at], member]),
-  ...(column?.member.path ?? []).map((member, at) => [columns[at], member]),
-]);
+const UNSORTED = { sort: null, toggled: [], opened: [], depth: null, top: null, totals: true };
+const without = (members, levels) => Object.fromEntries(Object.entries(members).filter(([level]) => !levels.includes(level)));
 
 export class Questions {
-  // `act` has change(layout), say(text), showRows(row, column) and explain(measure, from, to, where).
+  // `act` has change(layout), say(text), versions(), showRows(cell), prove(cell) and explain(cell, question).
   constructor(cube, table, act) {
     Object.assign(this, { cube, table, act });
   }
 
-  #name(level, member) {
-    return nameOf(this.cube.fields.get(level), member);
+  get #layout() {
+    return withoutComparison(this.table.layout);
   }
 
   #names(members) {
-    return Object.entries(members).map(([level, member]) => this.#name(level, member)).join(", ");
+    return nameOfMembers(this.cube.fields, members);
   }
 
   // The menu of a number.
-  ofCell(cell, row, column) {
-    const { layout } = this.table;
-    const members = membersOf(layout, row, column);
-    const measure = layout.values[column.measure];
-    const choices = [["Show rows", () => this.act.showRows(row, column)]];
-    if (Object.keys(members).length) choices.push([`Keep only ${this.#names(members)}`, () => this.#keep(members)]);
-    choices.push(["Split by\u2026", () => this.#split(cell, members)]);
-    const isMoment = Object.keys(members).some((level) => isTime(this.cube.fields.get(level)));
-    if (isMoment && this.cube.fields.hasPlain(measure)) choices.push([`Why did it change since\u2026`, () => this.#since(cell, measure, members)]);
-    choices.push(["Verify this number", () => this.act.prove(row, column)]);
-    openMenu(cell, "This number", choices);
+  ofCell(place, row, column) {
+    const cell = new Cell(this.cube, this.table.grid, row, column, this.act.versions());
+    const { members, source, value } = cell;
+    const since = this.#earlierTimes(cell);
+    openMenu(place, "This number", [
+      source && ["Show rows", () => this.act.showRows(cell)],
+      Object.keys(members).length > 0 && [`Keep only ${this.#names(members)}`, () => this.#keep(members)],
+      ["Split by\u2026", () => this.#split(place, members, value)],
+      since.length > 0 && ["Why did it change since\u2026", () => openMenu(place, "Since", since)],
+      source && !versusOf(source.value) && ["Verify this number", () => this.act.prove(source)],
+    ].filter(Boolean), { heading: cell.title });
   }
 
   // The menu of a member of the rows or columns. `more` are choices that its place adds.
   ofMember(cell, place, path, more = []) {
-    const { layout } = this.table;
-    const levels = layout[place];
-    const level = levels[path.length - 1];
-    const members = Object.fromEntries(path.map((member, at) => [levels[at], member]));
-    const name = this.#name(level, path.at(-1));
+    const members = membersOf(this.#layout[place], path);
+    const level = Object.keys(members).at(-1);
+    const name = nameOf(this.cube.fields.get(level), path.at(-1));
     openMenu(cell, name, [
       ...more,
       [`Keep only ${name}`, () => this.#keep(members)],
-      [`Exclude ${name}`, () => this.#leaveOut(level, path.at(-1))],
+      [`Exclude ${name}`, () => this.act.change(this.#narrow([{ [level]: { not: [path.at(-1)] } }]))],
       ["Split by\u2026", () => this.#split(cell, members)],
-      [`Compare with\u2026`, () => this.#compare(cell, place, path)],
+      ["Compare with\u2026", () => this.#compare(cell, place, path)],
     ]);
   }
 
+  // Beside a cohort, a member that is not kept cannot be compared with any more.
+  #narrow(alternatives, layout = this.#layout) {
+    const isLost = (name) => cohortsIn(layout, this.cube).length > 0 && comparisonOf(name, this.cube.fields);
+    const values = [...new Set(layout.values.map((name) => (isLost(name) ? baseOf(name) : name)))];
+    return narrow({ ...layout, values }, alternatives, this.cube);
+  }
+
+  // A filter by a value looks at the total of a row, which other columns no longer add to.
   #keep(members) {
-    const kept = Object.entries(members).reduce((layout, [level, member]) => withFilter(layout, level, member), this.table.layout);
-    this.act.change({ ...kept, toggled: [] });
+    const { columns, having } = this.#layout;
+    this.act.change({ ...this.#narrow([members]), toggled: [], having: columns.some((level) => level in members) ? {} : having });
   }
 
-  #leaveOut(level, member) {
-    const { layout } = this.table;
-    const { [level]: before } = layout.where;
-    const isSame = (each) => JSON.stringify(each) === JSON.stringify(member);
-    if (before === undefined) return this.act.change(withFilter(layout, level, { not: [member] }));
-    if (Array.isArray(before)) return this.act.change(withFilter(layout, level, before.filter((each) => !isSame(each))));
-    if (typeof before === "object" && before !== null && "not" in before) return this.act.change(withFilter(layout, level, { not: [...[before.not].flat(), member] }));
-    return this.act.say(`${this.cube.fields.get(level).caption} is already filtered. Change its filter to exclude ${this.#name(level, member)}.`);
+  #split(place, members, value = this.#layout.values[0]) {
+    const layout = this.#narrow([members]);
+    const measure = baseOf(value);
+    const values = [...(layout.values.includes(measure) ? [] : [measure]), ...layout.values.filter((name) => !/~(previous:|row$)/.test(name))];
+    const date = dateOf(this.cube, layout.period)?.name;
+    const levels = [...this.cube.fields.values()].filter((field) => field.role === "level" && (field.visible || (field.grain && field.date === date)) && !(field.name in members));
+    const split = ({ name, grain, ranges }) => () => {
+      const columns = layout.columns.filter((each) => !(each in members) && each !== name);
+      this.act.change({ ...layout, ...UNSORTED, values, rows: [name], columns, having: {}, all: layout.all.filter((each) => columns.includes(each)), sort: grain || ranges ? null : { by: measure, at: [], descending: true } });
+    };
+    const captionOf = ({ caption, grain }) => (grain && this.cube.dates.length === 1 ? `Time by ${grain}` : caption);
+    openMenu(place, "Split by", levels.map((level) => [captionOf(level), split(level)]));
   }
 
-  #split(cell, members) {
-    const { layout } = this.table;
-    const levels = [...this.cube.fields.values()].filter(({ role, visible, name }) => role === "level" && visible && !(name in members));
-    const split = (level) => () => this.act.change({ ...layout, ...UNSORTED, rows: [level], columns: layout.columns.filter((each) => !(each in members) && each !== level), where: { ...layout.where, ...members }, sort: { by: layout.values[0], at: [], descending: true } });
-    openMenu(cell, "Split by", levels.map(({ caption, name }) => [caption, split(name)]));
-  }
-
-  // The other members of a level beside a member, as the table shows them.
-  #others(place, path) {
-    const root = this.table.grid[place];
-    const parent = path.slice(0, -1).reduce((found, member) => found.children.get(member), root);
-    return [...parent.children.keys()].filter((member) => member !== path.at(-1));
+  // Returns the number that a row and a column have, as a hint beside a choice.
+  #hint(row, member, measure) {
+    const { grid, layout } = this.table;
+    return row && member ? writerOf(grid.fields.get(layout.values[measure]))(grid.value(row, { member, measure })) : "";
   }
 
   #compare(cell, place, path) {
-    const { layout } = this.table;
-    const levels = layout[place];
-    const level = levels[path.length - 1];
-    const above = Object.fromEntries(path.slice(0, -1).map((member, at) => [levels[at], member]));
-    const compare = (other) => () => {
-      const plain = layout.values.filter((name) => this.cube.fields.hasPlain(name));
-      const base = JSON.stringify({ ...above, [level]: other });
+    const { grid } = this.table;
+    const layout = this.#layout;
+    const own = membersOf(layout[place], path);
+    const { levels, others } = neighboursOf(grid, place, path);
+    const plain = [...new Set(layout.values.map(baseOf))].filter((name) => isNumeric(this.cube.fields.get(name).type));
+    if (!plain.length) return this.act.say("Only numbers can be compared. Add a measure with numbers.");
+    // Another time may be outside of the filters on its levels, which are then replaced. Cohorts and periods depend on them.
+    const isOpen = !layout.period?.range && !cohortsIn(layout, this.cube).length && levelsIn({ where: layout.where, only: layout.only }).every((level) => !isTime(this.cube.fields.get(level)) || (levels.includes(level) && layout.where[level]?.relative === undefined));
+    const compare = ({ members }) => () => {
+      const base = JSON.stringify({ ...own, ...members });
       const values = plain.flatMap((name) => [name, `${name}~from:${base}`, `${name}~change:${base}`]);
-      this.act.change({ ...layout, ...UNSORTED, values, where: { ...layout.where, ...above, [level]: [other, path.at(-1)] } });
+      const only = layout.only.map((each) => without(each, levels)).filter((each) => Object.keys(each).length);
+      const open = isOpen ? { ...layout, where: without(layout.where, levels), only } : layout;
+      const differing = levels.filter((level) => members[level] !== own[level]);
+      const kept = differing.length === 1 ? [{ ...own, [differing[0]]: [members[differing[0]], own[differing[0]]] }] : [{ ...own, ...members }, own];
+      const { compare: _, ...period } = layout.period ?? {};
+      this.act.change({ ...narrow(open, kept, this.cube), ...UNSORTED, values, having: {}, period: Object.keys(period).length ? period : null });
     };
-    openMenu(cell, `Compare ${this.#name(level, path.at(-1))} with`, this.#others(place, path).map((member) => [this.#name(level, member), compare(member)]));
+    const hintOf = (other) => (place === "rows" ? this.#hint(other.place, grid.columns, 0) : this.#hint(grid.rows, other.place, 0));
+    const choices = others.filter((other) => other.place || isOpen).map((other) => [this.#names(other.members), compare(other), () => hintOf(other)]);
+    const { date } = this.cube.fields.get(levels.at(-1));
+    const periods = date && !isOpen && date === dateOf(this.cube, layout.period)?.name ? Object.entries(COMPARISONS).map(([kind, name]) => [`The ${name}`, () => this.act.change({ ...layout, period: { ...layout.period, compare: kind } })]) : [];
+    if (!choices.length && !periods.length) return this.act.say("This table has no other member to compare with.");
+    return openMenu(cell, `Compare ${this.#names(own)} with`, [...periods, ...choices]);
   }
 
-  // Offers the other times of the table. Several levels can say one time, such as year and month.
-  #since(cell, measure, members) {
-    const { layout, grid } = this.table;
-    const isTimed = (level) => level in members && isTime(this.cube.fields.get(level));
+  // Returns the choices of the times since which the number of a cell has changed.
+  #earlierTimes(cell) {
+    const { grid, layout, members, row, column, value, cube } = cell;
+    const isTimed = (level) => level in members && isTime(cube.fields.get(level));
     const place = ["rows", "columns"].find((each) => layout[each].some(isTimed));
-    const levels = layout[place].slice(0, layout[place].findLastIndex(isTimed) + 1);
-    const times = levels.filter(isTimed);
-    const timeOf = (found) => Object.fromEntries(times.map((level) => [level, found[level]]));
-    const others = Object.fromEntries(Object.entries(members).filter(([level]) => !times.includes(level)));
-    const pathsOf = (member, depth) => (depth ? [...member.children.values()].flatMap((each) => pathsOf(each, depth - 1)) : [member.path]);
-    const known = pathsOf(grid[place], levels.length).map((path) => Object.fromEntries(levels.map((level, at) => [level, path[at]])));
-    const before = known.filter((each) => levels.every((level) => times.includes(level) || each[level] === members[level]) && times.some((level) => each[level] !== members[level]));
-    if (!before.length) return this.act.say("There is no other time in this table to compare with.");
-    openMenu(cell, "Since", before.map((each) => [this.#names(timeOf(each)), () => this.act.explain(measure, timeOf(each), timeOf(members), { ...layout.where, ...others })]));
-    return undefined;
+    if ((value !== cell.measure.name && !versusOf(value)) || !isNumeric(cell.measure.type)) return [];
+    const scope = (next, levels) => scopeOf({ ...narrow(next, [without(members, levels)], cube), values: [cell.measure.name], having: {} }, cube);
+    if (!place) {
+      const { period } = layout;
+      const isPlain = period?.range && !cohortsIn(layout, cube).length && !levelsIn(layout).some((level) => cube.fields.get(level)?.date && !layout.rows.includes(level) && !layout.columns.includes(level));
+      return (isPlain ? Object.entries(COMPARISONS) : []).map(([compare, name]) => [`The ${name}`, () => {
+        const [from, to] = [earlierOf(cube, { ...period, compare }), period].map((each) => filterOf(cube, each));
+        this.act.explain(cell, { names: [name[0].toUpperCase() + name.slice(1), "This period"], from, to, ...scope({ ...layout, period: null }, []) });
+      }]);
+    }
+    if (versusOf(value)) return [];
+    const whole = (place === "rows" ? row : column.member).path;
+    const path = whole.slice(0, layout[place].findLastIndex(isTimed) + 1);
+    const { levels, others } = neighboursOf(grid, place, path);
+    const to = Object.fromEntries(levels.map((level) => [level, members[level]]));
+    const hintOf = (other) => {
+      const found = whole.slice(path.length).reduce((parent, member) => parent?.children.get(member), other.place);
+      return place === "rows" ? this.#hint(found, column.member, column.measure) : this.#hint(row, found, column.measure);
+    };
+    const explain = ({ members: from }) => () => this.act.explain(cell, { names: [from, to].map((each) => this.#names(each)), from, to, ...scope(layout, levels) });
+    return others.filter((other) => other.place).map((other) => [this.#names(other.members), explain(other), () => hintOf(other)]);
   }
 }

@@ -1,16 +1,16 @@
 // The dialog with the rows that a number counts.
 import { el, openForm } from "../dom.js";
-import { save, textCell, toCsv, XLSX } from "../table/export.js";
+import { textCell } from "../table/clipboard.js";
+import { save, toCsv, XLSX } from "../table/export.js";
 import { compare, isNumeric, writerOf } from "../model/format.js";
 import { post } from "../query/queries.js";
 
 const ROWS_SHOWN = 200;
 const ROWS_SAVED = 100_000;
 
-// `coordinates` has the member of each level of the cell, `where` the filters of its table, `zone` its time zone,
-// and `versions` its data.
-export const showRows = async (cube, { title, coordinates, where, zone, versions }) => {
-  const query = { coordinates, where, version: versions, ...(zone ? { "time-zone": zone } : {}) };
+// Shows the rows of a `Cell`.
+export const showRows = async ({ title, source }) => {
+  const [{ cube }, query] = [source, source.request()];
   const closed = new AbortController();
   const ask = (limit, accept) => post(cube, "drillthrough", { ...query, limit }, { signal: closed.signal, accept });
   const note = el("p", { class: "small", role: "status" }, "Running query\u2026");

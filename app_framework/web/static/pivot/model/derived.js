@@ -1,8 +1,10 @@
-// Values that show a measure as something else: `flights~total` is its share of the total. The cube computes them all;
+// Values that show a measure as something else: `flights~total` is its share of the total. The cube computes them;
 // a query defines them in the measure language of models.
-import { writerOf } from "./format.js";
+import { COMPARISONS } from "../period/period.js";
+import { isNumeric, nameOfLast } from "./format.js";
+import { quoted } from "./formula.js";
 
-const SHARES = { total: "% of total", parent: "% of parent" };
+const SHARES = { total: "% of total", parent: "% of parent", row: "% of row total", column: "% of column total" };
 // Measures along the dates of a cube: the caption, and the definition.
 const ALONG = {
   running: ["running total", (of, level) => ({ cumulative: of, level })],
@@ -12,26 +14,35 @@ const ALONG = {
 // Numbers of a measure that is an array, such as the result in each scenario.
 const OF_ARRAYS = { lowest: ["mean of lowest 5%", (of) => `array_avg(array_lowest(${of}, 0.05))`] };
 // `flights~from:{"month":1}` is the difference from January, `flights~change:{"month":1}` the same in percent.
-const SPLIT = /^(.+?)~(total|parent|rank|lowest|(previous|running|week|closing|from|change):(.+))$/s;
+const SPLIT = /^(.+?)~(total|parent|row|column|rank|lowest|(previous|running|week|closing|from|change|before|delta|growth):(.+))$/s;
 const VERSUS = { from: "difference from", change: "% change from" };
+// `flights~before:year` is the value of the previous year, `~delta` the change since then, and `~growth` the same in percent.
+export const VERSUS_PERIOD = ["before", "delta", "growth"];
+const PERCENT = { type: "double", format: "0.0%" };
 
 // The members with which a value is compared, by level.
-const comparedWith = (text, fields) => {
+const comparedWith = (text) => {
   try {
     const members = JSON.parse(text);
-    return typeof members === "object" && members !== null && Object.keys(members).length && Object.keys(members).every((level) => fields.hasPlain(level)) ? members : null;
+    return typeof members === "object" && members !== null && Object.keys(members).length ? members : null;
   } catch {
     return null;
   }
 };
 
+// Returns {base, kind, compare} for a value that compares periods, null for others.
+export const versusOf = (name) => {
+  const [, base, , kind, compare] = SPLIT.exec(name) ?? [];
+  return VERSUS_PERIOD.includes(kind) && Object.hasOwn(COMPARISONS, compare) ? { base, kind, compare } : null;
+};
+
 const read = (name, fields) => {
-  const found = SPLIT.exec(name);
-  if (!found || !fields.hasPlain(found[1])) return null;
-  const kind = found[3] ?? found[2];
-  const members = kind in VERSUS ? comparedWith(found[4], fields) : undefined;
-  if (members === null || (members === undefined && found[4] && !fields.hasPlain(found[4]))) return null;
-  return { base: found[1], kind, level: members ? Object.keys(members).at(-1) : found[4], members };
+  const [, base, plain, kind = plain, about] = SPLIT.exec(name) ?? [];
+  if (!base || !fields.hasPlain(base)) return null;
+  if (VERSUS_PERIOD.includes(kind)) return versusOf(name);
+  const members = kind in VERSUS ? comparedWith(about) : undefined;
+  const levels = members ? Object.keys(members) : about ? [about] : [];
+  return members === null || !levels.every((level) => fields.hasPlain(level)) ? null : { base, kind, level: levels.at(-1), members };
 };
 
 // The fields of a cube by name, and everything that can be made of its measures.
@@ -52,38 +63,58 @@ export class Fields extends Map {
 const derivedField = (name, fields) => {
   const found = read(name, fields);
   if (!found) return undefined;
+  const { kind, level, members, compare } = found;
   const base = fields.get(found.base);
   const named = (derived, more = {}) => ({ ...base, name, caption: `${base.caption}, ${derived}`, derived, ...more });
-  if (found.kind === "rank") return named("rank", { type: "int64", format: "#,##0" });
-  if (OF_ARRAYS[found.kind]) return named(OF_ARRAYS[found.kind][0], { type: "double" });
-  if (found.members) {
-    const member = writerOf(fields.get(found.level))(found.members[found.level]);
-    return named(`${VERSUS[found.kind]} ${member}`, found.kind === "change" ? { type: "double", format: "0.0%" } : {});
-  }
-  if (found.kind === "previous") return named(`change since previous ${fields.get(found.level).caption}`);
-  if (ALONG[found.kind]) return named(ALONG[found.kind][0]);
-  return named(SHARES[found.kind], { type: "double", format: "0.0%" });
+  if (kind === "rank") return named("rank", { type: "int64", format: "#,##0" });
+  if (OF_ARRAYS[kind]) return named(OF_ARRAYS[kind][0], { type: "double" });
+  if (kind === "before") return named(COMPARISONS[compare], { comparison: kind });
+  if (compare) return named(kind === "delta" ? "change" : "% change", { comparison: kind, isChange: true, ...(kind === "growth" ? PERCENT : {}) });
+  if (members) return named(`${VERSUS[kind]} ${nameOfLast(fields, members)}`, { isChange: true, ...(kind === "change" ? PERCENT : {}) });
+  if (kind === "previous") return named(`change since previous ${fields.get(level).caption}`, { isChange: true });
+  if (!ALONG[kind]) return named(SHARES[kind], PERCENT);
+  const dates = new Set([...fields.values()].map(({ date }) => date).filter(Boolean));
+  return named(ALONG[kind][0] + (dates.size > 1 ? ` (${fields.get(level).caption})` : ""));
 };
 
 // Whether the members of a level follow each other in time, as its type or its names tell: `order_month`, `Order date`.
 const PERIODS = /(^|[^a-z])(year|quarter|month|week|weekday|day|date|hour|time|calendar|jahr|quartal|monat|woche|tag|datum|stunde|zeit)s?([^a-z]|$)/i;
-export const isTime = (field) => field?.role === "level" && (/^(date|time)/.test(field.type) || [field.short, field.name, field.dimension].some((name) => PERIODS.test(name) && !/zone/i.test(name)));
+export const isTime = (field) => field?.role === "level" && !field.measured && !field.ranges && (Boolean(field.part) || /^(date|time)/.test(field.type) || [field.short, field.name, field.dimension].some((name) => PERIODS.test(name) && !/zone/i.test(name)));
 
 export const baseOf = (name) => SPLIT.exec(name)?.[1] ?? name;
 
-// What a value can also be shown as: [[caption, name]].
+// Returns the values along time, by the date that the table shows. Without a level of dates, a total runs along the finest time.
+const alongTime = (base, layout, fields) => {
+  const times = [...layout.columns, ...layout.rows].map((level) => fields.get(level)).filter(isTime);
+  const shown = times.at(-1);
+  const dates = [...fields.values()].filter(({ role, type, visible, span }) => role === "level" && type === "date" && visible && (span ?? "day") === "day");
+  const isOwn = (level) => (level.date ? level.date === shown.date : level.id === shown.id);
+  const date = shown ? dates.find(({ name }) => name === shown.name) ?? dates.find(isOwn) : dates.find((level) => level.date === layout.period?.date) ?? dates[0];
+  const kinds = date ? Object.keys(ALONG) : shown ? ["running"] : [];
+  return kinds.map((kind) => [`Add ${ALONG[kind][0]}`, `${base}~${kind}:${(date ?? shown).name}`]);
+};
+
+// Only a measure that adds up has shares. The different customers of a year are a part of those of all years, too: their retention.
+const sharesOf = (base, { rows, columns }, fields) => {
+  const { additive, kind } = fields.get(base);
+  const [down, across] = [rows, columns].map((levels) => hierarchiesOf(levels, fields));
+  const isCrossed = down.length > 0 && across.length > 0 && !down.some((each) => across.includes(each));
+  if (additive) return ["total", "parent", ...(isCrossed ? ["row", "column"] : [])].map((each) => [`Add ${SHARES[each]}`, `${base}~${each}`]);
+  return isCrossed && kind.endsWith("count_distinct") ? [[`Add retention (${SHARES.row})`, `${base}~row`]] : [];
+};
+
+// Returns what a value can also be shown as: [[caption, name]].
 export const derivationsOf = (name, layout, fields) => {
   const base = baseOf(name);
-  const date = [...fields.values()].find(({ role, type, visible }) => role === "level" && type === "date" && visible);
-  const along = date ? Object.entries(ALONG).map(([kind, [caption]]) => [`Add ${caption}`, `${base}~${kind}:${date.name}`]) : [];
+  const type = fields.get(base)?.type ?? "";
+  const along = alongTime(base, layout, fields);
   const asked = ([, each]) => !layout.values.includes(each);
-  if (fields.get(base)?.type.endsWith("[]")) {
-    const last = along.filter(([, each]) => each.startsWith(`${base}~closing:`));
-    return [...Object.entries(OF_ARRAYS).map(([kind, [caption]]) => [`Add ${caption}`, `${base}~${kind}`]), ...last].filter(asked);
-  }
+  const last = along.filter(([, each]) => each.startsWith(`${base}~closing:`));
+  if (type.endsWith("[]")) return [...Object.entries(OF_ARRAYS).map(([kind, [caption]]) => [`Add ${caption}`, `${base}~${kind}`]), ...last].filter(asked);
+  if (!isNumeric(type)) return last.filter(asked);
   const levels = [...layout.rows, ...layout.columns].filter((level) => isTime(fields.get(level)));
   const previous = levels.map((level) => [`Add change since previous ${fields.get(level).caption}`, `${base}~previous:${level}`]);
-  return [["Add % of total", `${base}~total`], ["Add % of parent", `${base}~parent`], ["Add rank", `${base}~rank`], ...previous, ...along].filter(asked);
+  return [...sharesOf(base, layout, fields), ["Add rank", `${base}~rank`], ...previous, ...along].filter(asked);
 };
 
 // Returns the measures for the rows that a group at a depth does not show, one for each value; null where the rest of a group has
@@ -94,93 +125,96 @@ export const othersOf = (layout, { fields }, depth) => {
   const own = Object.entries(layout.where).filter(([level]) => levels.includes(level));
   const names = layout.values.map((value) => {
     const found = read(value, fields);
-    if (!found) return value;
-    const name = value.replaceAll(".", " ");
-    if (found.kind === "total") {
+    if (!found || found.compare) return found?.base ?? value;
+    const name = `others ${layout.values.indexOf(value)}`;
+    if (["total", "column"].includes(found.kind) && !layout.only.length && ![...layout.rows, ...layout.columns, ...Object.keys(layout.where)].some((level) => fields.get(level)?.measured)) {
       // The total is that of the table, so it has the filters of the reader and not the one that leaves the others.
       const base = own.length ? `${name} here` : found.base;
       if (own.length) define[base] = { filter: found.base, where: Object.fromEntries(own) };
-      define[`${name} whole`] = { total: base, hierarchy: hierarchiesOf(layout, fields), ignore: levels };
+      define[`${name} whole`] = { total: base, hierarchy: hierarchiesOf([...layout.rows, ...(found.kind === "total" ? layout.columns : [])], fields), ignore: levels };
       define[name] = { formula: `${quoted(found.base)} / ${quoted(`${name} whole`)}` };
       return name;
     }
-    if (!found.members || layout.rows.includes(found.level)) return null;
-    return Object.assign(define, measuresOf({ ...layout, rows: [], values: [value] }, { fields }).define) && name;
+    if (found.kind !== "row" && (!found.members || layout.rows.includes(found.level))) return null;
+    const { names: [only], define: needed } = measuresOf({ ...layout, rows: [], values: [value] }, { fields });
+    return Object.assign(define, needed) && only;
   });
   return { names, define };
 };
 
 // Whether a value makes sense in a layout: a change needs the level along which it is.
 export const isPossible = (name, { rows, columns }) => {
-  const [, , , kind, level] = SPLIT.exec(name) ?? [];
-  const needed = kind === "previous" ? [level] : kind in VERSUS ? Object.keys(JSON.parse(level)) : [];
+  const [, , plain, kind, level] = SPLIT.exec(name) ?? [];
+  if (plain === "row" || plain === "column") return (plain === "row" ? columns : rows).length > 0;
+  const needed = kind === "previous" ? [level] : kind in VERSUS ? Object.keys(comparedWith(level) ?? {}) : [];
   return needed.every((each) => rows.includes(each) || columns.includes(each));
 };
 
 // The members with which a value compares, null if it does not.
 export const comparisonOf = (name, fields) => read(name, fields)?.members ?? null;
 
-const hierarchiesOf = ({ rows, columns }, fields) => [...new Set([...rows, ...columns].filter((level) => !fields.get(level)?.slicing).map((level) => fields.get(level)?.id))].filter(Boolean);
-const quoted = (name) => `"${name.replaceAll('"', '""')}"`;
+const hierarchiesOf = (levels, fields) => [...new Set(levels.filter((level) => !fields.get(level)?.slicing).map((level) => fields.get(level)?.id))].filter(Boolean);
 
 // Returns the measures to query, their definitions, and for each value the position of its measure by the depth of a row:
-// the parent and the siblings of a row depend on its level.
-export const measuresOf = ({ rows, columns, values, where = {} }, { fields }) => {
+// the parent and the siblings of a row depend on its level. The names are the headings of data links.
+export const measuresOf = ({ rows, columns, values, where = {}, only = [] }, { fields }) => {
   const [names, define, places] = [[], {}, []];
   const hierarchyOf = (level) => fields.get(level)?.id;
-  const hierarchies = hierarchiesOf({ rows, columns }, fields);
+  const hierarchies = hierarchiesOf([...rows, ...columns], fields);
   const place = (name) => {
     if (!names.includes(name)) names.push(name);
     return names.indexOf(name);
   };
-  const defined = (name, body) => {
-    const safe = name.replaceAll(".", " ");
-    define[safe] = body;
-    return safe;
+  const defined = (wanted, body) => {
+    const name = wanted.replace(/[.,"]/g, "");
+    if (name in define && JSON.stringify(define[name]) !== JSON.stringify(body)) return defined(`${name} again`, body);
+    define[name] = body;
+    return name;
   };
   // A filter that leaves out the member to compare with does not apply to it.
-  const there = (value, { base, members }) => {
+  const there = (name, { base, members }) => {
     const levels = Object.keys(members);
-    if (levels.every((level) => where[level] === undefined || [where[level]].flat().includes(members[level]))) return { at: base, members };
-    return { total: defined(`${value} only`, { filter: base, where: members }), hierarchy: [...new Set(levels.map(hierarchyOf))], ignore: levels };
+    const keeps = (filters) => levels.every((level) => filters[level] === undefined || [filters[level]].flat().includes(members[level]));
+    if (keeps(where) && (!only.length || only.some(keeps))) return { at: base, members };
+    return { total: defined(`${name} only`, { filter: base, where: members }), hierarchy: [...new Set(levels.map(hierarchyOf))], ignore: levels };
   };
-  for (const value of values) {
+  const depths = Array.from({ length: rows.length + 1 }, (_, depth) => depth);
+  const everywhere = (name) => depths.map(() => place(name));
+  const placesOf = (value) => {
     const found = read(value, fields);
-    const depths = Array.from({ length: rows.length + 1 }, (_, depth) => depth);
-    if (!found) places.push(depths.map(() => place(value)));
-    else if (found.kind === "total") {
-      const name = defined(value, { share: found.base, hierarchy: hierarchies });
-      places.push(depths.map(() => place(name)));
-    } else if (OF_ARRAYS[found.kind]) {
-      const name = defined(value, { formula: OF_ARRAYS[found.kind][1](quoted(found.base)) });
-      places.push(depths.map(() => place(name)));
-    } else if (ALONG[found.kind]) {
-      const name = defined(value, ALONG[found.kind][1](found.base, found.level));
-      places.push(depths.map(() => place(name)));
-    } else if (found.members) {
-      // A sum without rows is 0, a mean without rows is none.
-      const term = (measure) => (fields.get(found.base).additive ? `coalesce(${quoted(measure)}, 0)` : quoted(measure));
-      const before = term(defined(`${value} there`, there(value, found)));
-      const base = term(found.base);
-      const name = defined(value, { formula: found.kind === "from" ? `${base} - ${before}` : `(${base} - ${before}) / ${before}` });
-      // Above the level of the member, there is nothing to compare.
-      const depth = rows.indexOf(found.level);
-      places.push(depths.map((each) => (each > depth ? place(name) : null)));
-    } else if (found.kind === "previous") {
-      // If only some members are here, the one before is the one before in the table.
-      const shown = where[found.level] === undefined ? found.base : defined(`${value} here`, { filter: found.base, where: { [found.level]: where[found.level] } });
-      const before = defined(`${value} before`, { shift: shown, level: found.level });
-      const name = defined(value, { formula: `${quoted(found.base)} - ${quoted(before)}` });
-      places.push(depths.map(() => place(name)));
-    } else {
-      const language = found.kind === "rank" ? "rank" : "parent_share";
-      places.push(depths.map((depth) => {
-        const hierarchy = hierarchyOf((rows.length ? rows : columns)[Math.max(0, depth - 1)]) ?? hierarchies[0];
-        if (!hierarchy) return place(defined(value, { formula: `${quoted(found.base)} * 0 + 1` }));
-        const isLast = depth === rows.length || hierarchy === hierarchyOf(rows.at(-1));
-        return place(defined(isLast ? value : `${value} ${hierarchy}`, { [language]: found.base, hierarchy }));
-      }));
+    if (!found || found.compare) return everywhere(found?.base ?? value);
+    const { base, kind, level } = found;
+    const name = `${base} (${fields.get(value).derived})`;
+    const rolledUp = { total: [...rows, ...columns], row: columns, column: rows }[kind];
+    if (rolledUp) return everywhere(defined(name, { share: base, hierarchy: hierarchiesOf(rolledUp, fields) }));
+    if (OF_ARRAYS[kind]) return everywhere(defined(name, { formula: OF_ARRAYS[kind][1](quoted(base)) }));
+    if (ALONG[kind]) {
+      // The node does not know that a grain belongs to year and month, so their filters would cut off its history.
+      const { grain, date } = fields.get(level);
+      const ignore = grain ? [...fields.values()].filter((field) => field.date === date && !field.definition).map((field) => field.name) : [];
+      return everywhere(defined(name, { ...ALONG[kind][1](base, level), ...(ignore.length ? { ignore } : {}) }));
     }
-  }
+    if (found.members) {
+      // A sum without rows is 0, a mean without rows is none.
+      const term = (measure) => (fields.get(base).additive ? `coalesce(${quoted(measure)}, 0)` : quoted(measure));
+      const before = term(defined(`${name} there`, there(name, found)));
+      const difference = defined(name, { formula: kind === "from" ? `${term(base)} - ${before}` : `(${term(base)} - ${before}) / abs(${before})` });
+      // Above the level of the member, there is nothing to compare.
+      return depths.map((each) => (each > rows.indexOf(level) ? place(difference) : null));
+    }
+    if (kind === "previous") {
+      // If only some members are here, the one before is the one before in the table.
+      const shown = where[level] === undefined ? base : defined(`${name} here`, { filter: base, where: { [level]: where[level] } });
+      const before = defined(`${name} before`, { shift: shown, level });
+      return everywhere(defined(name, { formula: `${quoted(base)} - ${quoted(before)}` }));
+    }
+    return depths.map((depth) => {
+      const hierarchy = hierarchyOf((rows.length ? rows : columns)[Math.max(0, depth - 1)]) ?? hierarchies[0];
+      if (!hierarchy) return place(defined(name, { formula: `${quoted(base)} * 0 + 1` }));
+      const isLast = depth === rows.length || hierarchy === hierarchyOf(rows.at(-1));
+      return place(defined(isLast ? name : `${name} ${hierarchy}`, { [kind === "rank" ? "rank" : "parent_share"]: base, hierarchy }));
+    });
+  };
+  places.push(...values.map(placesOf));
   return { names, define, places };
 };

@@ -1,4 +1,5 @@
 // Writes numbers, dates and members exactly, in the format of the model and with the signs and names of the reader's language.
+import { writerOfRanges } from "./ranges.js";
 
 export const NOT_AVAILABLE = "N/A";
 
@@ -53,7 +54,10 @@ const writeDouble = (value) => {
   return write(value, { before: "", after: "", grouped: true, percent: false, whole: 1, least: 0, most });
 };
 
-const named = (options) => (at) => new Intl.DateTimeFormat(undefined, { timeZone: "UTC", ...options }).format(at);
+const named = (options) => {
+  let format = null; // making one takes as long as writing hundreds of dates
+  return (at) => (format ??= new Intl.DateTimeFormat(undefined, { timeZone: "UTC", calendar: "gregory", ...options })).format(at);
+};
 const padded = (number, width = 2, fill = "0") => String(number).padStart(width, fill);
 const DIRECTIVES = {
   a: named({ weekday: "short" }),
@@ -93,10 +97,50 @@ const date = (value) => time(value).replace(/^\d{4}-\d\d-\d\d(?= |$)/, (day) => 
 
 const plain = (value) => (Array.isArray(value) ? `[${value.map((each) => each ?? "null").join(", ")}]` : String(value));
 
+// ---- parts of dates -------------------------------------------------------------------------------------------------------
+
+const MONTHS = ["January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December"];
+const WEEKDAYS = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
+const within = (number, most) => Number.isInteger(number) && number >= 1 && number <= most;
+const monthName = (number) => within(number, 12) && DIRECTIVES.B(Date.UTC(2024, number - 1));
+const weekdayName = (number) => within(number, 7) && DIRECTIVES.A(Date.UTC(2024, 0, number)); // this year began on a Monday
+// The names of the members by the SQL function of their level; false for a member that has none.
+const PARTS = {
+  month: monthName,
+  monthname: (name) => monthName(MONTHS.indexOf(name) + 1),
+  quarter: (number) => within(number, 4) && `Q${number}`,
+  isodow: weekdayName,
+  dayofweek: (number) => weekdayName(number || 7),
+  dayname: (name) => weekdayName(WEEKDAYS.indexOf(name) + 1),
+};
+const hasNames = ({ part, format, short = "" }) => Object.hasOwn(PARTS, part) && !format && !/(^|[^a-z])(number|num|no)\.?$/i.test(short);
+
+const monthOfYear = named({ month: "long", year: "numeric" });
+const shortDay = named({ dateStyle: "medium" });
+const SPANS = {
+  week: (at) => `Week of ${shortDay(at)}`,
+  month: monthOfYear,
+  quarter: (at) => `Q${Math.floor(at.getUTCMonth() / 3) + 1} ${at.getUTCFullYear()}`,
+  year: (at) => String(at.getUTCFullYear()),
+};
+const spanWriter = (span) => (value) => {
+  const at = new Date(`${value.slice(0, 10)}T00:00:00Z`);
+  return Number.isNaN(at.getTime()) ? time(value) : SPANS[span](at);
+};
+
+// Returns some days as the reader's language writes them: "Mar 3 \u2013 9, 2025".
+export const writeDays = ({ from, to }) => new Intl.DateTimeFormat(undefined, { timeZone: "UTC", calendar: "gregory", dateStyle: "medium" }).formatRange(Date.parse(from), Date.parse(to));
+
+// ---- fields ---------------------------------------------------------------------------------------------------------------
+
 // Returns the function that writes the values of a field of the cube. A measure without a value is empty.
-export const writerOf = ({ type, format, role }) => {
+export const writerOf = (field) => {
+  const { type, format, role, part, span, ranges } = field;
   const missing = role === "level" ? NOT_AVAILABLE : "";
   const over = (writer) => (value) => (value === null || value === undefined ? missing : writer(value));
+  if (ranges) return over(writerOfRanges(ranges, field.isWhole));
+  if (hasNames(field)) return over((value) => PARTS[part](value) || plain(value));
+  if (Object.hasOwn(SPANS, span) && !format) return over(spanWriter(span));
   if (/^(date|time)/.test(type) && !type.endsWith("[]")) return over(format ? timeFormat(format) : date);
   if (!isNumeric(type)) return over(plain);
   const options = format ? numberFormat(format) : null;
@@ -135,16 +179,60 @@ export const readNumber = (typed, { type, format, caption }) => {
 };
 
 // The name of a member in a sentence. A number needs that of its level.
-export const nameOf = (level, member) => (isNumeric(level.type) && member !== null ? `${level.caption} ` : "") + (writerOf(level)(member) || "(empty)");
+export const nameOf = (level, member) => {
+  const name = writerOf(level)(member) || "(empty)";
+  return isNumeric(level.type) && member !== null && !(hasNames(level) && PARTS[level.part](member)) ? `${level.caption} ${name}` : name;
+};
+
+// Returns the names of the members of a cell, each with its last level. Parts of one date are one name: "January 2026".
+const namesOf = (fields, members) => {
+  const all = Object.entries(members).map(([level, member]) => ({ field: fields.get(level), member }));
+  return all.flatMap(({ field, member }) => {
+    const own = all.filter((each) => each.member !== null && field.date && each.field.date === field.date);
+    const parts = Object.fromEntries(own.map((each) => (each.field.part === "monthname" ? ["month", MONTHS.indexOf(each.member) + 1] : [each.field.part, each.member])));
+    if (!["year", "quarter", "month", "monthname", "day"].includes(field.part) || member === null) return [[field, nameOf(field, member)]];
+    if (own.some((each) => each.field.span === "day")) return [];
+    const finest = ["day", "month", "quarter"].find((each) => each in parts);
+    const isKnown = within(parts.year, 9999) && parts.year >= 100 && (finest === "quarter" || (finest && within(parts.month, 12)));
+    if (!isKnown) return [[field, nameOf(field, member)]];
+    if (field.part.replace("name", "") !== finest) return [];
+    const at = new Date(Date.UTC(parts.year, (parts.month ?? 3 * parts.quarter) - 1, parts.day ?? 1));
+    return [[field, (SPANS[finest] ?? shortDay)(at)]];
+  });
+};
+
+// The members of a cell in a sentence.
+export const nameOfMembers = (fields, members) => namesOf(fields, members).map(([, name]) => name).join(", ");
+
+// The last one of them in a heading.
+export const nameOfLast = (fields, members) => {
+  const [field, name] = namesOf(fields, members).at(-1);
+  return name.startsWith(`${field.caption} `) ? name.slice(field.caption.length + 1) : name;
+};
+
+// ---- arithmetic with all digits -------------------------------------------------------------------------------------------
+
+// Returns the difference of two numbers as a whole number, with the number of its decimal places.
+const exactDifference = (a, b) => {
+  const [one, other] = [digitsOf(a), digitsOf(b)];
+  const scale = Math.max(0, one.scale, other.scale);
+  const whole = ({ negative, digits, scale: own }) => BigInt(digits) * 10n ** BigInt(scale - own) * (negative ? -1n : 1n);
+  return [whole(one) - whole(other), scale];
+};
+
+// Returns a - b. A result that a browser would round is a text.
+export const subtract = (a, b) => {
+  const [difference, scale] = exactDifference(a, b);
+  const digits = String(difference < 0n ? -difference : difference).padStart(scale + 1, "0");
+  const text = `${difference < 0n ? "-" : ""}${digits.slice(0, digits.length - scale)}.${digits.slice(digits.length - scale)}`.replace(/\.?0*$/, "");
+  return String(Number(text)) === text ? Number(text) : text;
+};
 
 // Compares two values of a measure, numbers by all of their digits.
 export const compare = (a, b, numeric) => {
   if (!numeric) return a < b ? -1 : a > b ? 1 : 0;
   const near = Number(a) - Number(b);
   if (near !== 0 || (typeof a === "number" && typeof b === "number")) return near;
-  const [one, other] = [digitsOf(a), digitsOf(b)];
-  const scale = Math.max(one.scale, other.scale);
-  const whole = ({ negative, digits, scale: own }) => BigInt(digits) * 10n ** BigInt(scale - own) * (negative ? -1n : 1n);
-  const difference = whole(one) - whole(other);
+  const [difference] = exactDifference(a, b);
   return difference < 0n ? -1 : difference > 0n ? 1 : 0;
 };

@@ -2,13 +2,16 @@
 //
 //   #rows=origin,month&columns=year&values=flights&where={"month":[1,2]}&top=10
 
-import { isPossible } from "./derived.js";
-import { membersOf } from "./filter.js";
+import { isPeriod } from "../period/period.js";
+import { isPossible, versusOf } from "./derived.js";
+import { listsMembers, membersOf } from "./filter.js";
+import { areRanges } from "./ranges.js";
 
 const LISTS = ["rows", "columns", "values", "all"];
-const DOCUMENTS = ["where", "having", "sort", "toggled", "opened"];
+const DOCUMENTS = ["where", "only", "having", "period", "define", "styles", "sort", "toggled", "opened"];
 const NUMBERS = ["top", "depth"];
 export const CHARTS = { bar: "Bars", stacked: "Stacked bars", horizontal: "Horizontal bars", line: "Lines", area: "Areas", scatter: "Scatter plot", histogram: "Histogram", heat: "Heat map" };
+export const STYLES = { scale: "color scale", bars: "data bars" };
 export const PLACES = ["rows", "columns", "values", "filters"];
 
 export const EMPTY = {
@@ -18,7 +21,12 @@ export const EMPTY = {
   all: [], // the levels that also show members without rows
   zone: null, // the time zone; null for UTC
   where: {}, // filters by level
+  only: [], // the cells that are kept, as alternative lists of members by level. Unlike filters, they leave cohorts as they are
   having: {}, // filters by measure
+  period: null, // {date, range, compare}, see period/period.js
+  define: {}, // the reader's own fields by name: {formula, format}, or ranges as in ranges.js
+  styles: {}, // one of STYLES by value
+  branch: null, // the branch of the data; null for master
   sort: null, // {by: measure or null for the members, at: the members of a column, descending}
   top: null, // how many rows each group shows
   totals: true, // whether the table has totals
@@ -39,6 +47,7 @@ export const toHash = (layout) => {
   }
   for (const name of NUMBERS) if (layout[name] !== null) parts.push(`${name}=${layout[name]}`);
   if (layout.zone) parts.push(`zone=${escaped(layout.zone)}`);
+  if (layout.branch) parts.push(`branch=${escaped(layout.branch)}`);
   if (layout.chart) parts.push(`chart=${layout.chart}`);
   if (!layout.totals) parts.push("totals=no");
   if (layout.partial) parts.push("partial=yes");
@@ -62,6 +71,7 @@ export const fromHash = (hash) => {
       else if (DOCUMENTS.includes(name)) layout[name] = JSON.parse(unescaped(text));
       else if (NUMBERS.includes(name) && /^\d{1,6}$/.test(text)) layout[name] = Number(text);
       else if (name === "zone" && /^[\w+/-]{1,60}$/.test(unescaped(text))) layout.zone = unescaped(text);
+      else if (name === "branch") layout.branch = unescaped(text) || null;
       else if (name === "chart" && /^[a-z]{1,10}$/.test(text)) layout.chart = text;
       else if (name === "totals") layout.totals = text !== "no";
       else if (name === "view") layout.view = unescaped(text);
@@ -76,7 +86,9 @@ export const fromHash = (hash) => {
 };
 
 const isObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
-const isSound = ({ where, having, sort, toggled, opened }) => opened.every(Array.isArray) && isObject(where) && isObject(having) && Array.isArray(toggled) && toggled.every(Array.isArray) && (sort === null || (isObject(sort) && Array.isArray(sort.at ?? [])));
+const isDefinition = (body) => (body.formula === undefined ? areRanges(body) : typeof body.formula === "string" && typeof (body.format ?? "") === "string");
+const isOwnSound = ({ only, period, define, styles }) => only.every((each) => isObject(each) && Object.values(each).every(listsMembers)) && (period === null || (isObject(period) && isPeriod(period) && !period.grain)) && isObject(define) && Object.values(define).every(isDefinition) && isObject(styles) && Object.values(styles).every((each) => Object.hasOwn(STYLES, each));
+const isSound = ({ where, having, sort, toggled, opened, ...own }) => isOwnSound(own) && opened.every(Array.isArray) && isObject(where) && isObject(having) && Array.isArray(toggled) && toggled.every(Array.isArray) && (sort === null || (isObject(sort) && Array.isArray(sort.at ?? [])));
 
 // ---- changes: each returns another layout -----------------------------------------------------------------------------
 
@@ -118,9 +130,10 @@ export const move = (layout, place, name, by) => {
 const settled = (next, before) => {
   next.values = next.values.filter((name) => isPossible(name, next));
   next.all = next.all.filter((name) => next.rows.includes(name) || next.columns.includes(name));
+  next.styles = Object.fromEntries(Object.entries(next.styles).filter(([name]) => next.values.includes(name)));
   const same = (name) => next[name].join("\n") === before[name].join("\n");
   if (!same("rows")) Object.assign(next, { toggled: [], opened: [], depth: null });
-  if (next.sort && ((next.sort.by !== null && !next.values.includes(next.sort.by)) || (!same("columns") && next.sort.at?.length))) next.sort = null;
+  if (next.sort && ((next.sort.by !== null && !next.values.includes(versusOf(next.sort.by)?.base ?? next.sort.by)) || (!same("columns") && next.sort.at?.length))) next.sort = null;
   return next;
 };
 

@@ -1,24 +1,14 @@
 // The fields of a cube as a tree, and the places where a reader puts them: by click, by dragging and by keyboard.
-import { Fields, derivationsOf } from "../model/derived.js";
+import { derivationsOf } from "../model/derived.js";
 import { el, openMenu, rove } from "../dom.js";
 import { isNumeric } from "../model/format.js";
-import { describeFilter } from "../model/filter.js";
+import { describeFilter, describeOnly } from "../model/filter.js";
 import { PLACES, move, placeOf, put, remove, withFilter } from "../model/layout.js";
 
 const HINTS = { rows: "Drop or click a field", columns: "Drop a field", values: "Drop or click a measure" };
 const FEW_FIELDS = 40;
 
-// Returns the fields of a cube by name. Levels that share a caption are told apart by their dimension.
-export const fieldsOf = ({ dimensions, measures }) => {
-  const levels = dimensions.flatMap((dimension) => dimension.hierarchies.flatMap((hierarchy) => hierarchy.levels.map((level) => ({ ...level, role: "level", slicing: hierarchy.slicing, id: hierarchy.id, dimension: dimension.caption, hierarchy: hierarchy.caption }))));
-  const captions = levels.map(({ caption }) => caption);
-  for (const level of levels) {
-    const isShared = captions.indexOf(level.caption) !== captions.lastIndexOf(level.caption);
-    level.full = isShared ? `${level.dimension} \u203a ${level.caption}` : level.caption;
-  }
-  const all = [...levels.map((level) => ({ ...level, short: level.caption, caption: level.full })), ...measures.map((measure) => ({ ...measure, short: measure.caption, role: "measure" }))];
-  return new Fields(all.map((field) => [field.name, field]));
-};
+export { fieldsOf } from "../model/fields.js";
 
 const kindOf = ({ type }) => (isNumeric(type) ? "123" : /^(date|time)/.test(type) ? "date" : type === "boolean" ? "y/n" : "abc");
 
@@ -114,6 +104,7 @@ export class FieldPanel {
       const names = place === "filters" ? [...Object.keys(layout.where), ...Object.keys(layout.having)] : layout[place];
       const list = this.#list(place);
       const chips = names.map((name, at) => this.#chip(place, name, at, names.length));
+      if (place === "filters" && layout.only.length) chips.push(this.#chipOfCells());
       if (place === "filters") chips.push(el("li", {}, el("button", { type: "button", "aria-haspopup": "menu", onclick: ({ currentTarget }) => this.#chooseFilter(currentTarget) }, "Add a filter")));
       list.replaceChildren(...(chips.length ? chips : [el("li", { class: "hint" }, HINTS[place])]));
     }
@@ -147,6 +138,13 @@ export class FieldPanel {
       event.preventDefault();
     });
     return chip;
+  }
+
+  // The cells that a follow-up has kept. They have no dialog.
+  #chipOfCells() {
+    const text = `Only ${describeOnly(this.layout.only, this.cube.fields)}`;
+    const close = el("button", { type: "button", class: "close", "aria-label": `Remove the filter \u201c${text}\u201d`, onclick: () => this.act.change({ ...this.layout, only: [] }) }, "\u00d7");
+    return el("li", { class: "chip", "data-chip": "filters/" }, el("span", { class: "name", title: text }, text), close);
   }
 
   #change(button, place, name, at, count) {

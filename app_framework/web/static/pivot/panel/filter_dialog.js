@@ -1,9 +1,10 @@
 // The dialogs that filter by a level or a measure: some members, all but some, or a range. The members come from the cube.
-import { el, openForm } from "../dom.js";
+import { el, openForm, radio } from "../dom.js";
 import { membersOf } from "../model/filter.js";
 import { compare, editable, isNumeric, readNumber, writerOf } from "../model/format.js";
-import { periodOf } from "./period_field.js";
+import { relativeFieldOf } from "../period/relative_field.js";
 import { post } from "../query/queries.js";
+import { scopeOf } from "../query/scope.js";
 
 const MEMBERS_MAX = 1_000;
 
@@ -27,8 +28,6 @@ const rangeOf = (before, field) => {
   return { place: el("div", { class: "line" }, el("label", {}, "From ", from.input), el("label", {}, "to ", to.input)), read };
 };
 
-const radio = (name, value, text, checked, onchange) => el("label", {}, el("input", { type: "radio", name, value, checked, onchange }), ` ${text}`);
-
 // Lets the reader choose a filter by a level: some members, all but some, or a range. `done` gets it, or undefined for none.
 export const editFilter = async (cube, layout, name, done) => {
   const field = cube.fields.get(name);
@@ -38,8 +37,6 @@ export const editFilter = async (cube, layout, name, done) => {
   const chosen = new Map(members.map((member) => [JSON.stringify(member), member]));
   const canRange = isNumeric(field.type) || /^(date|time)/.test(field.type);
   const measure = cube.measures.find(({ kind }) => kind === "count") ?? cube.measures[0];
-  const zone = layout.zone ? { "time-zone": layout.zone } : {};
-  const slicing = field.slicing ? [[...cube.fields.values()].find(({ id }) => id === field.id).name] : []; // its members are never added up
   const range = canRange ? rangeOf(before, field) : null;
 
   const list = el("ul", { class: "members", "aria-label": "Members" });
@@ -55,7 +52,7 @@ export const editFilter = async (cube, layout, name, done) => {
   let [found, isCut] = [[], false];
   const draw = () => {
     const words = search.value.toLowerCase();
-    shown = found.filter((member) => write(member).toLowerCase().includes(words));
+    shown = found.filter((member) => `${write(member)}\n${member ?? ""}`.toLowerCase().includes(words));
     list.replaceChildren(...shown.map((member) => {
       const key = JSON.stringify(member);
       const box = el("input", { type: "checkbox", checked: chosen.has(key), onchange: () => (box.checked ? chosen.set(key, member) : chosen.delete(key), count()) });
@@ -76,7 +73,7 @@ export const editFilter = async (cube, layout, name, done) => {
     asked = new AbortController();
     const { [name]: _, ...others } = layout.where;
     const where = prefix ? { ...others, [name]: { prefix } } : others;
-    const query = { measures: [measure.name], levels: [name], where, limit: MEMBERS_MAX + 1, ...zone };
+    const query = { measures: [measure.name], levels: [name], ...scopeOf({ ...layout, rows: [name], columns: [], values: [], having: {}, where }, cube), limit: MEMBERS_MAX + 1 };
     try {
       const { rows } = await (await post(cube, "query", query, { signal: asked.signal })).json();
       found = [...new Set([...rows.slice(0, MEMBERS_MAX).map(([member]) => member), ...found])];
@@ -89,10 +86,7 @@ export const editFilter = async (cube, layout, name, done) => {
   search.addEventListener("input", () => (isCut && !isNumeric(field.type) && search.value ? load(search.value) : draw()));
   search.addEventListener("keydown", (event) => event.key === "Enter" && event.preventDefault());
 
-  const period = field.unit && periodOf(before, field, async (filter, signal) => {
-    const query = { measures: [measure.name], where: { [name]: filter }, levels: slicing, limit: 0, ...zone };
-    return (await (await post(cube, "query", query, { signal })).json()).periods[0];
-  });
+  const period = field.unit && relativeFieldOf(cube, field, before, layout.zone);
   const isRelative = Boolean(period) && before?.relative !== undefined;
   const isRange = canRange && before !== undefined && !members.length && !isRelative;
   const choose = el("fieldset", { class: "members-part", hidden: isRange || isRelative }, el("legend", { class: "unseen" }, "Members"),

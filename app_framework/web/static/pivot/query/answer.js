@@ -1,6 +1,9 @@
 // Asks a cube for the cells of a layout, and refuses what is too large for a page.
 import { comparisonOf, measuresOf } from "../model/derived.js";
+import { cubeFor } from "../model/fields.js";
 import { describeDays } from "../model/filter.js";
+import { earlierLayoutOf, withComparison } from "../period/comparison.js";
+import { COMPARISONS, daysIn } from "../period/period.js";
 import { Grid } from "./grid.js";
 import { RefusedError, ask, keyOf, queriesOf } from "./queries.js";
 
@@ -12,15 +15,31 @@ const check = (cube, layout, grid, answers) => {
   if (cells > cube.cells_max) throw refusal("cells", cube.cells_max);
 };
 
-// Returns {layout, key, answers, grid, elapsed}.
-export const answerOf = async (cube, layout, signal) => {
+// Only the node knows the type of a formula.
+const learnTypes = ({ fields }, { columns }) => {
+  for (const { name, type } of columns) if (fields.hasPlain(name) && fields.get(name).isOwn && fields.get(name).formula) fields.get(name).type = type;
+};
+
+// Returns {layout, key, answers, grid, elapsed, days, earlierDays}. The days are those of the period and of the one that it is
+// compared with. The grid has the fields of the layout, and its values with those of the comparison.
+export const answerOf = async (model, wanted, signal) => {
   const started = performance.now();
-  const queries = queriesOf(layout, cube);
-  const answers = await ask(cube, queries, signal);
-  const grid = new Grid(layout, queries, answers, measuresOf(layout, cube));
+  const cube = cubeFor(model, wanted);
+  const layout = withComparison(wanted, cube.fields);
+  const earlier = earlierLayoutOf(layout, cube);
+  const earlierCube = earlier && cubeFor(model, earlier);
+  const [queries, earlierQueries] = [queriesOf(layout, cube), earlier ? queriesOf(earlier, earlierCube).map((each) => ({ ...each, cube: earlierCube })) : []];
+  const all = await ask(cube, [...queries, ...earlierQueries], signal);
+  const [answers, earlierAnswers] = [all.slice(0, queries.length), all.slice(queries.length)];
+  learnTypes(cube, answers.at(-1));
+  const grid = new Grid(layout, queries, answers, measuresOf(layout, cube), cube.fields);
+  if (earlier) grid.compareWith(new Grid(earlier, earlierQueries, earlierAnswers, measuresOf(earlier, earlierCube), earlierCube.fields));
   check(cube, layout, grid, answers);
-  if (layout.top !== null) await (await import("./others.js")).addOthers(cube, layout, grid, answers[0], signal);
-  return { layout, key: keyOf(layout, cube), answers, grid, elapsed: performance.now() - started };
+  if (layout.top !== null) await (await import("./others.js")).addOthers(cube, grid, answers[0], signal);
+  const [days, earlierDays] = [daysIn(answers[0], cube, layout.period, layout.where), earlier && daysIn(earlierAnswers[0], cube, earlier.period, earlier.where)];
+  if (days && typeof layout.period.range !== "string") days.relative = "period";
+  if (earlierDays) answers[0].periods.push({ ...earlierDays, relative: COMPARISONS[layout.period.compare] });
+  return { layout: wanted, key: keyOf(wanted), answers, grid, elapsed: performance.now() - started, days, earlierDays };
 };
 
 // The documents that an answer lacks because they are in conflict, as a sentence; empty if there are none.
@@ -29,7 +48,7 @@ export const describeLeftOut = ({ leftOut = {} }) => {
   return tables.length ? `Without ${tables.join(" and ")}, which are in conflict.` : "";
 };
 
-// The days that each relative period of an answer stood for.
+// The days that each period of an answer stood for.
 export const describePeriods = ({ periods = [] }) => periods.map((period) => `${period.relative}: ${describeDays(period)}`);
 
 const nodesOf = ({ missing }) => (missing ?? []).map(({ node, members }) => {

@@ -4,7 +4,9 @@
 // ask for the whole table again.
 
 import { addressOfPath } from "../../request.js";
-import { baseOf } from "../model/derived.js";
+import { cubeFor } from "../model/fields.js";
+import { toJson } from "./queries.js";
+import { scopeOf } from "./scope.js";
 
 const RETRY_MS = [250, 500, 1000, 2000, 5000];
 const PATIENCE_MS = 300; // until other filters are followed: the node answers the next table first
@@ -27,13 +29,19 @@ export class Follower {
   }
 
   follow(layout) {
-    const { where, zone, partial } = layout;
-    // Any measure tells about a commit, and a count does so with the least work.
-    const measure = this.cube.measures.find(({ kind }) => kind === "count")?.name ?? baseOf(layout.values[0]);
-    const query = { measures: [measure], where };
-    if (zone) query["time-zone"] = zone;
-    if (partial) query.unavailable = "partial";
-    const text = JSON.stringify(query);
+    const cube = cubeFor(this.cube, layout);
+    // Any measure tells about a commit, and a count does so with the least work. A comparison reads rows outside of the filters.
+    const { name } = cube.measures.find(({ kind }) => kind === "count") ?? cube.measures[0];
+    const scope = scopeOf({ ...layout, rows: [], columns: [], values: [], having: {}, only: [] }, cube);
+    const query = { measures: [name], ...scope, ...(layout.partial ? { unavailable: "partial" } : {}) };
+    if (layout.period?.compare && scope.where) {
+      const { where, ...others } = query;
+      return this.#follow(toJson({ ...others, measures: [name, "of the period"], define: { ...scope.define, "of the period": { filter: name, where } } }, cube));
+    }
+    return this.#follow(toJson(query, cube));
+  }
+
+  #follow(text) {
     if (text === this.query) return;
     this.query = text;
     clearTimeout(this.later);
@@ -63,7 +71,7 @@ export class Follower {
   #register() {
     if (this.id) this.#say({ type: "stop", id: String(this.id) });
     this.id += 1;
-    this.#say({ type: "register", id: String(this.id), query: JSON.parse(this.query) });
+    this.socket.send(`{"type": "register", "id": "${this.id}", "query": ${this.query}}`); // parsing it would round long numbers
   }
 
   #say(message) {

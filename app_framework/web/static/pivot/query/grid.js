@@ -1,5 +1,7 @@
-// Arranges the answers of the node as rows and columns. It adds nothing up: every cell and total is a row of an answer.
-import { compare } from "../model/format.js";
+// Arranges the answers of the node as rows and columns. It adds nothing up: every cell and total is a row of an answer,
+// or the difference of two.
+import { versusOf } from "../model/derived.js";
+import { compare, isNumeric, subtract } from "../model/format.js";
 import { RefusedError } from "./queries.js";
 
 class Member {
@@ -26,9 +28,12 @@ class Member {
 }
 
 export class Grid {
-  // `queries` are those of `queriesOf`, `answers` theirs; the last argument is what `measuresOf` returns.
-  constructor(layout, queries, answers, { names, places }) {
+  // `queries` are those of `queriesOf`, `answers` theirs; the next argument is what `measuresOf` returns.
+  constructor(layout, queries, answers, { names, places }, fields) {
     this.layout = layout;
+    this.fields = fields;
+    this.versus = layout.values.map(versusOf);
+    this.earlier = null; // the grid of the period that this one is compared with
     this.measures = layout.values.length;
     this.places = places;
     this.queried = names.length;
@@ -72,13 +77,35 @@ export class Grid {
     }
   }
 
+  // Links each row and column with its partner in the grid of an earlier period. A period with a range also gets those that
+  // have numbers only there, so that a lost customer is seen. Without a range, only times have partners.
+  compareWith(earlier) {
+    this.earlier = earlier;
+    const { period, where, only, moved } = earlier.layout;
+    const link = (member, partner, levels, create) => {
+      member.partner = partner;
+      member.hasTime = member.parent?.hasTime || moved.includes(levels[member.depth - 1]);
+      const known = [...member.children.keys()];
+      for (const [key, each] of partner.children) {
+        if (key === null && moved.includes(levels[member.depth])) continue; // days that the later month lacks
+        const found = member.child(key, (...place) => (period.range ? create(...place, each) : null));
+        if (found) link(found, each, levels, create);
+      }
+      if (member.children.size > known.length) restoreOrder(member, known, earlier.fields.get(levels[member.depth]));
+    };
+    const isFiltered = Object.keys(this.layout.having).length > 0;
+    link(this.rows, earlier.rows, earlier.layout.rows, (member, parent) => (isFiltered ? null : new Member(member, parent)));
+    link(this.columns, earlier.columns, earlier.layout.columns, (member, parent, { isAnswered }) => Object.assign(this.#slot(new Member(member, parent)), { isAnswered }));
+    this.rows.hasTime = Boolean(period.range) || [where, ...only].flatMap(Object.keys).some((level) => moved.includes(level));
+  }
+
   // The columns from left to right, a total before its members: [{member, measure}]. `comparisons` has the members with which
   // each value compares, or null; such a value has no column of its own there, and none in totals.
   shownColumns({ totals }, comparisons) {
     const { columns } = this.layout;
     const compares = comparisons.map((members) => {
       const level = members ? columns.indexOf(Object.keys(members).at(-1)) : -1;
-      return level < 0 ? () => true : (path) => path.length > level && JSON.stringify(path[level]) !== JSON.stringify(members[columns[level]]);
+      return level < 0 ? () => true : (path) => path.length > level && columns.some((name, at) => name in members && path[at] !== members[name]);
     });
     const found = [];
     const add = (member) => {
@@ -90,7 +117,26 @@ export class Grid {
     return found;
   }
 
-  value(row, { member, measure }) {
+  value(row, column) {
+    const versus = this.versus[column.measure];
+    if (!versus) return this.#own(row, column);
+    const earlier = this.earlierCell(row, column);
+    if (!this.rows.hasTime && !earlier) return undefined;
+    const [now, before] = [this.#own(row, column) ?? null, (earlier && this.earlier.value(...earlier)) ?? null];
+    if (versus.kind === "before") return before;
+    // A sum without rows is 0, a mean without rows is none.
+    if (this.fields.get(versus.base).additive ? now === null && before === null : now === null || before === null) return null;
+    const change = subtract(now ?? 0, before ?? 0);
+    return versus.kind === "delta" ? change : Number(before) ? Number(change) / Math.abs(Number(before)) : null;
+  }
+
+  // Returns the row and the column of the earlier period for a cell that compares; null if there are none.
+  earlierCell(row, { member, measure }) {
+    if (!row.partner || !member.partner || !(this.rows.hasTime || row.hasTime || member.hasTime)) return null;
+    return [row.partner, { member: member.partner, measure: this.earlier.layout.values.indexOf(this.versus[measure].base) }];
+  }
+
+  #own(row, { member, measure }) {
     const cells = row.cells[member.slot];
     const place = this.places[measure][row.depth];
     return cells === undefined || place === null ? undefined : cells[cells.length - this.queried + place];
@@ -107,13 +153,13 @@ export class Grid {
 
   // Returns the rows from top to bottom, a total before its members: [{row, isOpen, isMore, isBlank}]. An `isMore` row stands
   // for those of a group that are not among its top N, and an `isBlank` one is the name of a group without its total.
-  shownRows(layout, isNumeric) {
+  shownRows(layout) {
     const [toggled, opened] = [layout.toggled, layout.opened].map((paths) => new Set(paths.map((path) => JSON.stringify(path))));
-    const order = this.#order(layout, isNumeric);
+    const order = this.#order(layout);
     const found = [];
     const add = (row) => {
       const hasMembers = row.children.size > 0;
-      const hasTotal = row.cells.length > 0; // a slicing level has none
+      const hasTotal = row.cells.length > 0 || row.partner?.cells.length > 0; // a slicing level has none
       const isOpen = hasMembers && (!hasTotal || (layout.depth === null || row.depth < layout.depth) !== toggled.has(JSON.stringify(row.path)));
       const isBlank = !layout.totals && isOpen;
       if (row.depth || (hasTotal && !isBlank)) found.push({ row, isOpen, isBlank, hasMembers: hasMembers && hasTotal });
@@ -127,13 +173,13 @@ export class Grid {
     return found;
   }
 
-  #order({ sort }, isNumeric) {
+  #order({ sort }) {
     if (!sort) return (rows) => rows;
     const turn = sort.descending ? -1 : 1;
     if (sort.by === null) return (rows) => (sort.descending ? [...rows.filter(({ member }) => member !== null).reverse(), ...rows.filter(({ member }) => member === null)] : rows);
     const column = { member: this.#column(sort.at ?? []), measure: this.layout.values.indexOf(sort.by) };
     if (!column.member || column.measure < 0) return (rows) => rows;
-    const numeric = isNumeric(sort.by);
+    const numeric = isNumeric(this.fields.get(sort.by).type);
     const key = (row) => this.value(row, column) ?? null;
     // A missing value is last in both directions; equal rows stay in the order of the model.
     return (rows) => rows.map((row) => [key(row), row]).sort(([a], [b]) => (a === null || b === null ? (a === null) - (b === null) : turn * compare(a, b, numeric))).map(([, row]) => row);
@@ -143,6 +189,12 @@ export class Grid {
     return path.reduce((column, member) => column?.children.get(member), this.columns);
   }
 }
+
+// Members that were added go to their place if the others are in ascending order. Only the node knows other orders.
+const restoreOrder = (parent, known, { type }) => {
+  const order = (a, b) => (a === null || b === null ? (a === null) - (b === null) : compare(a, b, isNumeric(type)));
+  if (known.every((member, at) => !at || order(known[at - 1], member) < 0)) parent.children = new Map([...parent.children].sort(([a], [b]) => order(a, b)));
+};
 
 const bits = (number) => {
   let count = 0;

@@ -4,10 +4,10 @@
 // one query for each depth of them. All answers that are shown together are of one version of the data.
 import { request } from "../../request.js";
 import { measuresOf } from "../model/derived.js";
+import { sharedBy } from "./scope.js";
 
 const EXACT = "application/json; numbers=text";
 const SAME_VERSION_TRIES = 3;
-const GROUPS_MAX = 30; // of which a link names the rows
 
 export class RefusedError extends Error {
   constructor(problem, status) {
@@ -20,17 +20,8 @@ export class RefusedError extends Error {
   }
 }
 
-// What all queries of a layout have in common. Parts that say nothing are left out.
-const sharedBy = (layout, cube, define) => {
-  const shared = { ...cube.limits };
-  if (Object.keys(layout.where).length) shared.where = layout.where;
-  if (Object.keys(define).length) shared.define = define;
-  if (layout.zone) shared["time-zone"] = layout.zone;
-  if (layout.partial) shared.unavailable = "partial";
-  return shared;
-};
-const withHaving = (query, { having }) => (Object.keys(having).length ? { ...query, having } : query);
-const withAll = (query, { all }) => {
+export const withHaving = (query, { having }) => (Object.keys(having).length ? { ...query, having } : query);
+export const withAll = (query, { all }) => {
   const levels = all.filter((level) => query.levels.includes(level));
   return levels.length ? { ...query, "all-members": levels } : query;
 };
@@ -41,7 +32,7 @@ const withAll = (query, { all }) => {
 export const queriesOf = (layout, cube) => {
   const { rows, columns } = layout;
   const { names: measures, define } = measuresOf(layout, cube);
-  const shared = { measures, ...sharedBy(layout, cube, define) };
+  const shared = { measures, ...sharedBy(layout, cube, { define }) };
   const slices = (names) => names.some((name) => cube.fields.get(name)?.slicing);
   const queries = [];
   for (let depth = 0; depth <= columns.length; depth += 1) {
@@ -63,67 +54,12 @@ export const queriesOf = (layout, cube) => {
 // Without columns, the node itself leaves out the rows that a top N does not show. One more row tells that there are more.
 const limited = (layout, queries, { names, places }) => {
   const { sort, top, opened, rows, columns, values } = layout;
-  if (top === null || opened.length || columns.length || !rows.length || queries.length > 1) return queries;
+  if (top === null || layout.period?.compare || opened.length || columns.length || !rows.length || queries.length > 1) return queries;
   const [{ query, depth }] = queries;
   const by = sort && (sort.by === null ? rows.at(-1) : names[places[values.indexOf(sort.by)]?.at(-1)]);
   const order = by && (sort.by !== null || sort.descending) ? { order: [{ by, descending: sort.descending }] } : {};
   const kept = rows.length === 1 ? { limit: top + 1 } : { top: { count: top + 1, per: rows.slice(0, -1) } };
   return [{ query: { ...query, ...order, ...kept }, depth }];
-};
-
-// Returns one query with all cells of a layout, for files and addresses.
-export const wholeQuery = (layout, cube) => {
-  const { names, define, places } = measuresOf(layout, cube);
-  const levels = [...layout.rows, ...layout.columns];
-  const isSliced = levels.some((name) => cube.fields.get(name)?.slicing);
-  const measures = [...new Set(places.map((depths) => names[depths.at(-1)]))];
-  return withHaving(withAll({ measures, levels, ...(levels.length && !isSliced ? { totals: "all" } : {}), ...sharedBy(layout, cube, define) }, layout), layout);
-};
-
-// Returns the query that has the rows of a table, in their order and without totals. The order of groups needs their numbers, so
-// it has them as columns of their own: `flights of origin`. `shown` are the rows of the table.
-export const rowsQuery = (shownLayout, cube, shown) => {
-  const { depth, toggled } = shownLayout;
-  const isClosed = depth !== null && !toggled.length && depth < shownLayout.rows.length;
-  const layout = isClosed ? { ...shownLayout, rows: shownLayout.rows.slice(0, depth) } : shownLayout;
-  const { rows, columns, sort, top, values } = layout;
-  const { totals, ...query } = wholeQuery(layout, cube);
-  const { names, places } = measuresOf(layout, cube);
-  if (sort && sort.by === null) query.order = rows.map((by) => ({ by, descending: sort.descending }));
-  const measure = sort && sort.by !== null ? names[places[values.indexOf(sort.by)]?.at(-1)] : undefined;
-  if (measure !== undefined && totals === "all") {
-    const at = Object.fromEntries((sort.at ?? []).map((member, level) => [columns[level], member]));
-    const define = { ...query.define };
-    let value = measure;
-    const place = (name, body) => {
-      define[name] = body;
-      value = name;
-    };
-    if (sort.at?.length) place(`${measure} at ${sort.at.join(" ")}`, { at: measure, members: at });
-    const levels = [...rows, ...columns];
-    const order = [];
-    for (let length = levels.length; length > 0; length -= 1) {
-      if (length <= rows.length) order.unshift({ by: value, descending: sort.descending }, { by: rows[length - 1], descending: false });
-      if (length > 1) place(`${measure} of ${levels[length - 2]}`, { parent_value: value });
-    }
-    const needed = order.filter(({ by }) => by in define && !query.measures.includes(by)).map(({ by }) => by);
-    Object.assign(query, { order, measures: [...query.measures, ...needed] }, Object.keys(define).length ? { define } : {});
-  }
-  const cut = shown.filter(({ isMore }) => isMore).map(({ row }) => row.depth);
-  if (!cut.length) return query;
-  if (!columns.length && rows.length === 1) return { ...query, limit: top };
-  if (!columns.length && !layout.opened.length && cut.every((each) => each === rows.length - 1)) return { ...query, top: { count: top, per: rows.slice(0, -1) } };
-  // The node cannot find these rows again, so the query names them. A filter would change their shares of the total.
-  const groups = new Map();
-  for (const { row } of shown.filter(({ row: each, isMore }) => !isMore && each.depth === rows.length)) groups.set(row.parent, [...(groups.get(row.parent) ?? []), row.member]);
-  if (groups.size > GROUPS_MAX) throw new Error(`A link can have the first rows of ${GROUPS_MAX} groups. Show all rows, or leave out a level.`);
-  const define = { ...query.define, "rows here": { count: "*" } };
-  const kept = [...groups].map(([parent, members], at) => {
-    define[`rows here ${at + 1}`] = { filter: "rows here", where: { ...Object.fromEntries(parent.path.map((member, level) => [rows[level], member])), [rows.at(-1)]: members } };
-    return `"rows here ${at + 1}"`;
-  });
-  define["rows here 0"] = { formula: kept.join(" + ") };
-  return { ...query, define, having: { ...query.having, "rows here 0": { above: 0 } } };
 };
 
 // Numbers of more than 53 bits are texts here, and numbers again for the node.
@@ -134,6 +70,8 @@ export const toJson = (query, cube) => {
   const exact = (members) => Object.fromEntries(Object.entries(members).map(([level, value]) => [level, numeric(level) ? marked(value) : value]));
   const parts = ["where", "having", "coordinates", "from", "to"].filter((name) => query[name]).map((name) => [name, exact(query[name])]);
   if (query.any) parts.push(["any", query.any.map(exact)]);
+  const inDefinition = (body) => ({ ...body, ...Object.fromEntries(["where", "members"].filter((name) => body[name]).map((name) => [name, exact(body[name])])) });
+  if (query.define) parts.push(["define", Object.fromEntries(Object.entries(query.define).map(([name, body]) => [name, inDefinition(body)]))]);
   return JSON.stringify({ ...query, ...Object.fromEntries(parts) }).replace(/"\\u0000number:([-\d.]+)"/g, "$1");
 };
 
@@ -148,11 +86,11 @@ export const post = async (cube, what, query, { signal, accept = EXACT } = {}) =
 };
 
 // Layouts with the same key have the same answers. The others of a group depend on which rows it shows.
-export const keyOf = (layout, cube) => JSON.stringify([queriesOf(layout, cube), layout.top === null ? null : [layout.sort, layout.opened, layout.toggled, layout.depth]]);
+export const keyOf = (layout) => JSON.stringify([layout.values, layout.where, layout.only, layout.having, layout.rows, layout.columns, layout.all, layout.define, layout.period, layout.zone, layout.branch, layout.partial, layout.top === null ? null : [layout.top, layout.sort, layout.opened, layout.toggled, layout.depth]]);
 
-// Returns the answers to all queries, of the same version of the data.
+// Returns the answers to all queries, of the same version of the data. A query may bring the cube with its fields.
 export const ask = async (cube, queries, signal) => {
-  const answers = (more) => Promise.all(queries.map(async ({ query }) => (await post(cube, "query", { ...query, ...more }, { signal })).json()));
+  const answers = (more) => Promise.all(queries.map(async (each) => (await post(each.cube ?? cube, "query", { ...each.query, ...more }, { signal })).json()));
   let found = await answers({});
   for (let tries = 1; !areOfOneVersion(found); tries += 1) {
     if (tries === SAME_VERSION_TRIES) throw new RefusedError({ detail: "The data changes faster than it can be read. Try again, or leave the columns empty." }, 0);

@@ -3,13 +3,15 @@
 import { addressOfPath, request } from "../../request.js";
 import { describeLeftOut, describeMissing, describePeriods } from "../query/answer.js";
 import { measuresOf } from "../model/derived.js";
-import { describeFilter } from "../model/filter.js";
-import { NOT_AVAILABLE, POINT, writerOf } from "../model/format.js";
+import { describeFilter, describeOnly } from "../model/filter.js";
+import { NOT_AVAILABLE, writerOf } from "../model/format.js";
 import { toHash } from "../model/layout.js";
-import { RefusedError, post, rowsQuery, toJson, wholeQuery } from "../query/queries.js";
+import { withoutComparison } from "../period/comparison.js";
+import { rowsQuery, wholeQuery } from "../query/flat_query.js";
+import { RefusedError, post, toJson } from "../query/queries.js";
+import { putOnClipboard, textCell } from "./clipboard.js";
 
 export const XLSX = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
-const FORMULA = /^[=+\-@\t\r]/;
 
 export const save = (blob, name) => {
   const file = URL.createObjectURL(blob);
@@ -17,12 +19,6 @@ export const save = (blob, name) => {
   Object.assign(link, { href: file, download: name });
   link.click();
   setTimeout(() => URL.revokeObjectURL(file), 60_000);
-};
-
-// A spreadsheet would take a text that begins like a formula for one, so it gets an apostrophe.
-export const textCell = (value) => {
-  const text = Array.isArray(value) ? JSON.stringify(value) : String(value);
-  return FORMULA.test(text) ? `'${text}` : text;
 };
 
 // Members in files do not depend on the language of the reader, unless the model has a format for them.
@@ -59,13 +55,16 @@ const aboutOf = ({ cube, layout, answers, at, fields }) => [
   ["cube", cube.caption],
   ["values", layout.values.map((name) => fields.get(name).caption).join("; ")],
   ...Object.entries({ ...layout.where, ...layout.having }).map(([name, filter]) => [`filter: ${fields.get(name)?.caption ?? name}`, describeFilter(filter, fields.get(name) ?? {}, Infinity, exact)]),
-  ...describePeriods(answers[0]).map((days) => ["period", days]),
+  ...(layout.only.length ? [["only", describeOnly(layout.only, fields)]] : []),
+  ...describePeriods(answers[0]).map((text, number) => [number ? `period ${number + 1}` : "period", text]),
+  ...Object.entries(layout.define).filter(([, { formula }]) => formula).map(([name, { formula }]) => [`formula: ${name}`, formula]),
+  ...(layout.branch ? [["branch", layout.branch]] : []),
   ...(layout.top === null ? [] : [["rows", `the top ${layout.top} of each group`]]),
   ...(layout.zone ? [["times in", layout.zone]] : []),
   ["read at", at.toISOString()],
   ...Object.entries(answers[0].versions).map(([node, version]) => [`version of ${node}`, String(version)]),
   ...(remarkOf(answers[0]) ? [["incomplete", remarkOf(answers[0])]] : []),
-  ["link", new URL(toHash(layout), location.href).href],
+  ["link", new URL(toHash(withoutComparison(layout)), location.href).href],
 ];
 
 // ---- files --------------------------------------------------------------------------------------------------------------
@@ -102,39 +101,27 @@ export const toCsv = (lines) => new Blob([`\ufeff${lines.map((line) => `${line.m
 
 export const fileOf = async (cube, layout, accept) => (await post(cube, "query", wholeQuery(layout, cube), { accept })).blob();
 
-// Returns the rows that a number counts, with the statement that computes it, as a zip file. `cell` is a layout with the members
-// of the number, the depth of its row, and the position of its value.
-export const proofOf = async (cube, { coordinates, depth, at, versions, ...layout }) => {
-  const { names, define, places } = measuresOf(layout, cube);
-  const [measure, { where, zone }] = [names[places[at][depth]], layout];
-  const query = { measures: [measure], levels: Object.keys(coordinates), where, coordinates, version: versions, ...(measure in define ? { define } : {}), ...(zone ? { "time-zone": zone } : {}) };
+// Returns the rows that the number of a `Cell` counts, with the statement that computes it, as a zip file.
+export const proofOf = async (cell) => {
+  const { cube, layout, members, value, row } = cell;
+  const { names, define, places } = measuresOf({ ...layout, values: [value] }, cube);
+  const query = { measures: [names[places[0][row.depth] ?? 0]], levels: Object.keys(members), ...cell.request({ values: [value], define }) };
   return (await post(cube, "prove", query, { accept: "application/zip" })).blob();
 };
 
 // Returns the address of the rows of the table, which can be opened without this page.
 export const addressOf = (cube, { layout, rows }, format) => {
   const query = rowsQuery(layout, cube, rows);
-  const by = query.order?.map(({ by: name, descending }) => (descending ? `-${name}` : name));
-  const lists = { measures: query.measures, levels: query.levels, order: by, "all-members": query["all-members"] };
-  const documents = ["where", "having", "top", "define"].filter((name) => query[name]).map((name) => [name, toJson({ [name]: query[name] }, cube).slice(name.length + 4, -1)]);
-  const given = [...Object.entries(lists).map(([name, names]) => [name, names?.join(",")]), ...documents, ...["unavailable", "limit", "time-zone", "timeout"].map((name) => [name, query[name]]), ["format", format]];
+  // A list whose names would be misread is written as JSON.
+  const isPlain = (name) => !/,|^[-[\s]|\s$/.test(name);
+  const list = (names) => (names?.every(isPlain) ? names.join(",") : JSON.stringify(names));
+  const order = query.order?.every(({ by }) => isPlain(by)) ? query.order.map(({ by, descending }) => (descending ? `-${by}` : by)).join(",") : JSON.stringify(query.order);
+  const documents = ["where", "any", "having", "top", "define"].filter((name) => query[name]).map((name) => [name, toJson({ [name]: query[name] }, cube).slice(name.length + 4, -1)]);
+  const given = [...["measures", "levels", "all-members"].map((name) => [name, list(query[name])]), ["order", order], ...documents, ...["unavailable", "limit", "time-zone", "branch", "timeout"].map((name) => [name, query[name]]), ["format", format]];
   return `${location.origin}${addressOfPath("/cubes")}/${encodeURIComponent(cube.name)}/query?${given.filter(([, value]) => value).map(([name, value]) => `${name}=${encodeURIComponent(value).replaceAll("%2C", ",")}`).join("&")}`;
 };
 
 // ---- the clipboard ------------------------------------------------------------------------------------------------------
-
-const escaped = (text) => text.replace(/[&<>"]/g, (sign) => `&#${sign.charCodeAt(0)};`);
-
-// Puts texts and numbers on the clipboard while the page copies. Spreadsheets read the exact number in the attributes of a
-// cell. Programs that read texts get the decimal point of the reader's language, as spreadsheets of this language expect it.
-export const putOnClipboard = (event, lines) => {
-  const isNumber = (cell) => typeof cell === "object" && cell !== null;
-  const text = (cell) => (isNumber(cell) ? String(cell.number).replace(".", POINT) : textCell(cell ?? "").replace(/[\t\r\n]+/g, " "));
-  const html = (cell) => (isNumber(cell) ? `<td sdval="${escaped(String(cell.number))}" sdnum="1033;" x:num="${escaped(String(cell.number))}">` : `<td sdnum="1033;0;@" style='mso-number-format:"\\@"'>`) + escaped(text(cell));
-  event.clipboardData.setData("text/plain", lines.map((line) => line.map(text).join("\t")).join("\n"));
-  event.clipboardData.setData("text/html", `<html xmlns:x="urn:schemas-microsoft-com:office:excel"><table>${lines.map((line) => `<tr>${line.map(html).join("</td>")}</td></tr>`).join("")}</table></html>`);
-  event.preventDefault();
-};
 
 export const copyTable = (table, answer) => {
   const lines = valuesOf(table).map(({ values }) => values.map((value, at) => (value !== null && at >= table.layout.rows.length && table.numeric[table.columns[at - table.layout.rows.length].measure] ? { number: value } : value)));

@@ -2,7 +2,7 @@
 // the browser has nothing else to do, so that it can be searched and selected. A larger one only has its visible part.
 import { baseOf, comparisonOf } from "../model/derived.js";
 import { el } from "../dom.js";
-import { putOnClipboard } from "./export.js";
+import { putOnClipboard } from "./clipboard.js";
 import { isNumeric, writerOf } from "../model/format.js";
 
 const CELLS_WHOLE = 10_000;
@@ -53,11 +53,13 @@ export class Table {
     this.place.replaceChildren();
   }
 
-  show(grid, layout, fields) {
+  // The grid decides the values and their fields, the layout everything that needs no other answer.
+  show(grid, chosen) {
     const isNew = !this.table || this.grid?.layout !== grid.layout;
+    const [layout, { fields }] = [{ ...chosen, values: grid.layout.values }, grid];
     Object.assign(this, { grid, layout, fields });
     this.columns = grid.shownColumns(layout, layout.values.map((name) => comparisonOf(name, fields)));
-    this.rows = grid.shownRows(layout, (measure) => isNumeric(fields.get(measure).type));
+    this.rows = grid.shownRows(layout);
     this.write = layout.values.map((name) => writerOf(fields.get(name)));
     this.numeric = layout.values.map((name) => isNumeric(fields.get(name).type));
     this.name = [layout.rows, layout.columns].map((names) => names.map((name) => writerOf(fields.get(name))));

@@ -1,21 +1,24 @@
-// The part of the filter dialog that chooses a relative period, such as the last 7 days. The node reads the words.
+// The part of a dialog that chooses a relative period, such as the last 7 days. The node reads the words.
 import { el } from "../dom.js";
 import { describeDays } from "../model/filter.js";
+import { post } from "../query/queries.js";
+import { OF_LATEST, PRESETS } from "./period.js";
 
-const OF_LATEST = " as of latest data";
 const PATIENCE_MS = 250; // until typed words are sent to the node
-const YEARS = ["this year", "last year", "last 3 years"];
-const QUARTERS = ["this quarter", "last quarter", "last 4 quarters", "year to date", ...YEARS];
-const MONTHS = ["this month", "last month", "last 3 months", "last 12 complete months", ...QUARTERS];
-const WEEKS = ["this week", "last complete week", "last 4 weeks"];
-const DAYS = ["today", "yesterday", "last 7 days", "last 30 days", ...WEEKS, "month to date", ...MONTHS];
-const COMMON = { day: DAYS, week: WEEKS, month: MONTHS, quarter: QUARTERS, year: YEARS }; // by the finest unit of a level
 
-// Returns {place, read, preview}. `daysOf(filter, signal)` asks the node for the days of a filter.
-export const periodOf = (before, field, daysOf) => {
-  const written = typeof before?.relative === "string" ? before.relative : field.unit === "day" ? "last 7 days" : COMMON[field.unit][0];
+// Asks the node for the days of a filter by a level.
+const askForDays = async (cube, field, zone, filter, signal) => {
+  const measure = cube.measures.find(({ kind }) => kind === "count") ?? cube.measures[0];
+  const levels = field.slicing ? [[...cube.fields.values()].find(({ id }) => id === field.id).name] : []; // its members are never added up
+  const query = { measures: [measure.name], where: { [field.name]: filter }, levels, limit: 0, ...(zone ? { "time-zone": zone } : {}) };
+  return (await (await post(cube, "query", query, { signal })).json()).periods[0];
+};
+
+// Returns {place, read, preview} for the filter of a level.
+export const relativeFieldOf = (cube, field, before, zone) => {
+  const written = typeof before?.relative === "string" ? before.relative : field.unit === "day" ? "last 7 days" : PRESETS[field.unit][0];
   const words = written.endsWith(OF_LATEST) ? written.slice(0, -OF_LATEST.length) : written;
-  const common = COMMON[field.unit];
+  const common = PRESETS[field.unit];
   const choice = el("select", {}, ...common.map((each) => new Option(each[0].toUpperCase() + each.slice(1), each)), new Option("Custom\u2026", ""));
   choice.value = common.includes(words) ? words : "";
   const custom = el("input", { type: "text", value: words, hidden: choice.value !== "", "aria-label": "Custom period", placeholder: "last 90 days", autocomplete: "off" });
@@ -28,7 +31,7 @@ export const periodOf = (before, field, daysOf) => {
     asked?.abort();
     asked = new AbortController();
     try {
-      note.textContent = `Now: ${describeDays(await daysOf(filter(), asked.signal))}`;
+      note.textContent = `Now: ${describeDays(await askForDays(cube, field, zone, filter(), asked.signal))}`;
     } catch (error) {
       if (error.name === "AbortError") return;
       note.textContent = error.message.replace(/^where\.\S+: /, "");

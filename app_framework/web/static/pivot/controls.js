@@ -1,0 +1,126 @@
+// Everything around the pivot table that changes or exports it: the fields, the period, the tools and the menus of cells.
+import { request } from "../request.js";
+import { copyText, one, openMenu, rove, select } from "./dom.js";
+import { Questions } from "./drill/questions.js";
+import { CHARTS, fromHash, toHash, withFilter } from "./model/layout.js";
+import { FieldPanel } from "./panel/fields.js";
+import { PeriodControl } from "./period/control.js";
+import { periodOf, withPeriod } from "./period/in_layout.js";
+import { Follower } from "./query/follow.js";
+import { OpenView } from "./views/open_view.js";
+
+const TOPS = [5, 10, 20, 50];
+
+export class Controls {
+  // `page` has the cube, the table, the first layout, `layout` and `shown` as they are now, and the functions of page.js.
+  constructor(page) {
+    const { cube, table, change, tell } = page;
+    this.page = page;
+    this.questions = new Questions(cube, table, {
+      change,
+      say: tell,
+      versions: () => page.shown.answers[0].versions,
+      showRows: async (cell) => (await import("./drill/rows.js")).showRows(cell),
+      prove: async (cell) => (await import("./table/export_menu.js")).saveProof(cell, tell),
+      explain: async (...question) => (await import("./drill/change.js")).explainChange(...question),
+    });
+    this.panel = new FieldPanel(cube, one("fields"), one("shelves"), { change, filter: (name) => this.#filter(name) });
+    this.period = new PeriodControl(cube, (next) => change(withPeriod(page.layout, next, cube)));
+    one("time").replaceWith(this.period.element);
+    this.openView = new OpenView(cube, {
+      show: async (view) => change({ ...(view.old ? await page.fromPerspective(view.old) : fromHash(view.layout)), view: view.name }),
+      name: (view) => change({ ...page.layout, view }, { isStep: false }),
+      say: tell,
+    });
+    this.lastSeen = new Date();
+    this.follower = new Follower(cube, (news) => this.#takeNews(news));
+    this.#connectTools();
+  }
+
+  update(layout) {
+    this.panel.update(layout);
+    this.period.update(periodOf(layout, this.page.cube), layout);
+    this.openView.update(layout);
+    select(one("top"), layout.top ?? "", `Top ${layout.top}`);
+    one("charts").value = layout.chart ?? "";
+  }
+
+  follow(layout) {
+    this.follower.follow(layout);
+  }
+
+  async #filter(name) {
+    const { editFilter, editRange } = await import("./panel/filter_dialog.js");
+    const { cube, layout, change } = this.page;
+    const kind = cube.fields.get(name)?.role === "measure" ? "having" : "where";
+    const set = (filter) => change(withFilter(this.page.layout, name, filter, kind));
+    return kind === "having" ? editRange(cube, layout.having[name], name, set) : editFilter(cube, layout, name, set);
+  }
+
+  // Asks again after a commit, and says when the node is away.
+  async #takeNews({ versions, problem, away: isAway, isBack }) {
+    const away = one("away");
+    if (isAway) {
+      const isThere = await request("/studio/status").then(({ ok }) => ok, () => false);
+      away.textContent = isThere ? "Live updates are paused, perhaps because too many pages are open. Retrying automatically." : `The node cannot be reached. The table is from ${this.lastSeen.toLocaleTimeString()}; retrying automatically.`;
+    } else this.lastSeen = new Date();
+    away.hidden = !isAway || this.follower.isOpen;
+    const { layout, shown, refresh } = this.page;
+    if (isAway || !layout.values.length) return;
+    if (isBack || problem || !shown || Object.entries(versions).some(([node, version]) => !(shown.answers[0].versions[node] >= version))) refresh();
+  }
+
+  #openMore(button) {
+    const { cube, layout, first, change, say } = this.page;
+    const { rows, columns, totals } = layout;
+    openMenu(button, "More", [
+      ["Swap rows and columns", () => change({ ...layout, rows: columns, columns: rows, sort: null, toggled: [], depth: null })],
+      [totals ? "Hide totals" : "Show totals", () => change({ ...layout, totals: !totals })],
+      ["Show query", async () => (await import("./query/query_dialog.js")).showQuery(cube, this.page.shown?.grid, layout).catch((error) => say(error.message))],
+      null,
+      ["Reset", () => change(first)],
+    ]);
+  }
+
+  #connectTools() {
+    const { page } = this;
+    const { cube, table, change, say, tell } = page;
+    const acts = {
+      cancel: page.cancel,
+      views: (button) => this.openView.openMenu(button),
+      export: async (button) => page.shown && (await import("./table/export_menu.js")).openExports(button, page),
+      skip: () => table.focus(),
+      more: (button) => this.#openMore(button),
+      save: async () => (await import("./views/application.js")).saveAsApplication(cube, tell),
+      tab: ({ value }) => {
+        one("stage").dataset.tab = value;
+        for (const tab of document.querySelectorAll("[data-act=tab]")) tab.setAttribute("aria-pressed", tab.value === value);
+        table.refresh();
+      },
+      fields: (button) => button.setAttribute("aria-expanded", button.closest("[data-pivot]").classList.toggle("open-fields")),
+      link: async () => {
+        await copyText(new URL(toHash(page.layout), location.href).href);
+        tell("Link copied.");
+      },
+    };
+    document.addEventListener("click", async ({ target }) => {
+      const button = target.closest?.("[data-act]");
+      try {
+        await acts[button?.dataset.act]?.(button);
+      } catch (error) {
+        say(error.message);
+      }
+    });
+    const onChoice = (name, changed) => one(name).addEventListener("change", ({ target }) => change({ ...page.layout, ...changed(target.value || null, page.layout) }));
+    onChoice("top", (top, { sort, values }) => ({ top: top && Number(top), sort: top && !sort && values.length ? { by: values[0], at: [], descending: true } : sort }));
+    onChoice("charts", (chart) => ({ chart }));
+    onChoice("zone", (zone) => ({ zone }));
+    one("top").append(...TOPS.map((top) => new Option(`Top ${top}`, top)));
+    one("charts").append(...Object.entries(CHARTS).map(([kind, name]) => new Option(name, kind)));
+    const own = Intl.DateTimeFormat().resolvedOptions().timeZone;
+    if (own !== "UTC") select(one("zone"), own, own);
+    one("zone").value = page.layout.zone ?? "";
+    document.querySelector("[data-cubes]")?.addEventListener("change", ({ target }) => location.assign(target.value));
+    rove(document.querySelector(".tools"), "button, select");
+  }
+}

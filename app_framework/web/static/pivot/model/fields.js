@@ -1,0 +1,59 @@
+// The fields of a cube by name: those of its model, the grains of its dates, and those that a layout defines.
+import { grainsOf, nameOfGrain, truncate } from "../period/period.js";
+import { Fields } from "./derived.js";
+import { isLinear, namesIn } from "./formula.js";
+import { expressionOfRanges, typeOfRanges } from "./ranges.js";
+
+const capitalized = (text) => text[0].toUpperCase() + text.slice(1);
+
+// A level that queries define is a hierarchy of its own.
+const definedLevel = (name, expression, traits) => ({ ...traits, name, role: "level", slicing: false, id: `${name}.${name}`, definition: { expression } });
+
+// Levels that share a caption are told apart by their hierarchy or dimension.
+const levelsOf = (dimensions) => {
+  const levels = dimensions.flatMap((dimension) => dimension.hierarchies.flatMap((hierarchy) => hierarchy.levels.map((level) => ({ ...level, role: "level", slicing: hierarchy.slicing, id: hierarchy.id, dimension: dimension.caption, hierarchy: hierarchy.caption }))));
+  return levels.map((level) => {
+    const same = levels.filter((other) => other !== level && other.caption === level.caption);
+    const above = same.some(({ dimension }) => dimension === level.dimension) ? level.hierarchy : level.dimension;
+    return { ...level, short: level.caption, caption: same.length ? `${above} \u203a ${level.caption}` : level.caption };
+  });
+};
+
+// Returns the name under which readers know a date: that of its level, or of the dimension that has its parts.
+export const captionOfDate = ({ name }, fields) => (fields.get(name).span && !/^(day|date|month)$/i.test(fields.get(name).short) ? fields.get(name).caption : fields.get(name).dimension);
+
+const grainFields = (dates, fields) => dates.flatMap((date) => grainsOf(date).map((grain) => {
+  const caption = dates.length > 1 ? `${captionOfDate(date, fields)} by ${grain}` : capitalized(grain);
+  return definedLevel(nameOfGrain(date, grain), truncate(date.day, grain), { caption, short: caption, dimension: fields.get(date.name).dimension, type: "date", visible: false, span: grain, grain, date: date.name });
+}));
+
+const definedField = (name, body, fields) => {
+  const own = { name, caption: name, short: name, visible: true, isOwn: true };
+  if (body.formula !== undefined) return { ...own, role: "measure", kind: "formula", type: "double", format: body.format, formula: body.formula, definition: { formula: body.formula } };
+  if (body.like !== undefined) return definedLevel(name, body.expression, { ...fields.get(body.like), visible: false });
+  const isWhole = /int/.test(fields.get(body.ranges)?.type ?? "");
+  return definedLevel(name, expressionOfRanges(body), { ...own, dimension: "", type: typeOfRanges(body), ranges: body, isWhole });
+};
+
+// A measure adds up if its total is the sum of its cells, which is also true of `revenue - cost`.
+const findSums = (fields) => {
+  const measures = [...fields.values()].filter(({ role }) => role === "measure");
+  const names = measures.map(({ name }) => name);
+  const addsUp = (word) => fields.get(namesIn(`"${word.replaceAll('"', '""')}"`, names)[0] ?? "")?.additive;
+  const isNew = ({ additive, like, formula }) => !additive && (like ? addsUp(like) : formula && isLinear(formula, addsUp));
+  for (let found = measures.filter(isNew); found.length; found = measures.filter(isNew)) for (const measure of found) measure.additive = true;
+};
+
+// Returns the fields of a cube. `define` has the measures and levels of a layout; they never replace one of the model.
+export const fieldsOf = ({ dimensions, measures, dates = [] }, define = {}) => {
+  const all = [...levelsOf(dimensions), ...measures.map((measure) => ({ ...measure, short: measure.caption, role: "measure" }))];
+  const fields = new Fields(all.map((field) => [field.name, field]));
+  const add = (field) => fields.hasPlain(field.name) || fields.set(field.name, field);
+  grainFields(dates, fields).forEach(add);
+  for (const [name, body] of Object.entries(define)) add(definedField(name, body, fields));
+  findSums(fields);
+  return fields;
+};
+
+// Returns a cube with the fields of a layout.
+export const cubeFor = (cube, layout) => ({ ...cube, fields: fieldsOf(cube, layout.define) });

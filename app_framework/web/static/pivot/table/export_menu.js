@@ -1,0 +1,42 @@
+// The menu Export, and the download of a proof.
+import { copyText, one, openMenu } from "../dom.js";
+import { CHARTS } from "../model/layout.js";
+import { XLSX, addressOf, cellsOf, copyTable, fileOf, proofOf, save, toCsv, workbookOf } from "./export.js";
+
+export const saveProof = async (cell, tell) => {
+  tell("Collecting the rows behind this number\u2026");
+  try {
+    save(await proofOf(cell), `${cell.cube.caption} proof.zip`);
+    tell("Downloaded the rows behind this number, with a SQL query that recomputes it in DuckDB.");
+  } catch (error) {
+    tell(error.message);
+  }
+};
+
+// `page` is that of `Controls`. Its table may get new data while the menu is open.
+export const openExports = (button, page) => {
+  const { cube, table, layout, tell } = page;
+  const lacking = page.shown.grid.earlier ? " It has no numbers of the earlier period; the table exports have them." : "";
+  const saveCells = async (type, ending) => {
+    save(await fileOf(cube, layout, type), `${cube.name}.${ending}`);
+    tell(lacking && `File saved.${lacking}`);
+  };
+  const saveChart = async (write, ending) => save(await (await import("../../charts/chart.js"))[write](one("chart")), `${cube.caption}.${ending}`);
+  const choices = [
+    ["Table for Excel", async () => save(await workbookOf(table, { ...page.shown, cube }), `${cube.caption}.xlsx`)],
+    ["Table as CSV", () => save(toCsv(cellsOf(table, page.shown.answers[0])), `${cube.name}.csv`)],
+    ["Copy the table", () => {
+      copyTable(table, page.shown.answers[0]);
+      tell("Table copied.");
+    }],
+    ["Copy a data link", async () => {
+      await copyText(addressOf(cube, table, "csv"));
+      tell(`Data link copied. A spreadsheet can use it to load the latest numbers at any time.${lacking}`);
+    }],
+    ...(layout.chart in CHARTS ? [null, ["Chart as PNG", () => saveChart("chartAsPng", "png")], ["Chart as SVG", () => saveChart("chartAsSvg", "svg")]] : []),
+    null,
+    ["Cells for Excel", () => saveCells(XLSX, "xlsx")],
+    ["Cells as Arrow", () => saveCells("application/vnd.apache.arrow.stream", "arrow")],
+  ];
+  openMenu(button, "Export", choices.map((each) => each && [each[0], () => Promise.resolve().then(each[1]).catch((error) => tell(error.message))]));
+};

@@ -1,0 +1,131 @@
+"""The traits of a cube's fields that its description lacks: its dates with their parts, and the sources of measures."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from app_framework.database.model.quoting import quote
+from app_framework.errors import ServiceUnavailableError, UserError
+from app_framework.olap.model.calendar import PARTS, read_part
+from app_framework.olap.relative_dates import dates_of
+
+if TYPE_CHECKING:
+    from app_framework.olap import Manager
+    from app_framework.olap.date_levels import DateLevels, DayLevels
+    from app_framework.olap.model.cube_model import CubeModel
+    from app_framework.olap.model.dimension import Level
+
+UNITS = ("day", "week", "month", "quarter", "year")
+KEEP_SUMS = frozenset({"filter", "date_shift", "closing", "opening"})
+"""The calculations that add up if the measure does that they read."""
+
+_OTHER_PART = re.compile(r"(dayofweek|weekday|hour|minute)\s*\([^()]*\)", re.IGNORECASE)
+_SAME = {"weekofyear": "week", "weekday": "dayofweek"}
+_TIME_DIMENSION = re.compile(r"time|date|calendar|period|month|quarter", re.IGNORECASE)
+
+
+@dataclass(frozen=True, slots=True)
+class CubeDate:
+    """A date of a cube by which a period can filter."""
+
+    level: str  # the full name of its finest level
+    names: tuple[str, ...]  # the names under which a query can filter this level
+    unit: str  # the finest unit of time that it has
+    day: str  # the first day of this unit, as an expression over levels
+
+
+@dataclass(frozen=True, slots=True)
+class FieldTraits:
+    """Further keys for the fields of a page."""
+
+    levels: Mapping[str, Mapping[str, object]] = field(default_factory=dict)  # by full name
+    measures: Mapping[str, Mapping[str, object]] = field(default_factory=dict)
+    dates: tuple[CubeDate, ...] = ()
+
+
+def find_traits(manager: Manager, cube: str) -> FieldTraits:
+    """Return the traits of a cube. A cube of user code has none, nor has a query cube without a model."""
+    with suppress(ServiceUnavailableError, UserError):
+        if dates := dates_of(manager.cube(cube)):
+            return _read_traits(dates.read_levels())
+    return FieldTraits()
+
+
+def _read_traits(dates: DateLevels) -> FieldTraits:
+    model = dates.model
+    traits: dict[str, dict[str, object]] = {level.full_name: {} for level in model.levels}
+    ways: dict[str, list[DayLevels]] = defaultdict(list)
+    members: dict[str, list[Level]] = defaultdict(list)
+    for level in model.levels:
+        own, found = traits[level.full_name], None if level.measured else dates.find(level.full_name)
+        key = level.date or (found.levels[0].date or found.levels[0].full_name if found else "")
+        own |= {"measured": True} if level.measured else {}
+        own |= {"part": part} if (part := _find_part(dates, level)) else {}
+        if found:
+            own |= {"unit": found.unit}
+            ways[key].append(found)
+        if span := dates.find_span(level):
+            own |= {"span": span}
+        members[key].append(level)
+    described = []
+    for key, candidates in ways.items():
+        finest = min(candidates, key=lambda each: (UNITS.index(each.unit), len(each.levels)))
+        last = finest.levels[-1]
+        names = tuple(name for name in reversed(last.names) if len(model.find_levels(name)) == 1)
+        described.append(CubeDate(last.full_name, names, finest.unit, _write_day(finest)))
+        for level in members[key]:
+            traits[level.full_name]["date"] = last.full_name
+    return FieldTraits(traits, _find_sources(model), tuple(described))
+
+
+def _find_part(dates: DateLevels, level: Level) -> str:
+    """Return the SQL function of the part of a date that a level has as its members; "" if it has others."""
+    text = dates.expression_of(level).strip()
+    other = _OTHER_PART.fullmatch(text)
+    if computed := level.part or read_part(text) or (other and other.groups()):
+        return _SAME.get(computed[0].lower(), computed[0].lower())
+    part = None if level.measured else dates.read_part(level)
+    # A column `month` may also count the months since something began.
+    is_time = part and (part[1] or dates.find(level.full_name) or _TIME_DIMENSION.search(level.dimension))
+    return part[0] if part and is_time else ""
+
+
+def _write_day(levels: DayLevels) -> str:
+    """Return the first day of a row's finest unit as an expression over levels."""
+    if not levels.parts:
+        return f"CAST({quote(levels.levels[0].full_name)} AS DATE)"
+    known = {part: quote(level.full_name) for (part, _), level in zip(levels.parts, levels.levels, strict=True)}
+    if "week" in known:
+        weekday = known.get("isodow") or (
+            _number_names(known["dayname"], "weekday_name") if "dayname" in known else "1"
+        )
+        monday = f"date_trunc('week', make_date({known['isoyear']}, 1, 4))"
+        return f"CAST({monday} + to_days(CAST(7 * {known['week']} + {weekday} - 8 AS INTEGER)) AS DATE)"
+    month = known.get("month") or (f"3 * {known['quarter']} - 2" if "quarter" in known else "1")
+    month = _number_names(known["monthname"], "month_name") if "monthname" in known else month
+    first = f"make_date({known['year']}, {month}, {known.get('day', '1')})"
+    if "dayofyear" in known:
+        first = f"CAST({first} + to_days(CAST({known['dayofyear']} - 1 AS INTEGER)) AS DATE)"
+    return f"TRY({first})"  # columns may have a month 0 for "unknown"
+
+
+def _number_names(level: str, part: str) -> str:
+    """Return the expression that turns the names of months or weekdays into their numbers."""
+    cases = (f"WHEN '{name}' THEN {number}" for number, name in enumerate(PARTS[part].members, 1))
+    return f"CASE {level} {' '.join(cases)} END"
+
+
+def _find_sources(model: CubeModel) -> dict[str, dict[str, object]]:
+    """Return for each measure the keys from which the page tells whether it adds up."""
+    found: dict[str, dict[str, object]] = {}
+    for measure in model.definition.measures if model.definition else ():
+        if measure.kind in KEEP_SUMS:
+            found[measure.name] = {"like": measure.argument}
+        elif measure.kind == "per" and measure.options.get("aggregate") == "sum":
+            found[measure.name] = {"additive": True}
+    return found
