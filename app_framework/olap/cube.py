@@ -560,8 +560,9 @@ class Cube:
         from app_framework.olap.execution.drillthrough import plan_rows
 
         plain = self._dates.expand(drillthrough.query)
-        problems = (*known, *plain.problems, *self._state_problems(plain.query))
-        return plan_rows(self.model, drillthrough._with_filters(plain.query), problems)
+        model, mistakes = self._model_for(plain.query)
+        problems = (*known, *plain.problems, *mistakes, *self._state_problems(plain.query))
+        return plan_rows(model, drillthrough._with_filters(plain.query), problems)
 
     def _read(
         self, cursor: Cursor, plan: QueryPlan, query: CubeQuery, fetch: Fetch[T], *, bounded: bool = False
