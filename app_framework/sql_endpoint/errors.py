@@ -12,6 +12,8 @@ UNSUPPORTED = "0A000"
 READ_ONLY = "25006"
 INVALID_VALUE = "22023"
 INVALID_TEXT = "22P02"
+OUT_OF_RANGE = "22003"
+DIVISION_BY_ZERO = "22012"
 TOO_LARGE = "54000"
 INTERRUPTED = "57014"
 UNKNOWN_SETTING = "42704"
@@ -27,6 +29,9 @@ FORBIDDEN = "42501"
 STOPPING = "57P01"
 PROTOCOL_VIOLATION = "08P01"
 INTERNAL = "XX000"
+
+INVALID_ARGUMENT = "Invalid argument: "
+"""The beginning of the texts with which an expression fails on purpose, see `Templates`."""
 
 
 class SqlError(UserError):

@@ -159,7 +159,7 @@ def rows_of(table: pa.Table, *, is_sorted: bool) -> list[str]:
             "SELECT MEASURE(flights) FROM nyc JOIN (SELECT dest AS d FROM nyc GROUP BY dest, month) x ON dest = d",
             *("0A000", "before it is joined"),  # each row is there once for each month
         ),
-        ("SELECT corr(month, month) FROM nyc", "0A000", "corr over the rows of a cube"),
+        ("SELECT corr(month, month), MEASURE(planes) FROM nyc", "0A000", "corr over the rows of a cube"),
         ("SELECT delays + 1 FROM nyc", "0A000", "'delays' is a measure"),
         ("SELECT origin FROM nyc ORDER BY delays LIMIT 3", "0A000", "which ORDER BY cannot read"),
         ("SELECT sum(delays) FROM (SELECT * FROM nyc LIMIT 9) x", "0A000", "has no values in the rows"),

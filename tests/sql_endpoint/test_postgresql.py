@@ -13,7 +13,7 @@ from tests.sql_endpoint.differential.comparison import (
     EQUAL,
     FAULTS,
     INVALID,
-    OTHER_SCALE,
+    MISSED_ERROR,
     REFUSED,
     WRONG_ROWS,
     WRONG_TYPES,
@@ -43,7 +43,6 @@ def test_generated_statements_get_the_same_answers(comparison: Comparison, count
     summary = f"python -m tests.sql_endpoint.differential {count} {seed}\n{report.summarize()}"
     assert report.faults == 0, "\n".join([summary, *report.explain(comparison, FAULTS, 5)])
     assert report.refused_share <= 0.02, "\n".join([summary, *report.explain(comparison, [REFUSED], 0)])
-    assert report.counts[OTHER_SCALE] <= count / 200, summary
     assert report.counts[INVALID] <= count / 20, "the grammar writes too much that PostgreSQL refuses"
 
 
@@ -58,6 +57,10 @@ def test_tools_read_the_same_catalogue(comparison: Comparison, name: str) -> Non
     [
         ("min(qty)", "max(qty)", WRONG_ROWS),
         ("max(price) + 0.000001", "max(price)", WRONG_ROWS),
+        ("max(price) + 0.0000000000001", "max(price)", WRONG_ROWS),
+        ("9007199254740993", "9007199254740992", WRONG_ROWS),
+        ("'-1.50'", "'-1.5'", WRONG_ROWS),
+        ("min(qty)", "min(1 / qty)", MISSED_ERROR),
         ("NULL::text", "''", WRONG_ROWS),
         ("max(qty)::float8", "max(qty)", WRONG_TYPES),
     ],

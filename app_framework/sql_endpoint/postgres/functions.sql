@@ -165,6 +165,11 @@ CREATE MACRO postgres.pg_stat_get_numscans(object_oid) AS 0::BIGINT;
 -- A cast to text of a value whose type only DuckDB knows.
 CREATE MACRO postgres.text(value) AS CASE WHEN typeof(value) IN ('DOUBLE', 'FLOAT')
     THEN regexp_replace(value::VARCHAR, '\.0$', '') ELSE value::VARCHAR END;
+CREATE MACRO postgres.array_text(items) AS '{' || array_to_string(list_transform(items, lambda "#item": CASE
+    WHEN "#item" IS NULL THEN 'NULL' WHEN typeof("#item") = 'BOOLEAN' THEN left("#item"::VARCHAR, 1)
+    WHEN regexp_matches("#item"::VARCHAR, '(?i)^(null)?$|[\s{},"\\]')
+    THEN '"' || regexp_replace("#item"::VARCHAR, '["\\]', '\\\0', 'g') || '"' ELSE postgres.text("#item") END), ',') || '}';
+CREATE MACRO postgres.vector_text(items) AS array_to_string(items, ' ');
 -- Expressions of cubes have initcap too, so it has no schema.
 CREATE MACRO initcap(written) AS list_aggregate(list_transform(regexp_extract_all(written, '[\pL\pN]+|[^\pL\pN]+|^$'),
     lambda "#word": upper(left("#word", 1)) || lower(substring("#word", 2))), 'string_agg', '');

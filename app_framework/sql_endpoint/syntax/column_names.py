@@ -19,6 +19,8 @@ CALLS_WITHOUT_BRACKETS = (
 
 _CALL = re.compile(rb'(?:"?\w+"?\s*\.\s*)?"?(\w+)"?\s*\(')
 
+_CHAR = re.compile(rb"char(acter)?\b(?!\s+varying)", re.IGNORECASE)
+
 _READ_AS = {
     "count_star": ("count",),
     "date_part": ("date_part", "extract"),
@@ -40,6 +42,7 @@ _TYPES = {
     "decimal": "numeric",
     "double": "float8",
     "real": "float4",
+    **dict.fromkeys(("timestamp_s", "timestamp_ms", "timestamp_us"), "timestamp"),
     "float": "float4",
     "timestamp with time zone": "timestamptz",
     "time with time zone": "timetz",
@@ -94,6 +97,8 @@ def _of_call(node: Node, statement: bytes) -> str:
     found = written[1].decode().lower() if written else ""
     if found in _READ_AS.get(name, (name,)):
         return _NAMED_AS.get(found, found)
+    if name.startswith("to_") and name.endswith("s"):  # the parser writes to_days for INTERVAL '1' DAY
+        return "interval"
     return "" if node["is_operator"] or name.startswith("regexp_") else name
 
 
@@ -110,6 +115,8 @@ def _of_cast(node: Node, statement: bytes) -> tuple[str, bool]:
     found = name_of(kind)[-1]
     if found == "float" and not statement.startswith((b"real", b"REAL", b"float4"), place_of(kind) or 0):
         return "float8", False
+    if found == "varchar" and _CHAR.match(statement, place_of(kind) or 0):
+        return "bpchar", False
     return _TYPES.get(found, found), False
 
 

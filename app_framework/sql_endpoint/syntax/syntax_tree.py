@@ -79,6 +79,11 @@ def case(branches: Sequence[tuple[Node, Node]], otherwise: Node | None = None) -
     return {"class": "CASE", "type": "CASE_EXPR", "alias": "", "case_checks": checks, "else_expr": otherwise or null()}
 
 
+def regardless(unused: Node, constant: Node) -> Node:
+    """Return a constant that still mentions an expression, because an aggregate in it makes its query one of groups."""
+    return case([(operator("OPERATOR_IS_NULL", unused), constant)], dict(constant))
+
+
 def call(*path: str, arguments: Sequence[Node] = ()) -> Node:
     """Return the call of a function.
 
@@ -146,6 +151,17 @@ def subquery(query: Node, alias: str, columns: Sequence[str] = ()) -> Node:
     return {"type": "SUBQUERY", "alias": alias, "subquery": {"node": query}, "column_name_alias": list(columns)}
 
 
+def table_function(function: Node, alias: str, columns: Sequence[str]) -> Node:
+    """Return a function in `FROM`."""
+    named = {"alias": alias, "column_name_alias": list(columns)}
+    return {"type": "TABLE_FUNCTION", "function": function, "with_ordinality": "WITHOUT_ORDINALITY", **named}
+
+
+def cross_join(left: Node, right: Node) -> Node:
+    """Return each row of a table with each row of another one, which may read it."""
+    return {"type": "JOIN", "alias": "", "left": left, "right": right, "join_type": "INNER", "ref_type": "CROSS"}
+
+
 def scalar(query: Node) -> Node:
     """Return a query of one value as an expression."""
     return {
@@ -198,6 +214,12 @@ def integer_of(node: Node) -> int | None:
     """Return the value of an integer that is written in the statement, None for other expressions."""
     literal = node.get("literal") or {}
     return int(literal["text"]) if literal.get("kind") == "INTEGER" else None
+
+
+def float_of(node: Node) -> float | None:
+    """Return the value of a number that is written in the statement, in any type. None for other expressions."""
+    literal = uncast(node).get("literal") or {}
+    return float(literal["text"]) if literal.get("kind") in ("INTEGER", "NUMERIC") else None
 
 
 def is_null(node: Node) -> bool:

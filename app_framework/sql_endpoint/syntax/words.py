@@ -28,6 +28,9 @@ _KEYWORDS = frozenset(
 )
 """Words that DuckDB reserves and PostgreSQL does not. Tools write columns with these names without quotes."""
 
+QUANTIFIERS = ("any", "some", "all")
+"""DuckDB's parser does not take these words behind LIKE. When they are hidden, it reads them as functions."""
+
 _BEFORE_BY = ("group", "order", "partition")
 _BEHIND_AT = re.compile(r"\s+(time\s+zone|local)\b", re.IGNORECASE)
 _HIDDEN = 0xE000  # the first letters of hidden words are moved there, into characters that have no meaning
@@ -55,7 +58,7 @@ def with_hidden_keywords(sql: str) -> str:
     for token in _tokens(sql):
         word = (token["word"] or "").lower()
         is_keyword = (word == "by" and before in _BEFORE_BY) or (word == "at" and _BEHIND_AT.match(sql, token.end()))
-        if word in _KEYWORDS and not is_keyword:
+        if (word in _KEYWORDS and not is_keyword) or (word in QUANTIFIERS and before in ("like", "ilike")):
             parts += [sql[end : token.start()], chr(_HIDDEN + ord(token[0][0]))]
             end = token.start() + 1
         before = word

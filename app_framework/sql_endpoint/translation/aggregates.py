@@ -14,7 +14,7 @@ from app_framework.sql_endpoint.syntax import syntax_tree as tree
 from app_framework.sql_endpoint.syntax.column_names import MARKERS
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, arguments_of, key_of, locate, name_of, uncast
 from app_framework.sql_endpoint.translation.constants import reads_columns
-from app_framework.sql_endpoint.translation.cube_reads import CubeRead, LevelRead, MeasureRead
+from app_framework.sql_endpoint.translation.cube_reads import CubeRead, LevelRead, MeasureRead, RowsNeededError
 from app_framework.sql_endpoint.translation.level_aggregates import OF_LEVELS, OF_MEMBERS
 from app_framework.sql_endpoint.translation.merging import own_nodes
 from app_framework.sql_endpoint.typing.calls import TRUNCATES
@@ -107,7 +107,7 @@ class AggregateWriter:
         if argument["class"] == "CASE":
             return self._sum_of_branches(call, argument, where)
         operands = argument.get("children") or arguments_of(argument)
-        if argument["type"] == "OPERATOR_COALESCE" and len(operands) == 2 and _is_zero(operands[1]):
+        if argument["type"] == "OPERATOR_COALESCE" and len(operands) == 2 and tree.float_of(operands[1]) == 0:
             total = tree.operator("OPERATOR_COALESCE", self._sum(call, operands[0], where), operands[1])
             return self._if_rows(total, where)
         sign = name_of(argument)[-1] if argument["class"] == "FUNCTION" else ""
@@ -253,12 +253,7 @@ def _or_zero(value: Node) -> Node:
     return tree.operator("OPERATOR_COALESCE", value, tree.number(0))
 
 
-def _is_zero(node: Node) -> bool:
-    literal = uncast(node).get("literal") or {}
-    return literal.get("kind") in ("INTEGER", "NUMERIC") and not float(literal["text"])
-
-
-def _refusal(call: Node) -> SqlError:
+def _refusal(call: Node) -> RowsNeededError:
     name = name_of(call)[-1].replace("quantile_", "percentile_")
-    hint = "Compute it over a subquery that reads the rows or groups, with LIMIT or GROUP BY."
-    return SqlError(f"This form of {name} over the rows of a cube is not supported.", UNSUPPORTED, hint, locate(call))
+    text = f"This form of {name} over the rows of a cube is not supported with these measures."
+    return RowsNeededError(text, UNSUPPORTED, "Compute it in a subquery of its own, without measures.", locate(call))

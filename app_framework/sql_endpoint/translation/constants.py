@@ -11,6 +11,7 @@ import pyarrow as pa
 
 from app_framework.sql_endpoint.catalogue.binding import check_bound
 from app_framework.sql_endpoint.catalogue.catalog import CatalogCursor
+from app_framework.sql_endpoint.errors import UNSUPPORTED, SqlError
 from app_framework.sql_endpoint.limits.values import bounded_sql, read_rows
 from app_framework.sql_endpoint.syntax import syntax_tree as tree
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, arguments_of, name_of
@@ -102,7 +103,7 @@ class Constants:
         kinds = node.get(COMPARISONS) or [node["comparison_type"]] * len(sides)
         if len(sides) == 1:
             return _compare_with_any(sides[0], kinds[0], rows.column(0))
-        values = dict.fromkeys(zip(*(each.to_pylist() for each in rows.columns), strict=True))
+        values = dict.fromkeys(zip(*(_values_of(each) for each in rows.columns), strict=True))
         parts = [(side, kind, each) for side, kind, each in zip(sides, kinds, rows.schema.types, strict=False)]
         return tree.any_of(
             [
@@ -126,13 +127,13 @@ class Constants:
             return {**node, "column_names": [name(node["column_names"][-1])]}
         if "class" in node and not _is_literal(node) and not reads_columns(node):
             found = self._computed(node)
-            return _literal(found[0].as_py(), found.type, is_cast=True)
+            return _literal(_values_of(found)[0], found.type, is_cast=True)
         return {key: self.folded(value, name) for key, value in node.items()}
 
 
 def _compare_with_any(side: Node, kind: str, column: pa.ChunkedArray) -> Node:
     """Return the condition that a comparison holds with one of some values. It reads `side` even without values."""
-    values = list(dict.fromkeys(column.to_pylist()))
+    values = list(dict.fromkeys(_values_of(column)))
     known = [each for each in values if each is not None]
     never = tree.all_of([tree.operator("OPERATOR_IS_NULL", side), tree.boolean(False)])
     if kind == "COMPARE_EQUAL":
@@ -142,6 +143,14 @@ def _compare_with_any(side: Node, kind: str, column: pa.ChunkedArray) -> Node:
         return tree.any_of([among, tree.operator("OPERATOR_IS_NULL", side)]) if None in values else among
     deciding = [*([min(known), max(known)] if known else []), *([None] if None in values else [])]
     return tree.any_of([tree.compare(kind, side, _literal(each, column.type)) for each in deciding] or [never])
+
+
+def _values_of(column: pa.ChunkedArray) -> list[Any]:
+    try:
+        return list(column.to_pylist())
+    except OverflowError:
+        text = "A cube cannot be compared with a computed date outside the years 1 to 9999."
+        raise SqlError(text, UNSUPPORTED, "Write the date as a constant.") from None
 
 
 def _is_literal(node: Node) -> bool:

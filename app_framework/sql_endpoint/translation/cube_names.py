@@ -26,6 +26,7 @@ class CubeNames:
     short: Mapping[str, str]  # the name of each level in its hierarchy, by its full name
     ordered: frozenset[str]  # the columns of levels that have an order of their own
     kinds: Mapping[str, str]  # the aggregation of the measure of each column
+    has_one_base: bool = True  # whether all measures are over the same rows, unlike those of several applications
 
     @staticmethod
     def of(described: Mapping[str, Any]) -> CubeNames:
@@ -41,7 +42,8 @@ class CubeNames:
         shown = [measure for measure in described["measures"] if measure["visible"]]
         columns += [CubeColumn(each["name"], each["type"], True, each["description"] or "") for each in shown]
         table = CubeTable(described["name"], tuple(columns), described["description"] or "")
-        return CubeNames(table, levels, short, frozenset(ordered), {each["name"]: each["kind"] for each in shown})
+        kinds = {each["name"]: each["kind"] for each in shown}
+        return CubeNames(table, levels, short, frozenset(ordered), kinds, len(described.get("applications", ())) < 2)
 
     def column(self, name: str) -> CubeColumn | None:
         """Return a column, None if there is none. Names without quotes may have another case."""

@@ -8,16 +8,21 @@ from itertools import count
 
 import duckdb
 
+from app_framework.database.expressions.functions import FUNCTIONS, OPERATORS
 from app_framework.database.model.quoting import quote
-from app_framework.sql_endpoint.syntax.syntax_tree import Node
+from app_framework.olap.builder.query_measures import GROWING, JOINING
+from app_framework.sql_endpoint.syntax.syntax_tree import Node, name_of
 from app_framework.sql_endpoint.translation.constants import Constants, select_of
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
 from app_framework.sql_endpoint.translation.cube_reads import CubeRead, FirstRows
 from app_framework.sql_endpoint.translation.filters import ALL_ROWS, NO_ROWS, Filter, FilterReader, Unfit, parts_of
+from app_framework.sql_endpoint.typing.calls import AGGREGATE
 from app_framework.sql_endpoint.typing.dialect import sql_of
 
 ROW_COUNT = {"count": "*"}
 """The measure that is the number of rows."""
+
+_OF_CUBES = (FUNCTIONS | OPERATORS) - (GROWING - JOINING)
 
 
 @dataclass
@@ -114,6 +119,14 @@ class CubeQuestion:
     def _expression(self, expression: Node) -> str:
         folded = self.constants.folded({**expression, "alias": ""}, lambda name: self.cube.levels[name])
         return self.defined({"expression": sql_of(self.connection, select_of([folded])).removeprefix("SELECT ")})
+
+
+def is_beyond_cubes(node: Node) -> bool:
+    """Return whether a node calls something that the levels of a query may not use."""
+    if node.get("class") != "FUNCTION":
+        return node.get("type") in ("ARRAY_CONSTRUCTOR", "ARRAY_SLICE")
+    *schema, name = name_of(node)
+    return not node.get(AGGREGATE) and (bool(schema) or name not in _OF_CUBES)
 
 
 def _are_apart(before: Mapping[str, object], after: Mapping[str, object]) -> bool:

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from app_framework.sql_endpoint.errors import SqlError
 from app_framework.sql_endpoint.syntax.syntax_tree import Node
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
 
 GROUPING_SET = "grouping set"
 """The column with the number of the grouping set that a row of a result belongs to."""
+
+
+class RowsNeededError(SqlError):
+    """Raised when a `SELECT` is no query of a cube, but may be computed over its rows."""
 
 
 @dataclass(frozen=True, slots=True)

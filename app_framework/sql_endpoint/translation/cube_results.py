@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -14,11 +15,22 @@ import duckdb
 import pyarrow as pa
 
 from app_framework.errors import ServiceUnavailableError, UserError
-from app_framework.olap import CubeQuery, Drillthrough, Manager
+from app_framework.olap import CubeQuery, Drillthrough, Manager, QueryError
 from app_framework.olap.execution.arrow import arrow_type, to_table
 from app_framework.olap.planner.cells import indented
 from app_framework.sql_endpoint.catalogue.catalog import CatalogCursor
-from app_framework.sql_endpoint.errors import INTERRUPTED, INVALID_VALUE, SYNTAX_ERROR, TOO_LARGE, SqlError
+from app_framework.sql_endpoint.errors import (
+    DIVISION_BY_ZERO,
+    INTERRUPTED,
+    INVALID_ARGUMENT,
+    INVALID_TEXT,
+    INVALID_VALUE,
+    OUT_OF_RANGE,
+    SYNTAX_ERROR,
+    TOO_LARGE,
+    UNSUPPORTED,
+    SqlError,
+)
 from app_framework.sql_endpoint.limits.values import REFUSAL, read_rows
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, all_of, column, limited_nesting
 from app_framework.sql_endpoint.translation.constants import Constants, select_of
@@ -27,10 +39,12 @@ from app_framework.sql_endpoint.translation.cube_question import ROW_COUNT, Cube
 from app_framework.sql_endpoint.translation.cube_reads import GROUPING_SET, CubeRead, FirstRows, LevelRead
 from app_framework.sql_endpoint.translation.filters import parts_of
 from app_framework.sql_endpoint.translation.level_aggregates import ARGUMENT, ROWS, write_aggregates
+from app_framework.sql_endpoint.translation.row_errors import find_row_errors
+from app_framework.sql_endpoint.typing.casts import TOO_FEW_DIGITS
 from app_framework.web.access import AccessCheck
 
 T = TypeVar("T")
-DIVISION_BY_ZERO = "22012"
+SEVERAL_ROWS = "21000"
 COLUMNS = "columns of the cube"
 """A table without rows that has the columns of a cube, to find the types of expressions."""
 
@@ -46,15 +60,29 @@ def sql_errors() -> Iterator[None]:
             raise SqlError("Division by zero.", DIVISION_BY_ZERO) from error
         if text.startswith(REFUSAL):
             raise SqlError(text, TOO_LARGE) from error
+        if text.startswith("More than one row returned"):
+            raise SqlError("A subquery that is used as a value returns more than one row.", SEVERAL_ROWS) from error
+        if (invalid := _invalid_value(text)) is not None:
+            raise invalid from error
         state = next((state for kind, state in _STATES if isinstance(error, kind)), SYNTAX_ERROR)
         raise SqlError(text, state) from error
+
+
+def _invalid_value(text: str) -> SqlError | None:
+    """Return the error for a failed cast of a text, from DuckDB's message. None for other messages."""
+    if refused := re.search(f"Could not convert string '({INVALID_ARGUMENT}[^']*)'", text):
+        return SqlError(f"{refused[1]}.", INVALID_VALUE)
+    if TOO_FEW_DIGITS.search(text):
+        reason = "A quotient or an average has 15 significant digits, too few to round a value of this size exactly."
+        return SqlError(reason, UNSUPPORTED, "Round to fewer places, or cast it to float8.")
+    return SqlError(text, INVALID_TEXT) if "Could not convert string" in text else None
 
 
 _STATES = (
     (duckdb.InterruptException, INTERRUPTED),
     (duckdb.OutOfMemoryException, TOO_LARGE),
     (duckdb.ConversionException, INVALID_VALUE),
-    (duckdb.OutOfRangeException, INVALID_VALUE),
+    (duckdb.OutOfRangeException, OUT_OF_RANGE),
 )
 
 
@@ -182,8 +210,14 @@ class CubeResults:
         self._access.check("POST", f"/cubes/{name}/{'query' if read.is_grouped else 'drillthrough'}")
         if not read.is_grouped:
             return await self._rows(read)
-        if read.sets:
-            return await self._grouping_sets(read)
+        for each in await self.in_thread(lambda: find_row_errors(read)):
+            rows = await self._groups(CubeRead(read.table, read.cube, each.conditions))
+            if any(rows.column(ROWS).to_pylist()):
+                raise each.error()
+        return await (self._grouping_sets(read) if read.sets else self._aggregated(read))
+
+    async def _aggregated(self, read: CubeRead) -> pa.Table:
+        """Return the groups with their measures and the aggregates of levels."""
         main = await self._groups(read)
         parts = [await self._members(read, each) for each in read.levels]
         return await self.in_thread(lambda: self._combined(read, main, parts)) if parts else main
@@ -192,7 +226,7 @@ class CubeResults:
         """Return the groups of all sets, in which the columns that a set does not have are null."""
         parts = []
         for number, names in enumerate(read.sets):
-            part = await self.result(replace(read, groups={name: read.groups[name] for name in names}, sets=[]))
+            part = await self._aggregated(replace(read, groups={name: read.groups[name] for name in names}, sets=[]))
             parts.append(part.append_column(GROUPING_SET, pa.repeat(pa.scalar(number, pa.int32()), part.num_rows)))
         return pa.concat_tables(parts, promote_options="permissive")
 
@@ -235,7 +269,10 @@ class CubeResults:
         name = question.cube.table.name
         audited = self._access.check_query(name, query)
         model = self._manager.cube(name).fingerprint
-        cells = await self._manager.query_arrow(name, query)
+        try:
+            cells = await self._manager.query_arrow(name, query)
+        except QueryError as error:
+            raise _invalid_value(str(error)) or error from None
         table = to_table(cells)
         audited.note(table.num_rows)
         self.asked.append(ExecutedQuery(name, query, model, dict(cells.versions), table.num_rows))

@@ -143,7 +143,10 @@ class FilterReader:
         """Return the value that a level is compared with, in the type of the level if no comparison changes by that."""
         if reads_columns(node):
             raise Unfit
-        value, kind = self._constants.value(node), self._type(name)
+        try:
+            value, kind = self._constants.value(node), self._type(name)
+        except OverflowError:  # 'infinity' and other dates that Python does not have
+            raise Unfit from None
         family = kind.family
         if value is None or isinstance(value, str):
             return value

@@ -6,14 +6,15 @@ would add up the rows of an answer. So a subquery that neither groups nor limits
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
+from app_framework.sql_endpoint.errors import UNSUPPORTED, SqlError
 from app_framework.sql_endpoint.syntax import syntax_tree as tree
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, nodes
 from app_framework.sql_endpoint.typing.calls import AGGREGATE
 from app_framework.sql_endpoint.typing.queries import ROW_BY_ROW
-from app_framework.sql_endpoint.typing.sources import CUBE
+from app_framework.sql_endpoint.typing.sources import CUBE, MEASURES
 from app_framework.sql_endpoint.typing.values import CopyBudget
 
 OWN_PARTS = ("select_list", "where_clause", "group_expressions", "having", "qualify", "modifiers")
@@ -133,6 +134,62 @@ def merge_subquery(select: Node, named: Mapping[str, Node], budget: CopyBudget) 
     if inner["modifiers"] and keeps_order:  # editors put a LIMIT around a sorted statement
         orders = [{**each, "expression": _sorted_by(each, inner)} for each in inner["modifiers"][0]["orders"]]
         select["modifiers"].insert(0, moved({**inner["modifiers"][0], "orders": orders}))
+
+
+def merge_for_measures(select: Node, named: Mapping[str, Node], budget: CopyBudget) -> None:
+    """Merge the subqueries whose measures a `SELECT` aggregates, also if they are joined or have joins themselves.
+
+    Raises:
+        SqlError: an outer join makes that impossible.
+    """
+    while True:
+        calls = [each for each in nodes([select[part] for part in OWN_PARTS]) if each.get(AGGREGATE)]
+        read = [each["column_names"] for each in nodes(calls) if table_of(each)]
+        for source, nulling in tables_in(select["from_table"]):
+            if any([source["alias"], name] in read for name in source.get(MEASURES, ())):
+                _merge_table(select, source, nulling, budget.copy(query_behind(source, named)), budget)
+                break
+        else:
+            return
+
+
+def tables_in(source: Node, nulling: Sequence[Node] = ()) -> Iterator[tuple[Node, Sequence[Node]]]:
+    """Yield the tables of a `FROM`, each with the outer joins that can put nulls in the place of its rows."""
+    if source["type"] != "JOIN":
+        yield source, nulling
+        return
+    for side in ("left", "right"):
+        is_kept = source["join_type"] in ("INNER", side.upper())
+        yield from tables_in(source[side], nulling if is_kept else [*nulling, source])
+
+
+def _merge_table(select: Node, source: Node, nulling: Sequence[Node], inner: Node, budget: CopyBudget) -> None:
+    """Put the `FROM` of a copy of a subquery in the place of that subquery."""
+    alias = source["alias"]
+    renamed = {each["alias"]: f"{each['alias']} in {alias}" for each, _ in tables_in(inner["from_table"])}
+    for node in nodes(inner):
+        if table_of(node) in renamed:
+            node["column_names"] = [renamed[table_of(node)], *node["column_names"][1:]]
+        elif "class" not in node and node.get("alias") in renamed:
+            node["alias"] = renamed[node["alias"]]
+    items = dict(zip(source["column_name_alias"], inner["select_list"], strict=True))
+    columns = [each for each in nodes(select) if table_of(each) == alias]
+    used = [items.get(each["column_names"][-1]) for each in columns]
+    is_filtered_late = bool(nulling) and inner["where_clause"] and nulling[-1]["join_type"] not in ("LEFT", "RIGHT")
+    # A computed column would have a value in the rows that an outer join adds.
+    if is_filtered_late or any(each is None or (nulling and not table_of(tree.uncast(each))) for each in used):
+        text = "The measures of this subquery cannot be aggregated after it is joined."
+        raise SqlError(text, UNSUPPORTED, "Aggregate them in the subquery, with GROUP BY.")
+    for column, item in zip(columns, used, strict=True):
+        written = tree.replaced(column, budget.copy(item))
+        column.clear()
+        column.update(written)
+    if inner["where_clause"]:
+        holder, key = (nulling[-1], "condition") if nulling else (select, "where_clause")
+        holder[key] = tree.all_of([each for each in (inner["where_clause"], holder[key]) if each])
+    select["cte_map"]["map"] += inner["cte_map"]["map"]
+    source.clear()
+    source.update(inner["from_table"])
 
 
 def _sorted_by(order: Node, select: Node) -> Node:

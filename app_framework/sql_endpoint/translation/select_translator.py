@@ -15,12 +15,14 @@ from app_framework.sql_endpoint.syntax.syntax_tree import Node, key_of, locate, 
 from app_framework.sql_endpoint.translation.aggregates import AggregateWriter
 from app_framework.sql_endpoint.translation.constants import reads_columns
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
-from app_framework.sql_endpoint.translation.cube_reads import GROUPING_SET, CubeRead
+from app_framework.sql_endpoint.translation.cube_question import is_beyond_cubes
+from app_framework.sql_endpoint.translation.cube_reads import GROUPING_SET, CubeRead, RowsNeededError
 from app_framework.sql_endpoint.translation.filters import parts_of
 from app_framework.sql_endpoint.translation.first_rows import first_rows
 from app_framework.sql_endpoint.translation.matching import replace_choosing_join, replace_exists
 from app_framework.sql_endpoint.translation.merging import (
     aggregates,
+    merge_for_measures,
     merge_subquery,
     named_queries,
     names_read,
@@ -29,9 +31,10 @@ from app_framework.sql_endpoint.translation.merging import (
     table_of,
     with_columns,
 )
+from app_framework.sql_endpoint.translation.rebuilt_rows import rebuild_rows
 from app_framework.sql_endpoint.typing.calls import AGGREGATE
 from app_framework.sql_endpoint.typing.expressions import RANDOM
-from app_framework.sql_endpoint.typing.queries import TypedStatement
+from app_framework.sql_endpoint.typing.queries import HAS_INTERVALS, TypedStatement
 from app_framework.sql_endpoint.typing.sources import CUBE
 from app_framework.sql_endpoint.typing.values import CopyBudget
 
@@ -57,6 +60,7 @@ def translate(statement: TypedStatement, cubes: Mapping[str, CubeNames], *, is_l
     named = named_queries(root)
     for select in _selects(root):
         merge_subquery(select, named, statement.budget)
+        merge_for_measures(select, named, statement.budget)
         replace_choosing_join(select, named)
         if CUBE in select["from_table"]:
             replace_exists(select)
@@ -68,14 +72,19 @@ def translate(statement: TypedStatement, cubes: Mapping[str, CubeNames], *, is_l
     reads: list[CubeRead] = []
     for select in _selects(root):
         source = select["from_table"]
-        if CUBE in source:
-            read = CubeRead(f"result {len(reads) + 1}", cubes[source[CUBE]], ())
-            _CubeSelect(select, read, named, statement.budget, is_lenient=is_lenient).translate()
-            reads.append(read)
-        elif joined := next((each for each in own_nodes(source) if CUBE in each), None):
-            text = f"Cube {joined['table_name']!r} is grouped before it is joined."
-            hint = "Instead of its name, write a subquery with MEASURE(…) and GROUP BY."
-            raise SqlError(text, UNSUPPORTED, hint, locate(joined))
+        if CUBE in source and select.get(HAS_INTERVALS) and rebuild_rows(select, cubes, reads):
+            continue
+        try:
+            if CUBE in source:
+                read, translated = CubeRead(f"result {len(reads) + 1}", cubes[source[CUBE]], ()), dict(select)
+                _CubeSelect(translated, read, named, statement.budget, is_lenient=is_lenient).translate()
+                select.update(translated)
+                reads.append(read)
+            elif joined := next((each for each in own_nodes(source) if CUBE in each), None):
+                raise _joined(joined)
+        except RowsNeededError:
+            if not rebuild_rows(select, cubes, reads):
+                raise
     return reads
 
 
@@ -98,11 +107,12 @@ class _CubeSelect:
         self._groups: dict[str, Node] = {}  # the values of the groups by the keys of their expressions
         self._classes: set[str] = set()  # the classes of these expressions
         self._sets: list[set[str]] = []  # the keys in each grouping set
+        self._is_query = aggregates(node) or self._is_distinct()  # otherwise it is a drillthrough
 
     def translate(self) -> None:
         node, read = self._node, self._read
-        read.conditions = tuple(self._for_cube(each) for each in parts_of(node["where_clause"]))
         read.is_grouped = aggregates(node)
+        read.conditions = tuple(self._for_cube(each) for each in parts_of(node["where_clause"]))
         conditions = self._read_groups()
         for part in ("select_list", "qualify", "having", "modifiers"):
             node[part] = self._over_groups(node[part]) if read.is_grouped else self._over_rows(node[part])
@@ -119,10 +129,15 @@ class _CubeSelect:
     def _for_cube(self, expression: Node) -> Node:
         """Return an expression that is computed for the rows of the cube, apart from the rest of the statement."""
         found: Node = {**with_columns(expression, self._table, dict), "alias": ""}
+        # The row before IN (SELECT …) becomes comparisons of its values.
+        compared = {id(each.get("child")) for each in own_nodes(found) if each.get("class") == "SUBQUERY"}
         for node in [*own_nodes(found)]:
             if node.get("class") == "FUNCTION" and name_of(node)[-1] in _PER_ROW:
                 text = f"{name_of(node)[-1]} cannot be computed for the rows of a cube."
                 raise SqlError(text, UNSUPPORTED, "Use it in a query around the groups.", locate(node))
+            if self._is_query and id(node) not in compared and is_beyond_cubes(node) and reads_columns(node):
+                text = "A cube cannot compute arrays, records or this function for its rows."
+                raise RowsNeededError(text, UNSUPPORTED, "Use it in a query around the groups.", locate(node))
             if node.get("class") == "SUBQUERY":
                 self._detach(node)
             elif table_of(node) == self._table:
@@ -231,6 +246,12 @@ class _CubeSelect:
         return part
 
 
-def _correlated(column: Node) -> SqlError:
+def _joined(cube: Node) -> RowsNeededError:
+    text = f"Cube {cube['table_name']!r} is grouped before it is joined, except for SUM of a sum and the like."
+    hint = "Instead of its name, write a subquery with MEASURE(…) and GROUP BY."
+    return RowsNeededError(text, UNSUPPORTED, hint, locate(cube))
+
+
+def _correlated(column: Node) -> RowsNeededError:
     text = f"A subquery cannot use {column['column_names'][-1]!r} of the query around it to filter or group a cube."
-    return SqlError(text, UNSUPPORTED, "Use IN, or join subqueries that have GROUP BY.", locate(column))
+    return RowsNeededError(text, UNSUPPORTED, "Use IN, or join subqueries that have GROUP BY.", locate(column))

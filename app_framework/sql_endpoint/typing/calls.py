@@ -9,8 +9,9 @@ from app_framework.errors import did_you_mean, near_matches
 from app_framework.sql_endpoint.errors import UNKNOWN_FUNCTION, UNSUPPORTED, SqlError
 from app_framework.sql_endpoint.syntax import syntax_tree as tree
 from app_framework.sql_endpoint.syntax.syntax_tree import CHECKED, Node
-from app_framework.sql_endpoint.typing.casts import Casts, call_catalogue
-from app_framework.sql_endpoint.typing.function_rules import RULES, RuleCall
+from app_framework.sql_endpoint.typing.casts import Casts, call_catalogue, check_writable
+from app_framework.sql_endpoint.typing.function_rules import HAS_DOMAIN, INTERVAL_PARTS, RULES, RuleCall
+from app_framework.sql_endpoint.typing.scales import with_row_scale, with_scales_of
 from app_framework.sql_endpoint.typing.signatures import ChosenSignature, choose_signature, signatures
 from app_framework.sql_endpoint.typing.sql_types import (
     CATALOGUE_TYPES,
@@ -32,6 +33,10 @@ AGGREGATE = "is_aggregate"
 """The key of a call that aggregates the rows of a group."""
 TRUNCATES = "truncates"
 """The key of a division of integers."""
+
+_WITH_DOMAIN = ("sqrt", "exp", "ln", "log", "log10", "asin", "acos", "atanh")
+_KEEP_PADDING = ("~~", "~~*", "!~~", "!~~*", "~", "~*", "!~", "!~*", "similar_to", "like_escape", "octet_length")
+"""The functions that see the spaces at the end of a `char(n)`."""
 
 _CATALOGUE_RESULTS = {
     **{each: each for each in CATALOGUE_TYPES},
@@ -88,12 +93,20 @@ class Calls:
             return self._write_catalogue(name, arguments)
         chosen, arguments = self._choose(name, arguments)
         row = chosen.signature
+        if name in _KEEP_PADDING and arguments[0].type.name == "bpchar":
+            arguments = [replace(arguments[0], type=TEXT), *arguments[1:]]
+        if name == "array_to_string":
+            check_writable(arguments[0].type)
+        if row.template == "@digits":
+            arguments = [self._casts.to_decimal(arguments[0], int(tree.float_of(arguments[1].node) or 0)), arguments[1]]
         values = [
             self._convert(each, wanted, chosen) for each, wanted in zip(arguments, chosen.parameters, strict=True)
         ]
         values, result = self._align(values, chosen)
         if row.template in RULES:
             return RULES[row.template](RuleCall(name, values, result, self._casts))
+        if row.template == "@parts":
+            return TypedValue(self._sum_intervals(chosen, values[0].node, call), result)
         is_computed = result.is_inexact and row.result.startswith("numeric")
         if row.kind in ("scalar", "set"):
             node = self._write_scalar(chosen, values, result)
@@ -105,7 +118,46 @@ class Calls:
             return TypedValue(node, UNTYPED)
         if result.family in NUMBERS and not _is_sign(name) and row.result != "T":  # DuckDB has other types for many
             node = tree.cast(node, result.node(), keeps_value=row.kind == "aggregate")
-        return self._casts.from_double(node) if is_computed else TypedValue(node, result)
+        if is_computed:
+            return self._casts.from_double(node)
+        return (
+            self._with_scale(name, TypedValue(node, result), values)
+            if row.kind == "scalar"
+            else TypedValue(node, result)
+        )
+
+    def _with_scale(self, name: str, result: TypedValue, values: Sequence[TypedValue]) -> TypedValue:
+        """Return a result with its scale in each row, if that follows from the arguments."""
+        copy = self._casts.templates.budget.copy
+
+        def of_chosen(scales: list[Node]) -> Node:
+            equal = [tree.compare("COMPARE_EQUAL", copy(result.node), copy(each.node)) for each in values]
+            return tree.case([*zip(equal, scales, strict=True)])
+
+        if name in ("greatest", "least"):
+            return with_row_scale(result, values, of_chosen)
+        if name in ("nullif", "abs", "*", "+", "-", "%", "mod"):
+            parts = values[:1] if name == "nullif" else values
+            return with_row_scale(
+                result, parts, lambda each: tree.call("+" if name == "*" else "greatest", arguments=each)
+            )
+        return result
+
+    def _sum_intervals(self, chosen: ChosenSignature, value: Node, call: Node) -> Node:
+        """Return the sum or average of intervals from their parts. DuckDB has no sum, and an inexact average."""
+        if call["distinct"]:
+            raise SqlError(f"{chosen.signature.name} does not support DISTINCT for intervals.", UNSUPPORTED)
+        fill, copy = self._casts.templates.fill, self._casts.templates.budget.copy
+
+        def aggregate(name: str, part: str) -> Node:
+            own = replace(chosen, signature=replace(chosen.signature, template=name))
+            return tree.cast(_write_aggregate(own, [fill(part, copy(value))], copy(call)), "BIGINT")
+
+        parts = [tree.call(name, arguments=[aggregate("sum", part)]) for name, part in INTERVAL_PARTS.items()]
+        total = fill("$1 + $2 + $3", *parts)
+        if chosen.signature.name == "sum":
+            return total
+        return fill("$1 * (1 // CAST(nullif($2, 0) AS DOUBLE))", total, aggregate("count", "day($1)"))
 
     def _write_catalogue(self, name: str, arguments: Sequence[TypedValue]) -> TypedValue:
         node = call_catalogue(name, *(each.node for each in arguments))
@@ -160,6 +212,10 @@ class Calls:
             pairs = list(zip(values, chosen.parameters, strict=True))
             members = [e.type.element if p == "T[]" else e.type for e, p in pairs if p in ("T", "T[]")]
             common = common_type([each or chosen.common for each in members]) or chosen.common
+            typed = [
+                replace(e, type=e.type.element or common) if p == "T[]" else e for e, p in pairs if p in ("T", "T[]")
+            ]
+            common = with_scales_of(common, typed)
             values = [self._casts.convert(each, common) if wanted == "T" else each for each, wanted in pairs]
             if result in ("T", "T[]"):
                 return values, common if result == "T" else common.array
@@ -171,7 +227,8 @@ class Calls:
         scales = [each.type.scale or 0 for each in values]
         scale = sum(scales) if rule == "+" else max(scales)
         is_inexact = rule == "~" or scale > SCALE_MAX or any(each.type in (INEXACT, UNTYPED) for each in values)
-        return values, INEXACT if is_inexact else numeric(scale)
+        varies = any(each.type.scale_varies for each in values)
+        return values, INEXACT if is_inexact else replace(numeric(scale), scale_varies=varies)
 
     def _write_scalar(self, chosen: ChosenSignature, values: Sequence[TypedValue], result: SqlType) -> Node:
         row, nodes = chosen.signature, [each.node for each in values]
@@ -183,8 +240,11 @@ class Calls:
             # DuckDB computes with the 18 digits of small decimals, and fails beyond them.
             nodes[0] = tree.cast(nodes[0], values[0].type.node(), keeps_value=True)
         if row.template:
-            return self._casts.templates.fill(row.template, *nodes)
-        node = tree.call("//" if row.name == "/" else row.name, arguments=nodes)
+            node = self._casts.templates.fill(row.template, *nodes)
+        else:
+            node = tree.call("//" if row.name == "/" else row.name, arguments=nodes)
+        if row.name in _WITH_DOMAIN:
+            return {**node, HAS_DOMAIN: True}
         return {**node, TRUNCATES: True} if row.name == "/" and result.family in INTEGERS else node
 
 

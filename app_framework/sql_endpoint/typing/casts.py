@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -11,6 +12,7 @@ from app_framework.sql_endpoint.syntax import syntax_tree as tree
 from app_framework.sql_endpoint.syntax.array_text import array_elements
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, name_of
 from app_framework.sql_endpoint.typing.literals import read_literal
+from app_framework.sql_endpoint.typing.scales import scale_of, with_scales_of
 from app_framework.sql_endpoint.typing.signatures import text_template
 from app_framework.sql_endpoint.typing.sql_types import (
     CATALOGUE_TYPES,
@@ -36,15 +38,44 @@ UNKNOWN_TYPE, TYPE_MISMATCH = "42704", "42804"
 
 _ROUNDED = "round($1, CAST(14 - floor(log10(abs($1) + 1e-20)) AS INTEGER))"
 """A double with 15 digits. The error of its arithmetic is behind them, and would decide roundings and comparisons."""
-_EXACT = numeric(18)
-"""The decimal in which an inexact numeric is rounded."""
-_PRECISIONS = {"timestamp_s": ("second", "500 milliseconds"), "timestamp_ms": ("milliseconds", "500 microseconds")}
-"""For `timestamp(0)` and `timestamp(3)` in DuckDB: the last part that is kept, and half of it."""
+_EXACT_SCALE = 18
+"""The scale of the decimal in which an inexact numeric is rounded."""
+TOO_FEW_DIGITS = re.compile(rf"to DECIMAL\(3[123],{_EXACT_SCALE}\)")
+"""DuckDB's message for a value that `to_decimal` does not hold."""
+_FLOAT_DIGITS = (
+    r"regexp_replace(CASE WHEN abs($1) < 1 THEN CAST(CAST(CAST($1 AS VARCHAR) AS DECIMAL(38, 37)) AS VARCHAR)"
+    r" ELSE CAST(CAST(CAST($1 AS VARCHAR) AS DECIMAL(38, 15)) AS VARCHAR) END, '\.?0*$', '')"
+)
+"""The text of a float that has become a numeric: no exponent, and no zeros at its end."""
+_OWN_DIGITS = "rtrim(left(CAST($1 AS VARCHAR) || '.', $2 - $3 - 1), '.')"
+"""The text of a decimal of scale `$3`, with `$2` digits behind the point."""
+_FIELD = r"""regexp_replace(regexp_replace($1, '["\\]', '\0\0', 'g'), '(?s)^(.*[\s,()"\\].*)?$', '"\0"')"""
+"""The text of a value inside that of a row."""
+_IN_UTC = "timezone('UTC', $1)"
+_MISREAD = {
+    **dict.fromkeys(INTEGERS, r"(?s)^.*[^\s\d+-].*$"),
+    **dict.fromkeys(("time", "timestamp"), r"(?i)^.*\d\s*([ap]m|bc)\b.*$"),
+    "timestamptz": r"(?i)^.*\d\s*([ap]m|bc|[cemw]et|[abcip]st)\b.*$",
+}
+"""The texts that DuckDB would misread: it rounds `1.5` to an integer, ignores `PM`, and takes `CET` for a place.
+
+In quotes, it refuses them.
+"""
 
 
 def call_catalogue(name: str, *arguments: Node) -> Node:
     """Return the call of a function of `postgres/functions.sql`."""
     return tree.call(SCHEMAS["pg_catalog"], name, arguments=arguments)
+
+
+def check_writable(kind: SqlType) -> None:
+    """Refuse a type whose values would have another text than in PostgreSQL."""
+    kind = kind.element or kind
+    if kind == RECORD:
+        raise SqlError("A whole row is not supported here.", UNSUPPORTED, "Name its columns, or cast it to text.")
+    if kind.is_inexact or kind.scale_varies:
+        text = "The text of a quotient, an average or another numeric without a fixed scale would have other digits."
+        raise SqlError(text, UNSUPPORTED, "Round it first, for example with round(value, 2).")
 
 
 class Casts:
@@ -77,7 +108,7 @@ class Casts:
             names = " and ".join(dict.fromkeys(str(each.type) for each in values if each.type != UNKNOWN))
             raise SqlError(f"{what} cannot mix the types {names}.", TYPE_MISMATCH, "Add a cast.")
         values = [self.read(each, TEXT if kind == UNKNOWN else kind) for each in values]
-        return values, common_type([each.type for each in values]) or kind
+        return values, with_scales_of(common_type([each.type for each in values]) or kind, values)
 
     def read(self, value: TypedValue, kind: SqlType) -> TypedValue:
         """Return a string, NULL or open parameter as a value of a type. Other values stay as they are."""
@@ -112,10 +143,15 @@ class Casts:
         given = value.type
         if given == kind or UNTYPED in (given, kind) or kind in (UNKNOWN, RECORD):
             return value
+        if given.name == "bpchar" and kind.family == "text":  # its padding is not part of the text
+            return TypedValue(tree.call("rtrim", arguments=[value.node, tree.text(" ")]), kind)
+        row_scale = scale_of(value) if kind.scale_varies else None
+        if given.scale is not None and given.scale == kind.scale:
+            return replace(value, type=kind, row_scale=row_scale)
         if given.family == kind.family and given.family not in ("numeric", "array") and kind.name != "int8":
             return replace(value, type=kind)
         node = tree.cast(value.node, kind.node(), keeps_value=given.family != "array" and kind.name != "float4")
-        return TypedValue(node, kind, value.text, parameter=value.parameter)
+        return TypedValue(node, kind, value.text, row_scale=row_scale, parameter=value.parameter)
 
     def to_double(self, value: TypedValue) -> Node:
         """Return a number as the operand of arithmetic with doubles."""
@@ -125,11 +161,17 @@ class Casts:
         """Return the result of arithmetic with doubles as a numeric."""
         return TypedValue(self.templates.fill(_ROUNDED, node), INEXACT, unrounded=node)
 
-    def to_decimal(self, value: TypedValue, kind: SqlType = _EXACT) -> TypedValue:
-        """Return an inexact numeric as the decimal that its digits show. Other values stay as they are."""
+    def to_decimal(self, value: TypedValue, places: int = 0) -> TypedValue:
+        """Return an inexact numeric as the decimal that its digits show. Other values stay as they are.
+
+        The decimal is too small for a value whose 15 digits do not reach its units, or its cents if it is rounded to
+        some `places`. They would be shown as zeros.
+        """
         if not value.type.is_inexact:
             return value
-        return TypedValue(tree.cast(tree.cast(value.node, "VARCHAR"), kind.node()), kind)
+        precision = DIGITS_MAX if value.is_from_float else _EXACT_SCALE + 15 - max(0, min(places, 2))
+        kind = {**numeric(_EXACT_SCALE).node(), "children": [tree.number(precision), tree.number(_EXACT_SCALE)]}
+        return TypedValue(tree.cast(tree.cast(value.node, "VARCHAR"), kind), numeric(_EXACT_SCALE))
 
     def to_text(self, value: TypedValue) -> TypedValue:
         """Return a value as PostgreSQL writes it."""
@@ -140,11 +182,25 @@ class Casts:
             return TypedValue(call_catalogue(f"{kind.name}_name", node), TEXT)
         if kind == UNTYPED:
             return TypedValue(call_catalogue("text", node), TEXT)
-        if kind.is_inexact and not value.is_from_float:
-            text = "The text of a quotient or an average would have other digits than in PostgreSQL."
-            raise SqlError(text, UNSUPPORTED, "Round it first, for example with round(value, 2).")
-        family = "float8" if kind.is_inexact else kind.family
-        return TypedValue(self.templates.fill(text_template(family), node), TEXT)
+        if value.is_from_float:
+            return TypedValue(self.templates.fill(_FLOAT_DIGITS, node), TEXT)
+        if value.row_scale is not None:
+            places = tree.number(kind.scale or 0)
+            return TypedValue(self.templates.fill(_OWN_DIGITS, node, value.row_scale(), places), TEXT)
+        if kind == RECORD and value.items:
+            fields = [self.templates.fill(_FIELD, self.output(each)) for each in value.items]
+            parts = [part for each in fields for part in (tree.text(","), each)]
+            return TypedValue(tree.call("concat", arguments=[tree.text("("), *parts[1:], tree.text(")")]), TEXT)
+        check_writable(kind)
+        if kind.element is not None:
+            name = "array_text" if kind.name.startswith("_") else "vector_text"
+            return TypedValue(call_catalogue(name, node), TEXT)
+        return TypedValue(self.templates.fill(text_template(kind.family), node), TEXT)
+
+    def output(self, value: TypedValue) -> Node:
+        """Return a value as `concat` and rows write it: a boolean has one letter, and `char(n)` keeps its padding."""
+        text = value.node if value.type.name == "bpchar" else self.to_text(value).node
+        return tree.call("left", arguments=[text, tree.number(1)]) if value.type.family == "bool" else text
 
     def cast(self, value: TypedValue, written: Node) -> TypedValue:
         """Return a value in the type that a statement names.
@@ -152,20 +208,29 @@ class Casts:
         Raises:
             SqlError: there is no such type.
         """
-        name = name_of(written)[-1]
-        if name in _PRECISIONS:  # DuckDB would cut
-            moment = self._cast(value, SqlType("timestamp"))
-            template = "date_trunc($1, $2 + CAST($3 AS INTERVAL))"
-            part, half = map(tree.text, _PRECISIONS[name])
-            return TypedValue(self.templates.fill(template, part, moment.node, half), moment.type)
         kind = _written_type(written)
         sizes = [] if kind.element else [_size(each) for each in written["children"]]
         if kind.name == "numeric" and sizes:
             return self._limit_digits(value, sizes[0], sizes[1] if len(sizes) > 1 else 0)
         found = self._cast(value, kind)
+        if kind.family in ("timestamp", "timestamptz") and sizes:
+            return self.round_seconds(found, sizes[0])
+        if kind.name == "bpchar" and sizes:
+            return TypedValue(tree.call("rpad", arguments=[found.node, tree.number(sizes[0]), tree.text(" ")]), kind)
         if kind.family == "text" and sizes:
             return TypedValue(tree.call("left", arguments=[found.node, tree.number(sizes[0])]), kind)
         return found
+
+    def round_seconds(self, moment: TypedValue, digits: int) -> TypedValue:
+        """Return a timestamp with some digits of its seconds."""
+        if digits >= 6:
+            return moment
+        step = 10 ** (6 - digits)
+        template = "time_bucket(to_microseconds($2), $1 + to_microseconds($3))"
+        if moment.type.name == "timestamptz":
+            template = f"timezone('UTC', {template.replace('$1', _IN_UTC)})"
+        rounded = self.templates.fill(template, moment.node, tree.number(step), tree.number(step // 2))
+        return TypedValue(rounded, moment.type)
 
     def _cast(self, value: TypedValue, kind: SqlType) -> TypedValue:
         if value.type.family == "text" and value.text is not None:
@@ -181,10 +246,16 @@ class Casts:
             return self._cast_array(value, kind, kind.element)
         if kind.name == "numeric":
             return self._to_numeric(value)
+        if given.name == "timestamptz" and kind.name == "time":
+            value = TypedValue(tree.cast(value.node, "TIMESTAMP"), SqlType("timestamp"))
         if given.is_inexact and kind.family in INTEGERS:
             value = self.to_decimal(value)
         if converts(given.family, kind.family) and kind.name != "oid":
             return self.convert(value, kind)
+        if given.family == "text" and (misread := _MISREAD.get(kind.family)):
+            value = TypedValue(
+                self.templates.fill("""regexp_replace($1, $2, '"\\0"')""", value.node, tree.text(misread)), TEXT
+            )
         keeps_value = given.family in INTEGERS and kind.family in INTEGERS
         return TypedValue(tree.cast(value.node, kind.node(), keeps_value=keeps_value), kind)
 
@@ -201,8 +272,9 @@ class Casts:
             return value
         if family in INTEGERS:
             return self.convert(value, numeric(0))
-        node = tree.cast(value.node, "VARCHAR") if family == "float4" else value.node
-        return replace(self.from_double(node if family == "float8" else tree.cast(node, "DOUBLE")), is_from_float=True)
+        node = value.node if family == "float8" else tree.cast(value.node, "DOUBLE")
+        found = self.from_double(self.templates.fill(_ROUNDED.replace("14", "5"), node) if family == "float4" else node)
+        return replace(found, is_from_float=family in FLOATS)
 
     def _limit_digits(self, value: TypedValue, precision: int, scale: int) -> TypedValue:
         if not 0 <= scale <= min(precision, DIGITS_MAX):
@@ -211,6 +283,8 @@ class Casts:
         value = self.read(value, kind)
         if value.type.family in FLOATS:
             value = self._to_numeric(value)
+        if value.type.is_inexact and not value.is_from_float and scale < _EXACT_SCALE:
+            value = self.to_decimal(value, scale)
         node = tree.cast(value.node, "VARCHAR") if value.type.is_inexact else value.node
         digits = {**kind.node(), "children": [tree.number(min(precision, DIGITS_MAX)), tree.number(scale)]}
         keeps_value = value.type.family in NUMBERS and not value.type.is_inexact and (value.type.scale or 0) <= scale

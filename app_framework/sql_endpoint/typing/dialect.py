@@ -69,6 +69,7 @@ def _position(statement: bytes, offset: int) -> int:
 
 
 _WORD = re.compile(rb"\w*(\s+varying)?", re.IGNORECASE)
+_PRECISION = re.compile(rb"timestamp(?:tz)?\s*\(\s*(\d)\s*\)", re.IGNORECASE)
 _FUNCTIONS = {
     "//": "/",
     "count_star": "count",
@@ -127,6 +128,9 @@ class _StatementTranslation:
             path, place = node["qualified_name"]["path"], place_of(node)
             word = _WORD.match(self._statement, place) if place is not None else None
             written = word[0].decode().lower() if word else ""
+            if kind == "TYPE" and place is not None and (digits := _PRECISION.match(self._statement, place)):
+                node["children"] = [tree.number(int(digits[1]))]  # the parser keeps only seconds, ms, µs or ns
+                path[-1] = "timestamp" if path[-1].lower().startswith("timestamp_") else path[-1]
             path[-1] = _type_name(node, written) if kind == "TYPE" else _function_name(node, written)
         return node
 

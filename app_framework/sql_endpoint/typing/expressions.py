@@ -9,14 +9,17 @@ from app_framework.sql_endpoint.errors import UNSUPPORTED, SqlError
 from app_framework.sql_endpoint.syntax import syntax_tree as tree
 from app_framework.sql_endpoint.syntax.column_names import MARKERS
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, arguments_of, locate, name_of
+from app_framework.sql_endpoint.syntax.words import QUANTIFIERS
 from app_framework.sql_endpoint.typing.calls import AGGREGATE, Calls
 from app_framework.sql_endpoint.typing.casts import TYPE_MISMATCH, Casts
 from app_framework.sql_endpoint.typing.literals import read_number, write_literal
+from app_framework.sql_endpoint.typing.scales import with_row_scale
 from app_framework.sql_endpoint.typing.scopes import Scope, ScopeColumn
 from app_framework.sql_endpoint.typing.signatures import kind_of
 from app_framework.sql_endpoint.typing.sql_types import (
     BOOL,
     INT4,
+    INTEGERS,
     NUMBERS,
     RECORD,
     TEXT,
@@ -34,6 +37,7 @@ _COMPARISONS = {
     ">": "COMPARE_GREATERTHAN", "<=": "COMPARE_LESSTHANOREQUALTO", ">=": "COMPARE_GREATERTHANOREQUALTO",
 }  # fmt: skip
 """The comparisons that are written as OPERATOR(pg_catalog.=)."""
+_LIKES = ("~~", "~~*", "!~~", "!~~*")
 _INTERVAL_PARTS = ("years", "months", "weeks", "days", "hours", "mins", "secs")
 
 
@@ -94,8 +98,8 @@ class ExpressionTyper:
             raise
         if (place := tree.place_of(node)) is not None:
             found.node.setdefault("query_location", place)
-        if found.unrounded and scope.groups and tree.key_of(found.node) in scope.groups:
-            return replace(found, unrounded=None)  # only the rounded value is a group
+        if (found.unrounded or found.row_scale) and scope.groups and tree.key_of(found.node) in scope.groups:
+            return replace(found, unrounded=None, row_scale=None)  # only the value is a group, not its parts
         return found
 
     def settled(self, node: Node, scope: Scope) -> TypedValue:
@@ -125,14 +129,23 @@ class ExpressionTyper:
             if kind in ("COMPARE_EQUAL", "COMPARE_NOTEQUAL"):
                 parts = [self.compare(kind, *pair) for pair in pairs]
                 return tree.all_of(parts) if kind == "COMPARE_EQUAL" else tree.any_of(parts)
-            sides = zip(*(self._comparable(pair) for pair in pairs), strict=True)
-            return tree.compare(kind, *(tree.call("row", arguments=side) for side in sides))
+            sides = [self._comparable(pair) for pair in pairs]
+            if "DISTINCT" in kind:
+                parts = [tree.compare(kind, *each) for each in sides]
+                return tree.any_of(parts) if kind == "COMPARE_DISTINCT_FROM" else tree.all_of(parts)
+            # The first values that are not known to be equal decide.
+            differ = [tree.compare("COMPARE_EQUAL", *self._budget.copy(each)) for each in sides[:-1]]
+            decided = [tree.compare("COMPARE_DISTINCT_FROM", each, tree.boolean(True)) for each in differ]
+            *results, last = (tree.compare(kind, *each) for each in sides)
+            return tree.case([*zip(decided, results, strict=True)], last) if decided else last
         return tree.compare(kind, *self._comparable([left, right]))
 
     def _comparable(self, values: Sequence[TypedValue]) -> list[Node]:
         values, kind = self._casts.find_common(values, "A comparison")
         if kind.name == "float4" and any(each.type != kind for each in values):
             kind = SqlType("float8")
+        if any(each.type.name == "bpchar" for each in values) and all(e.type != TEXT for e in values):
+            values, kind = [replace(each, type=SqlType("bpchar")) for each in values], TEXT  # compared without padding
         if kind.family in ("int2", "int4", "int8"):  # DuckDB compares all integers exactly
             return [each.node for each in values]
         return [self._casts.convert(each, kind).node for each in values]
@@ -177,7 +190,8 @@ class ExpressionTyper:
         if table is None or table.cube:
             return _refuse(node, scope)
         scope.measures += [replace(each.measure, is_aggregable=False) for each in table.columns if each.measure]
-        return TypedValue(tree.column(table.alias), RECORD)
+        items = tuple(TypedValue(dict(each.node), each.type) for each in table.columns)
+        return TypedValue(tree.column(table.alias), RECORD, items=items)
 
     def _positional(self, node: Node, scope: Scope) -> TypedValue:
         """The parser writes `ARRAY(SELECT …)` with the position of a column."""
@@ -223,7 +237,22 @@ class ExpressionTyper:
         written = [node["else_expr"], *(each["then_expr"] for each in node["case_checks"])]
         otherwise, *results = self._casts.unify([self.value(each, scope) for each in written], "CASE")
         branches = [(when, then.node) for when, then in zip(conditions, results, strict=True)]
-        return TypedValue(tree.case(branches, otherwise.node), _result_type([otherwise, *results]))
+        found = TypedValue(tree.case(branches, otherwise.node), _result_type([otherwise, *results]))
+
+        def choose(scales: list[Node]) -> Node:
+            return tree.case([*zip(self._budget.copy(conditions), scales[1:], strict=True)], scales[0])
+
+        return with_row_scale(found, [otherwise, *results], choose)
+
+    def _coalesce(self, given: Sequence[TypedValue]) -> TypedValue:
+        values = self._casts.unify(given, "COALESCE")
+        found = TypedValue(tree.operator("OPERATOR_COALESCE", *(each.node for each in values)), _result_type(values))
+
+        def choose(scales: list[Node]) -> Node:
+            known = [tree.operator("OPERATOR_IS_NOT_NULL", self._budget.copy(each.node)) for each in values[:-1]]
+            return tree.case([*zip(known, scales, strict=False)], scales[-1]) if known else scales[0]
+
+        return with_row_scale(found, values, choose)
 
     def _operator(self, node: Node, scope: Scope) -> TypedValue:
         kind = node["type"]
@@ -237,8 +266,11 @@ class ExpressionTyper:
         if kind == "ARRAY_CONSTRUCTOR":
             return self._casts.array(values)
         if kind == "OPERATOR_COALESCE":
-            values = self._casts.unify(values, "COALESCE")
-            return TypedValue(tree.operator(kind, *(each.node for each in values)), _result_type(values))
+            return self._coalesce(values)
+        if kind in ("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL") and values[0].type == RECORD and values[0].items:
+            return TypedValue(tree.all_of([tree.operator(kind, each.node) for each in values[0].items]), BOOL)
+        if kind in ("ARRAY_EXTRACT", "ARRAY_SLICE") and values[0].type.element:
+            values[1:] = map(self._place_in_array, values[1:])
         written = tree.operator(kind, *(each.node for each in values))
         if kind == "GROUPING_FUNCTION":
             return TypedValue(tree.cast(written, INT4.node(), keeps_value=True), INT4)
@@ -248,6 +280,12 @@ class ExpressionTyper:
             "ARRAY_EXTRACT": first.element or UNTYPED, "ARRAY_SLICE": first.element.array if first.element else UNTYPED,
         }  # fmt: skip
         return TypedValue(written, results[kind]) if kind in results else _refuse(node, scope)
+
+    def _place_in_array(self, place: TypedValue) -> TypedValue:
+        """Return an index that is never negative, because DuckDB would count from the end."""
+        if place.type.family not in INTEGERS or (tree.integer_of(place.node) or 0) > 0:
+            return place
+        return TypedValue(self._casts.templates.fill("CASE WHEN $1 < 0 THEN 0 ELSE $1 END", place.node), place.type)
 
     def _among(self, value: TypedValue, listed: Sequence[TypedValue]) -> TypedValue:
         if value.type == RECORD and value.items:
@@ -291,6 +329,8 @@ class ExpressionTyper:
 
     def _call(self, node: Node, scope: Scope) -> TypedValue:
         name = name_of(node)[-1]
+        if name in _LIKES and (patterns := _patterns_of(arguments_of(node)[-1])) is not None:
+            return self._match_patterns(node, *patterns, scope)
         if name not in (*MARKERS, *_COMPARISONS, "row", "list_value"):
             self._calls.check_name(name_of(node))
         kind = "aggregate" if name in MARKERS else kind_of(name)
@@ -301,15 +341,30 @@ class ExpressionTyper:
         written = _arguments(node, name) + ([node["order_bys"]["orders"][0]["expression"]] if kind == "ordered" else [])
         arguments = [self.value(each, scope) for each in written]
         read, scope.measures = scope.measures, before
+        if kind in ("aggregate", "ordered") and not read:
+            scope.has_intervals |= any(each.type.name == "interval" for each in arguments)
         if kind not in ("aggregate", "ordered") or node["class"] == "WINDOW":
             scope.measures += read
         elif lost := next((each for each in read if not each.is_aggregable), None):
-            hint = "Aggregate it in the subquery that reads the cube, before any LIMIT, UNION, window or join."
+            hint = "Aggregate it in the subquery that reads the cube, before any LIMIT, UNION, DISTINCT or window."
             text = f"The measure {lost.name!r} has no values in the rows of this subquery."
             raise SqlError(text, UNSUPPORTED, hint, lost.position)
         elif name in MARKERS or (read and _is_measure_itself(name, arguments)):
             return _measure(name, arguments, node, is_measure=bool(read))
         return self._write_call(name, arguments, node)
+
+    def _match_patterns(self, node: Node, word: str, written: Node, scope: Scope) -> TypedValue:
+        """Return `text LIKE ANY (array)`, or the same with ALL."""
+        value = self.value(arguments_of(node)[0], scope)
+        patterns = self._casts.read(self.value(written, scope), TEXT.array)
+        if patterns.items is None and not patterns.parameter:
+            raise SqlError(f"The patterns of {word.upper()} must be a list, such as ARRAY['a%', 'b%'].", UNSUPPORTED)
+        parts = [
+            self._calls.write(name_of(node)[-1], [replace(value, node=self._budget.copy(value.node)), each], node).node
+            for each in patterns.items or ()
+        ]
+        found = tree.all_of(parts) if word == "all" else tree.any_of(parts)
+        return TypedValue(found if parts else tree.regardless(value.node, found), BOOL)
 
     def _write_call(self, name: str, arguments: Sequence[TypedValue], node: Node) -> TypedValue:
         if name in _COMPARISONS and len(arguments) == 2:
@@ -389,6 +444,12 @@ def _unnested(query: Node) -> Node | None:
     is_plain = not query["modifiers"] and not query["where_clause"] and not query["cte_map"]["map"]
     arguments = arguments_of(items[0])
     return arguments[0] if is_plain and name_of(items[0]) == ("unnest",) and len(arguments) == 1 else None
+
+
+def _patterns_of(node: Node) -> tuple[str, Node] | None:
+    """Return the word and the array of `ANY (array)` behind LIKE, which the parser gets as a call."""
+    is_list = node["class"] == "FUNCTION" and name_of(node)[-1] in QUANTIFIERS and len(arguments_of(node)) == 1
+    return (name_of(node)[-1], arguments_of(node)[0]) if is_list else None
 
 
 def _call_in(node: Node) -> Node:

@@ -5,17 +5,28 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime
+from functools import reduce
 
 from app_framework.sql_endpoint.errors import INVALID_VALUE, UNSUPPORTED, SqlError
 from app_framework.sql_endpoint.syntax import syntax_tree as tree
 from app_framework.sql_endpoint.syntax.syntax_tree import Node
-from app_framework.sql_endpoint.typing.casts import Casts, call_catalogue
+from app_framework.sql_endpoint.typing.casts import Casts, call_catalogue, check_writable
 from app_framework.sql_endpoint.typing.number_formats import write_number
-from app_framework.sql_endpoint.typing.sql_types import FLOAT8, INT4, SCALE_MAX, TEXT, SqlType, numeric
-from app_framework.sql_endpoint.typing.time_formats import time_format, write_time
+from app_framework.sql_endpoint.typing.patterns import count_groups, has_optional_groups, translate_pattern
+from app_framework.sql_endpoint.typing.sql_types import FLOAT8, INT4, NUMBERS, SCALE_MAX, TEXT, SqlType, numeric
+from app_framework.sql_endpoint.typing.time_formats import read_time, time_format, write_duration, write_time
 from app_framework.sql_endpoint.typing.time_zones import read_zone
 from app_framework.sql_endpoint.typing.values import TypedValue
+
+HAS_DOMAIN = "has_domain"
+"""The key of a call that has no finite result for some numbers."""
+INTERVAL_PARTS = {
+    "to_months": "date_part('year', $1) * 12 + date_part('month', $1)",
+    "to_days": "date_part('day', $1)",
+    "to_microseconds": "(date_part('hour', $1) * 60 + date_part('minute', $1)) * 60000000"
+    " + date_part('microseconds', $1)",
+}
+"""The three numbers that an interval consists of, by the functions that make intervals of them again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,29 +62,42 @@ def _round_to_digits(call: RuleCall) -> TypedValue:
     return TypedValue(tree.cast(tree.call(call.name, arguments=[wide, tree.number(count)]), kind.node()), kind)
 
 
+def _raise_to_power(call: RuleCall) -> TypedValue:
+    base, exponent = (call.casts.to_double(each) if call.result.is_inexact else each.node for each in call.arguments)
+    if tree.float_of(exponent) in range(10):  # the usual squares need no checks
+        found = tree.call("power", arguments=[base, exponent])
+    else:
+        template = (
+            "power(CASE WHEN $1 < 0 AND $2 <> floor($2) THEN refuse('a root of a negative number') ELSE $1 END, $2)"
+        )
+        found = {**call.casts.templates.fill(template, base, exponent), HAS_DOMAIN: True}
+    return call.casts.from_double(found) if call.result.is_inexact else TypedValue(found, call.result)
+
+
+def _round_now(call: RuleCall) -> TypedValue:
+    return call.casts.round_seconds(TypedValue(tree.call("now"), call.result), int(call.constant(0, "precision", "6")))
+
+
 def _find_bucket(call: RuleCall) -> TypedValue:
     share = "($1 - $2) * $4 // ($3 - $2)"
     nodes = [call.casts.convert(each, FLOAT8).node for each in call.arguments]
     place = call.casts.from_double(call.casts.templates.fill(share, *nodes)).node
-    bucket = "CAST(CASE WHEN $1 < 0 THEN 0 WHEN $1 >= $2 THEN $2 + 1 ELSE floor($1) + 1 END AS INTEGER)"
+    bucket = (
+        "CAST(CASE WHEN $2 < 1 THEN refuse('less than one bucket') WHEN $1 < 0 THEN 0 WHEN $1 >= $2 THEN $2 + 1"
+        " ELSE floor($1) + 1 END AS INTEGER)"
+    )
     return TypedValue(call.casts.templates.fill(bucket, place, call.casts.templates.budget.copy(nodes[3])), INT4)
 
 
-def _output(call: RuleCall, value: TypedValue) -> Node:
-    """Return a value as `concat` writes it, which has one letter for a boolean."""
-    text = call.casts.to_text(value).node
-    return tree.call("left", arguments=[text, tree.number(1)]) if value.type.family == "bool" else text
-
-
 def _concatenate(call: RuleCall) -> TypedValue:
-    return TypedValue(tree.call(call.name, arguments=[_output(call, each) for each in call.arguments]), TEXT)
+    return TypedValue(tree.call(call.name, arguments=[call.casts.output(each) for each in call.arguments]), TEXT)
 
 
 def _format_text(call: RuleCall) -> TypedValue:
     values, parts = iter(call.arguments[1:]), list[Node]()
     for part in re.split(r"(%.?)", call.constant(0, "format")):
         if part in ("%s", "%I", "%L") and (value := next(values, None)) is not None:
-            text = _output(call, value)
+            text = call.casts.output(value)
             if part == "%L":
                 text = tree.operator("OPERATOR_COALESCE", call_catalogue("quote_literal", text), tree.text("NULL"))
             parts.append(call_catalogue("quote_ident", text) if part == "%I" else text)
@@ -90,8 +114,8 @@ def _cut_text(call: RuleCall) -> TypedValue:
     if first is not None and length is not None and int(first) > 0 and int(length) >= 0:
         return call.write("substring($1, $2, $3)")
     return call.write(
-        "substring($1, greatest($2, 1), CASE WHEN $2 + $3 < 1 THEN 0 WHEN $2 < 1 THEN $2 + $3 - 1"
-        " WHEN $2 >= 1 THEN $3 END)"
+        "substring($1, greatest($2, 1), CASE WHEN $3 < 0 AND $1 IS NOT NULL THEN refuse('a negative length')"
+        " WHEN $2 + $3 < 1 THEN 0 WHEN $2 < 1 THEN $2 + $3 - 1 WHEN $2 >= 1 THEN $3 END)"
     )
 
 
@@ -112,25 +136,72 @@ def _match_similar(call: RuleCall) -> TypedValue:
     return call.write("CASE WHEN $2 IS NOT NULL THEN regexp_full_match($1, $3, 's') END", tree.text(pattern))
 
 
-def _pattern(value: TypedValue) -> Node:
-    r"""Return a regular expression in DuckDB's syntax, where the edge of a word is `\b` and not `\y`."""
-    if value.text is None:
-        return value.node
-    edges = {r"\y": r"\b", r"\Y": r"\B", r"\b": r"\x08", r"\Z": r"\z", r"\w": r"[\pL\pN_]", r"\W": r"[^\pL\pN_]"}
-    return tree.text(re.sub(r"\[[^\]]*\]|\\.", lambda part: edges.get(part[0], part[0]), value.text))
+def _pattern(value: TypedValue, *, is_test: bool = False) -> Node:
+    return value.node if value.text is None else tree.text(translate_pattern(value.text, is_test=is_test))
 
 
 def _match_pattern(call: RuleCall) -> TypedValue:
-    options = tree.text("si" if "*" in call.name else "s")
-    negation = "NOT " if "!" in call.name else ""
-    return call.write(f"{negation}regexp_matches($1, $3, $4)", _pattern(call.arguments[1]), options)
+    value, pattern, *flags = call.arguments
+    options = tree.text("si" if "*" in call.name or any(each.text == "i" for each in flags) else "s")
+    found = tree.call("regexp_matches", arguments=[value.node, _pattern(pattern, is_test=True), options])
+    return TypedValue(tree.operator("OPERATOR_NOT", found) if "!" in call.name else found, call.result)
 
 
 def _find_first_match(call: RuleCall) -> TypedValue:
     """Return the first group of a pattern, or the whole match if it has none."""
-    has_group = "(" in re.sub(r"\\.|\[[^\]]*\]|\(\?", "", call.constant(1, "pattern"))
+    has_group = count_groups(call.constant(1, "pattern")) > 0 and call.name == "substring"
     template = "CASE WHEN regexp_matches($1, $3, 's') THEN regexp_extract($1, $3, $4, 's') END"
     return call.write(template, _pattern(call.arguments[1]), tree.number(int(has_group)))
+
+
+def _find_groups(call: RuleCall) -> TypedValue:
+    """Return the groups of the first match. DuckDB has an empty text for a group that takes no part in it."""
+    pattern = call.constant(1, "pattern")
+    if has_optional_groups(pattern):
+        raise SqlError(
+            "regexp_match does not support optional groups.", UNSUPPORTED, "Use substring(text FROM pattern)."
+        )
+    copy, value = call.casts.templates.budget.copy, call.arguments[0].node
+    groups = [
+        tree.call(
+            "regexp_extract", arguments=[copy(value), _pattern(call.arguments[1]), tree.number(n), tree.text("s")]
+        )
+        for n in range(1, count_groups(pattern) + 1) or [0]
+    ]
+    found = tree.operator("ARRAY_CONSTRUCTOR", *groups)
+    return call.write("CASE WHEN regexp_matches($1, $3, 's') THEN $4 END", _pattern(call.arguments[1]), found)
+
+
+def _count_matches(call: RuleCall) -> TypedValue:
+    template = "CAST(length(regexp_replace($1, $3, 'x', 'sg')) - length(regexp_replace($1, $3, '', 'sg')) AS INTEGER)"
+    return call.write(template, _pattern(call.arguments[1]))
+
+
+def _count_nulls(call: RuleCall) -> TypedValue:
+    test = "OPERATOR_IS_NULL" if call.name == "num_nulls" else "OPERATOR_IS_NOT_NULL"
+    ones = [tree.cast(tree.operator(test, each.node), "INTEGER") for each in call.arguments]
+    return TypedValue(reduce(lambda one, other: tree.call("+", arguments=[one, other]), ones), INT4)
+
+
+def _name_type(call: RuleCall) -> TypedValue:
+    kind = call.arguments[0].type
+    if kind.name in ("untyped", "unknown", "record"):
+        raise SqlError("pg_typeof does not know the type of this value.", UNSUPPORTED, "Add a cast.")
+    name = tree.regardless(call.arguments[0].node, tree.text(kind.name))
+    return TypedValue(call_catalogue("regtype", name), call.result)
+
+
+def _justify(call: RuleCall) -> TypedValue:
+    """Carry 24 hours over into days, 30 days into months, or both, and give these parts one sign."""
+    fill, copy = call.casts.templates.fill, call.casts.templates.budget.copy
+    months, days, time = (fill(each, copy(call.arguments[0].node)) for each in INTERVAL_PARTS.values())
+    template = {
+        "justify_hours": "to_months($1) + to_days(($2 * $4 + $3) // $4) + to_microseconds(($2 * $4 + $3) % $4)",
+        "justify_days": "to_months(($1 * 30 + $2) // 30) + to_days(($1 * 30 + $2) % 30) + to_microseconds($3)",
+        "justify_interval": "to_months((($1 * 30 + $2) * $4 + $3) // $4 // 30)"
+        " + to_days((($1 * 30 + $2) * $4 + $3) // $4 % 30) + to_microseconds((($1 * 30 + $2) * $4 + $3) % $4)",
+    }[call.name]
+    return TypedValue(fill(template, months, days, time, tree.number(86_400_000_000)), call.result)
 
 
 def _replace_matches(call: RuleCall) -> TypedValue:
@@ -141,8 +212,25 @@ def _replace_matches(call: RuleCall) -> TypedValue:
 
 
 def _build_json_object(call: RuleCall) -> TypedValue:
-    nodes = [call.casts.read(each, TEXT).node for each in call.arguments]
-    return TypedValue(tree.call("json_object", arguments=nodes), call.result)
+    """Write the text of the object, because DuckDB has other spaces and digits."""
+    if len(call.arguments) % 2:
+        raise SqlError("json_build_object needs a value for each key.", INVALID_VALUE)
+
+    def write(value: TypedValue) -> Node:
+        family = value.type.family
+        if family in (*NUMBERS, "bool", "json"):
+            return call.casts.to_text(value).node
+        if family in ("timestamp", "timestamptz", "interval"):
+            raise SqlError(f"json_build_object does not support the type {family}.", UNSUPPORTED, "Use to_char.")
+        check_writable(value.type)
+        template = "left(substring(CAST(json_object('', $1) AS VARCHAR), 5), -1)"
+        return call.casts.templates.fill(template, call.casts.read(value, TEXT).node)
+
+    parts = [tree.text("{")]
+    for key, value in zip(call.arguments[::2], call.arguments[1::2], strict=True):
+        shown = tree.operator("OPERATOR_COALESCE", write(value), tree.text("null"))
+        parts += [write(call.casts.to_text(key)), tree.text(" : "), shown, tree.text(", ")]
+    return TypedValue(tree.cast(tree.call("concat", arguments=[*parts[:-1], tree.text("}")]), "JSON"), call.result)
 
 
 def _shift_to_zone(call: RuleCall) -> TypedValue:
@@ -168,11 +256,18 @@ def _truncate_in_zone(call: RuleCall) -> TypedValue:
 def _read_time(call: RuleCall) -> TypedValue:
     pattern, value = call.constant(1, "format", "YYYY"), call.arguments[0]
     codes = time_format(pattern)
-    if value.text is None:
+    if not re.search("%[YyG]", codes):  # PostgreSQL takes the year 1 BC, DuckDB 1900
+        template = "strptime('0000 ' || $1, $3)"
+        return TypedValue(
+            tree.cast(call.write(template, tree.text(f"%Y {codes}")).node, call.result.node()), call.result
+        )
+    if value.text is None or "%G" in codes:
         time = tree.call("strptime", arguments=[value.node, tree.text(codes)])
+        if "%y" in codes:  # PostgreSQL's century ends a year later
+            time = call.casts.templates.fill("$1 + to_years(CASE WHEN year($1) = 1969 THEN 100 ELSE 0 END)", time)
         return TypedValue(tree.cast(time, call.result.node()), call.result)
     try:
-        read = datetime.strptime(value.text, codes.replace("%g", "%f").replace("%-", "%"))  # noqa: DTZ007
+        read = read_time(value.text, codes)
     except ValueError:
         if call.arguments[1].text is None:
             return TypedValue(tree.cast(tree.null(), call.result.node()), call.result)
@@ -186,24 +281,38 @@ def _write_time(call: RuleCall) -> TypedValue:
     return TypedValue(write_time(call.arguments[0].node, pattern, call.casts.templates), TEXT)
 
 
+def _write_duration(call: RuleCall) -> TypedValue:
+    pattern = call.constant(1, "format", "DD")
+    return TypedValue(write_duration(call.arguments[0].node, pattern, call.casts.templates), TEXT)
+
+
 def _write_number(call: RuleCall) -> TypedValue:
-    return TypedValue(write_number(call.arguments[0].node, call.constant(1, "format", "9"), call.casts.templates), TEXT)
+    value, pattern = call.arguments[0], call.constant(1, "format", "9")
+    return TypedValue(write_number(value.node, pattern, call.casts.templates, is_float=value.type == FLOAT8), TEXT)
 
 
 RULES: Mapping[str, Callable[[RuleCall], TypedValue]] = {
     "@bucket": _find_bucket,
     "@concat": _concatenate,
+    "@count_matches": _count_matches,
+    "@count_nulls": _count_nulls,
     "@digits": _round_to_digits,
     "@first_match": _find_first_match,
     "@format": _format_text,
+    "@groups": _find_groups,
     "@json_object": _build_json_object,
+    "@justify": _justify,
     "@like": _match_like,
     "@matches": _match_pattern,
+    "@power": _raise_to_power,
     "@read_time": _read_time,
     "@replace_matches": _replace_matches,
+    "@rounded_now": _round_now,
     "@similar": _match_similar,
     "@start_in_zone": _truncate_in_zone,
     "@substring": _cut_text,
+    "@type_name": _name_type,
+    "@write_duration": _write_duration,
     "@write_number": _write_number,
     "@write_time": _write_time,
     "@zone": _shift_to_zone,

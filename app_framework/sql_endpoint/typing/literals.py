@@ -11,6 +11,7 @@ import pyarrow as pa
 
 from app_framework.sql_endpoint.errors import INVALID_TEXT, SqlError
 from app_framework.sql_endpoint.syntax import syntax_tree as tree
+from app_framework.sql_endpoint.syntax.syntax_tree import Node
 from app_framework.sql_endpoint.typing.sql_types import (
     BOOL,
     DIGITS_MAX,
@@ -23,6 +24,7 @@ from app_framework.sql_endpoint.typing.sql_types import (
     SqlType,
     numeric,
 )
+from app_framework.sql_endpoint.typing.time_zones import read_zone
 from app_framework.sql_endpoint.typing.values import TypedValue
 
 _INTEGER = re.compile(r"[+-]?[0-9]{1,19}")
@@ -32,10 +34,16 @@ _MOMENT = re.compile(
     r"""(?P<date>\d{4}[-/]\d\d?[-/]\d\d? | \d{8} | \d\d?/\d\d?/\d{4}
             | [a-z]{3,9}\ \d\d?,?\ \d{4} | \d\d?[ -][a-z]{3,9}[ -]\d{4})
         (?:[ T]+(?P<time>\d\d?:\d\d(?::\d\d(?:\.\d+)?)?))?
-        \ ?(?P<zone>Z | [+-]\d\d?(?::?\d\d){0,2})?""",
+        (?:\ ?(?P<half>[ap]m))?
+        \ ?(?P<zone>[+-]\d\d?(?::?\d\d){0,2} | [a-z]{1,4})?""",
     re.IGNORECASE | re.VERBOSE,
 )
 _DATE_FORMATS = ("%Y %m %d", "%Y%m%d", "%m %d %Y", "%b %d %Y", "%B %d %Y", "%d %b %Y", "%d %B %Y")
+_RELATIVE = {"now": 0, "today": 0, "yesterday": -1, "tomorrow": 1}
+_ISO_INTERVAL = re.compile(
+    r"P(?:(?P<years>\d+)Y)?(?:(?P<months>\d+)M)?(?:(?P<weeks>\d+)W)?(?:(?P<days>\d+)D)?"
+    r"(?:T(?:(?P<hours>\d+)H)?(?:(?P<minutes>\d+)M)?(?:(?P<seconds>[\d.]+)S)?)?"
+)
 _SHOWN_MAX = 100
 
 
@@ -76,13 +84,24 @@ def read_literal(written: str, kind: SqlType) -> TypedValue:
         if not _INTEGER.fullmatch(text):
             raise _invalid(written, kind)
         return TypedValue(tree.cast(tree.number(int(text)), kind.node(), keeps_value=True), kind, str(int(text)))
+    if family in (*MOMENTS, "time") and text.lower() in _RELATIVE:
+        return TypedValue(tree.cast(_relative_moment(text.lower(), family), kind.node()), kind)
     if family in MOMENTS:
         text = _iso_moment(text, family)
-    elif family == "interval":  # DuckDB reads no plus, and no space behind a minus
-        text = re.sub(r"\+\s*|(?<=-)\s+", "", text)
+    elif family == "time" and (found := re.fullmatch(r"(\d\d?(?::[\d:.]+)?) ?([ap]m)", text, re.IGNORECASE)):
+        text = _in_24_hours(found[1], found[2])
+    elif family == "interval":
+        text = _iso_interval(text)
     elif family == "bytea" and text.startswith("\\x"):
         text = re.sub("..", r"\\x\g<0>", text[2:])
     return TypedValue(tree.cast(tree.text(text), kind.node()), kind)
+
+
+def _relative_moment(word: str, family: str) -> Node:
+    now = tree.call("now")
+    if word == "now":
+        return now if family == "timestamptz" else tree.cast(now, "TIMESTAMP")
+    return tree.call("+", arguments=[tree.cast(now, "DATE"), tree.number(_RELATIVE[word])])
 
 
 def _iso_moment(text: str, family: str) -> str:
@@ -95,11 +114,32 @@ def _iso_moment(text: str, family: str) -> str:
         with suppress(ValueError):
             day = datetime.strptime(re.sub(r"[-/, ]+", " ", found["date"]), form).date().isoformat()  # noqa: DTZ007
             break
+    if (found["zone"] or "").lower() == "bc":
+        return f"{day} (BC) {found['time'] or '00:00'}"
     if family == "date":
         return day
     time = found["time"] or "00:00"
+    if found["half"]:
+        time = _in_24_hours(time, found["half"])
     zone = found["zone"] if family == "timestamptz" and found["zone"] else ""
+    if zone.isalpha():  # DuckDB takes CET for a place, which has daylight saving time
+        zone = f"{known // 3600:+03}" if isinstance(known := read_zone(zone), int) else f" {known}"
     return f"{day} {time}{':00' * (2 - time.count(':'))}{re.sub(r'(?<=[+-])(?=[0-9](:|$))', '0', zone)}"
+
+
+def _in_24_hours(time: str, half: str) -> str:
+    hour, _, rest = time.partition(":")
+    if int(hour) > 12:
+        raise _invalid(f"{time} {half}", SqlType("time"))
+    return f"{int(hour) % 12 + 12 * (half.lower() == 'pm')}:{rest or '00'}"
+
+
+def _iso_interval(text: str) -> str:
+    """Return an interval in the words that DuckDB reads."""
+    if found := _ISO_INTERVAL.fullmatch(text):
+        return " ".join(f"{count} {unit}" for unit, count in found.groupdict().items() if count)
+    text = re.sub(r"^(\d+)-(\d+)(?!\S)", r"\1 years \2 months", text)
+    return re.sub(r"\+\s*|(?<=-)\s+", "", text)  # it reads no plus, and no space behind a minus
 
 
 def write_literal(value: object) -> str:

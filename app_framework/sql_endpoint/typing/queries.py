@@ -13,11 +13,20 @@ from typing import TYPE_CHECKING
 from app_framework.sql_endpoint.errors import UNSUPPORTED, SqlError
 from app_framework.sql_endpoint.syntax import syntax_tree as tree
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, limited_nesting, locate
-from app_framework.sql_endpoint.typing.casts import Casts, call_catalogue
+from app_framework.sql_endpoint.typing.casts import Casts, call_catalogue, check_writable
 from app_framework.sql_endpoint.typing.expressions import ExpressionTyper, StatementParameters
+from app_framework.sql_endpoint.typing.scales import with_scales_of
 from app_framework.sql_endpoint.typing.scopes import AMBIGUOUS_COLUMN, RowMeasure, Scope
 from app_framework.sql_endpoint.typing.sources import ResultColumn, SourceTyper, StoredTable, check_width
-from app_framework.sql_endpoint.typing.sql_types import CATALOGUE_TYPES, INT8, TEXT, UNKNOWN, SqlType, common_type
+from app_framework.sql_endpoint.typing.sql_types import (
+    CATALOGUE_TYPES,
+    INT8,
+    RECORD,
+    TEXT,
+    UNKNOWN,
+    SqlType,
+    common_type,
+)
 from app_framework.sql_endpoint.typing.values import CopyBudget, Templates, TypedValue
 
 if TYPE_CHECKING:
@@ -25,6 +34,8 @@ if TYPE_CHECKING:
 
 ROW_BY_ROW = "is_row_by_row"
 """The key of a `SELECT` that returns the rows of one table one by one, so that a query around can take it in."""
+HAS_INTERVALS = "has_intervals"
+"""The key of a `SELECT` that groups or aggregates intervals, which cannot be the members of a level."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +94,8 @@ class _QueryTyper:
         for column in columns:
             if column.measure is not None and column.measure.is_computed:
                 raise column.measure.refuse("an expression over single rows")
+            if RECORD in (column.type, column.type.element):
+                check_writable(RECORD)
         for item, column in zip(query.get("select_list", ()), columns, strict=False):
             if column.type.name in CATALOGUE_TYPES:
                 shown = tree.replaced(item, call_catalogue(f"{column.type.name}_name", {**item, "alias": ""}))
@@ -139,9 +152,17 @@ class _QueryTyper:
         _refuse_measures([*columns, *others], "a recursive query")
         for column, other in zip(columns, others, strict=False):
             kind = common_type([column.type, other.type])
-            if kind is not None and kind.name == "numeric" and kind != column.type:  # DuckDB would round each step
+            if (
+                kind is not None
+                and kind.name == "numeric"
+                and (kind.name, kind.scale) != (column.type.name, column.type.scale)
+            ):  # DuckDB would round each step
                 text = f"Column {column.name!r} of the recursive query gets more digits with each step."
                 raise SqlError(text, UNSUPPORTED, "Cast it to the same numeric(p, s) or to float8 in both parts.")
+        columns = [
+            replace(one, value=replace(one.value, type=with_scales_of(one.type, [one.value, other.value])))
+            for one, other in zip(columns, others, strict=False)
+        ]
         aliases = self._sources.unique_columns([each for each, _, _ in named.columns])
         return {**node, "cte_map": own, "cte_name": name, "left": first, "right": step, "aliases": aliases}, columns
 
@@ -185,14 +206,16 @@ class _QueryTyper:
         query["having"] = self._clause(query["having"], scope, "HAVING")
         query["qualify"] = self._clause(query["qualify"], scope, "QUALIFY")
         query["modifiers"] = [self._modifier(each, scope, columns) for each in query["modifiers"]]
-        query[ROW_BY_ROW] = (
+        is_distinct = any(each["type"] == "DISTINCT_MODIFIER" for each in query["modifiers"])
+        query[HAS_INTERVALS] = scope.has_intervals or (is_distinct and any(e.type.name == "interval" for e in columns))
+        passes_rows = (
             scope.is_row_by_row
             and not any(query[part] for part in ("group_sets", "group_expressions", "having", "qualify"))
             and query["aggregate_handling"] == "STANDARD_HANDLING"
             and all(each["type"] == "ORDER_MODIFIER" for each in query["modifiers"])
-            and query["from_table"]["type"] in ("BASE_TABLE", "SUBQUERY")
         )
-        if query[ROW_BY_ROW]:
+        query[ROW_BY_ROW] = passes_rows and query["from_table"]["type"] in ("BASE_TABLE", "SUBQUERY")
+        if passes_rows:
             return columns
         return [replace(e, measure=replace(e.measure, is_aggregable=False)) if e.measure else e for e in columns]
 
@@ -218,7 +241,8 @@ class _QueryTyper:
             node = next((each for each in items if each["alias"].casefold() == names[0].casefold()), node)
         value = self._casts.read(self._sources.item_value(node, scope), TEXT)
         scope.refuse_measures("GROUP BY")
-        if value.unrounded:
+        scope.has_intervals |= value.type.name == "interval"
+        if value.unrounded or value.row_scale:
             scope.groups.add(tree.key_of(value.node))
         return _item(value, "")
 

@@ -67,7 +67,8 @@ class Scope:
     tables: list[ScopeTable] = field(default_factory=list)
     columns: list[ScopeColumn] = field(default_factory=list)  # those of `*`, in which USING has made one of two
     measures: list[RowMeasure] = field(default_factory=list)  # those that the present expression reads
-    groups: set[str] = field(default_factory=set)  # the keys of the inexact numerics in GROUP BY
+    groups: set[str] = field(default_factory=set)  # the keys of the numerics in GROUP BY without a fixed scale
+    has_intervals: bool = False  # whether it groups or aggregates intervals
     is_row_by_row: bool = True  # whether it has no aggregate, window, set or random value so far
 
     def find(self, path: Sequence[str]) -> ScopeColumn | None:

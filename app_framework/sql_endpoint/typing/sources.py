@@ -20,6 +20,8 @@ from app_framework.sql_endpoint.typing.values import TypedValue
 
 CUBE = "cube"
 """The key of a table that is a cube. Its value is the cube's name in lower case."""
+MEASURES = "measures"
+"""The key of a subquery in `FROM` that passes on measures of single rows. Its value lists these columns."""
 
 _RESOLVED = "resolved column"
 """The key of a column of `*`, which needs no lookup by its name."""
@@ -137,7 +139,9 @@ class SourceTyper:
         scope.tables.append(ScopeTable(name.casefold(), alias, own, cube))
         scope.columns += own
         is_stored = node["type"] == "BASE_TABLE" and not node["column_name_alias"] and len(name_of(node)) > 1
-        return {**node, "alias": alias, "column_name_alias": [] if cube or is_stored else stored}
+        found = {**node, "alias": alias, "column_name_alias": [] if cube or is_stored else stored}
+        measures = [column for column, (_, _, measure) in zip(stored, shown, strict=True) if measure]
+        return {**found, MEASURES: measures} if measures and not cube else found
 
     def _table(self, node: Node, scope: Scope) -> Node:
         *schema, name = name_of(node)
@@ -209,9 +213,6 @@ class SourceTyper:
             condition, scope.columns[start:] = self._using(names, *sides, node["join_type"], scope)
         scope.refuse_measures("JOIN")
         kind = "REGULAR" if node["ref_type"] == "NATURAL" else node["ref_type"]
-        for side in (left, right):
-            if CUBE not in side and side["type"] != "JOIN":
-                _detach_measures(scope, side["alias"])
         return {**node, "left": left, "right": right, "condition": condition, "using_columns": [], "ref_type": kind}
 
     def _using(
@@ -273,10 +274,3 @@ def _renamed(columns: Columns, names: Sequence[str]) -> Columns:
     if len(names) > len(columns):
         raise SqlError(f"The table has {len(columns)} columns, but {len(names)} names are given for them.")
     return [*((name, *column[1:]) for name, column in zip(names, columns, strict=False)), *columns[len(names) :]]
-
-
-def _detach_measures(scope: Scope, alias: str) -> None:
-    """Note that aggregates no longer reach the cube behind a subquery, because it is joined."""
-    for table in scope.tables:
-        for column in table.columns if table.alias == alias else ():
-            column.measure = column.measure and replace(column.measure, is_aggregable=False)

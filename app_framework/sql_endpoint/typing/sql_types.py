@@ -54,6 +54,7 @@ class SqlType:
     name: str  # as in pg_type
     scale: int | None = None  # of a numeric that is a decimal
     element: SqlType | None = None  # of an array
+    scale_varies: bool = False  # whether PostgreSQL has a smaller scale for some of its values
 
     @property
     def family(self) -> str:
@@ -150,4 +151,4 @@ def common_type(given: Sequence[SqlType]) -> SqlType | None:
     if widest == "numeric":
         return INEXACT if INEXACT in known else numeric(max(each.scale or 0 for each in known))
     fitting = [each for each in known if each.family == widest]
-    return min(fitting, key=lambda each: each.name in ("char", "int8"), default=None)
+    return min(fitting, key=lambda each: each.name in ("char", "bpchar", "int8"), default=None)

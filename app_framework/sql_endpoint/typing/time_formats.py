@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from datetime import datetime
 
 from app_framework.sql_endpoint.errors import UNSUPPORTED, SqlError
 from app_framework.sql_endpoint.syntax import syntax_tree as tree
@@ -50,8 +51,12 @@ _COMPUTED = {
     "WW": "lpad(CAST((date_part('doy', $1) + 6) // 7 AS VARCHAR), 2, '0')",
     "FMIW": "CAST(date_part('week', $1) AS VARCHAR)",
     "FMYYYY": "CAST(date_part('year', $1) AS VARCHAR)",
+    "FMWW": "CAST((date_part('doy', $1) + 6) // 7 AS VARCHAR)",
+    "OF": "strftime($1, '%z')",
 }
 """The parts that can be written, but not read."""
+
+_OF_DURATIONS = {"DD": "day", "HH24": "hour", "MI": "minute", "SS": "second"}
 
 _UNKNOWN = (
     *("YYY", "Y,YYY", "Y", "IYY", "IY", "I", "BC", "AD", "B.C.", "A.D.", "A.M.", "P.M.", "MONTH", "Month", "month"),
@@ -59,7 +64,11 @@ _UNKNOWN = (
     *("TZH", "TZM", "TZ", "OF", "TM", "FX", "FM", "TH", "SP"),
 )
 
-_WORDS = sorted({*_CODES, *_COMPUTED, *_UNKNOWN, "FMMON", "FMDY"}, key=len, reverse=True)
+_WORDS = sorted(
+    {*_CODES, *_COMPUTED, *_UNKNOWN, "FMMON", "FMDY", *(f"TM{each}" for each in ("MONTH", "MON", "DAY", "DY"))},
+    key=len,
+    reverse=True,
+)
 _PART = re.compile(
     rf'"(?P<quoted>[^"]*)"|(?P<word>{"|".join(map(re.escape, _WORDS))})|(?P<other>.)', re.DOTALL | re.IGNORECASE
 )
@@ -77,6 +86,43 @@ def time_format(pattern: str) -> str:
     return "".join(_code(part, pattern) for part in _PART.finditer(pattern))
 
 
+def read_time(text: str, codes: str) -> datetime:
+    """Return the time in a text. As in PostgreSQL, any separator stands for another, and what follows is ignored.
+
+    Raises:
+        ValueError: the text does not have the format.
+
+    >>> read_time("69/1/5 10:00", "%y-%m-%d")
+    datetime.datetime(2069, 1, 5, 0, 0)
+    """
+    form = " ".join(re.findall(r"[%\w]+", codes.replace("%g", "%f").replace("%-", "%")))
+    words = re.findall(r"\w+", re.sub(r"(?<=\d)T(?=\d)", "T" if "T" in form else " ", text))
+    found = datetime.strptime(" ".join(words[: form.count(" ") + 1]), form)  # noqa: DTZ007
+    return found.replace(year=2069) if "%y" in form and found.year == 1969 else found
+
+
+def write_duration(value: Node, pattern: str, templates: Templates) -> Node:
+    """Return the expression that writes the days and the time of an interval in a format.
+
+    Raises:
+        SqlError: the format has a part that is not supported.
+    """
+    found = tree.text("")
+    for part in _PART.finditer(pattern):
+        word = (part["word"] or "").upper()
+        field = _OF_DURATIONS.get(word.removeprefix("FM"))
+        if word and field is None:
+            raise SqlError(f"The part {part['word']!r} is not supported in the format of an interval.", UNSUPPORTED)
+        piece = tree.text(part["quoted"] or part["other"] or "")
+        if field:
+            piece = templates.fill("CAST(date_part($1, $2) AS VARCHAR)", tree.text(field), templates.budget.copy(value))
+        if field and not word.startswith("FM"):  # the sign of the days counts as a digit
+            short = tree.text(r"^()(\d)$" if field == "day" else r"^(-?)(\d)$")
+            piece = templates.fill(r"regexp_replace($1, $2, '\10\2')", piece, short)
+        found = tree.call("||", arguments=[found, piece])
+    return found
+
+
 def write_time(value: Node, pattern: str, templates: Templates) -> Node:
     """Return the expression that writes a time in a format.
 
@@ -89,8 +135,11 @@ def write_time(value: Node, pattern: str, templates: Templates) -> Node:
     def add(template: str, *more: Node) -> None:
         pieces.append(templates.fill(template, templates.budget.copy(value) if pieces else value, *more))
 
+    before = ""
     for part in _PART.finditer(pattern):
-        template = _template(part["word"] or "")
+        word = part["word"] or ""
+        template = _ordinal(word) if word in ("th", "TH") and before.upper() in ("DD", "FMDD") else _template(word)
+        before = word
         if not template:
             codes += _code(part, pattern)
             continue
@@ -106,9 +155,18 @@ def write_time(value: Node, pattern: str, templates: Templates) -> Node:
     return found
 
 
+def _ordinal(word: str) -> str:
+    """Return the SQL for the letters behind the day of a month, as in 1st."""
+    text = (
+        "CASE WHEN day($1) IN (1, 21, 31) THEN 'st' WHEN day($1) IN (2, 22) THEN 'nd' WHEN day($1) IN (3, 23) THEN 'rd'"
+        " WHEN day($1) > 0 THEN 'th' END"
+    )
+    return text.upper() if word.isupper() else text
+
+
 def _template(word: str) -> str:
     """Return the SQL for a part of a format that `strftime` does not have, "" for other parts."""
-    name = word[2:] if word.upper().startswith("FM") else word
+    name = word[2:] if word.upper().startswith(("FM", "TM")) else word
     if word in _CODES or name.upper() not in _NAMES:
         return _COMPUTED.get(word.upper(), "")
     text = f"strftime($1, '{_NAMES[name.upper()]}')"
@@ -120,8 +178,8 @@ def _code(part: re.Match[str], pattern: str) -> str:
     if part["word"] is None:
         return (part["quoted"] or part["other"] or "").replace("%", "%%")
     code = _CODES.get(part["word"])
-    if code is None and not part["word"].upper().removeprefix("FM").startswith(("MON", "DY", "DAY", "AM", "PM")):
-        code = _CODES.get(part["word"].upper())
+    if code is None:  # the case of a name matters only when it is written
+        code = _NAMES.get(part["word"].upper().removeprefix("FM")) or _CODES.get(part["word"].upper())
     if code is None:
         raise SqlError(
             f"The part {part['word']!r} of the time format {pattern!r} is not supported.",

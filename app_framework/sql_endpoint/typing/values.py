@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import re
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from app_framework.database.bounds.tokens import STATEMENT_PARTS, BoundExceededError, check_written_out
-from app_framework.sql_endpoint.errors import TOO_LARGE, SqlError
+from app_framework.sql_endpoint.errors import INVALID_ARGUMENT, TOO_LARGE, SqlError
 from app_framework.sql_endpoint.syntax.syntax_tree import CHECKED, Node, nodes
 from app_framework.sql_endpoint.typing.dialect import serialized
 from app_framework.sql_endpoint.typing.sql_types import SqlType
@@ -26,6 +28,7 @@ class TypedValue:
     items: tuple[TypedValue, ...] | None = None  # the values of an array or a row that lists them
     unrounded: Node | None = None  # for an inexact numeric, the double with which arithmetic goes on
     is_from_float: bool = False  # whether an inexact numeric is the cast of a float, whose digits are all known
+    row_scale: Callable[[], Node] | None = None  # writes the scale in each row, if that varies and is known
     parameter: int = 0  # the number of a parameter that has no value yet
 
 
@@ -61,7 +64,10 @@ _PARSED: dict[str, Node] = {}
 
 
 class Templates:
-    """Writes expressions from SQL in which `$1`, `$2` and so on stand for other expressions."""
+    """Writes expressions from SQL in which `$1`, `$2` and so on stand for other expressions.
+
+    `refuse('reason')` fails for the rows that reach it. It becomes a cast that cannot succeed, which cubes have too.
+    """
 
     def __init__(self, connection: duckdb.DuckDBPyConnection, budget: CopyBudget) -> None:
         self.budget = budget
@@ -88,7 +94,8 @@ class Templates:
         return found
 
     def _parse(self, template: str) -> Node:
-        parsed = json.loads(serialized(self._connection, f"SELECT {template}"))
+        sql = re.sub(r"refuse\('([^']*)'\)", rf"CAST('{INVALID_ARGUMENT}\1' AS INTEGER)", template)
+        parsed = json.loads(serialized(self._connection, f"SELECT {sql}"))
         found: Node = parsed["statements"][0]["node"]["select_list"][0]
         for node in nodes(found):
             node.pop("query_location", None)

@@ -11,14 +11,14 @@ from __future__ import annotations
 import argparse
 import sys
 
-from tests.sql_endpoint.differential.comparison import FAULTS, INVALID, OTHER_SCALE, REFUSED, Comparison, Report
+from tests.sql_endpoint.differential.comparison import FAULTS, INVALID, REFUSED, Comparison, Report
 from tests.sql_endpoint.differential.fragments import Statement, sql
 from tests.sql_endpoint.differential.statements import generate
 
 KINDS = dict(
     zip(
-        ["rows", "types", "names", "internal", "scale", "refused", "invalid"],
-        [*FAULTS, OTHER_SCALE, REFUSED, INVALID],
+        ["rows", "types", "names", "errors", "internal", "refused", "invalid"],
+        [*FAULTS, REFUSED, INVALID],
         strict=True,
     )
 )

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from decimal import Decimal, InvalidOperation
 from pathlib import Path
 
 import psycopg
@@ -19,12 +20,14 @@ from tests.sql_endpoint.differential.servers import Connection, connect_to_both
 
 EQUAL, INVALID, REFUSED = "equal", "refused by PostgreSQL", "refused"
 WRONG_ROWS, WRONG_TYPES, WRONG_NAMES, INTERNAL = "wrong rows", "wrong types", "wrong names", "internal errors"
-FAULTS = (WRONG_ROWS, WRONG_TYPES, WRONG_NAMES, INTERNAL)
-OTHER_SCALE = "with another scale in a text"
-"""A documented difference: PostgreSQL has a scale for each numeric value, and the endpoint one for each column."""
+MISSED_ERROR = "missed errors"
+"""PostgreSQL fails on a value, as in a division by zero, and the endpoint answers."""
+FAULTS = (WRONG_ROWS, WRONG_TYPES, WRONG_NAMES, MISSED_ERROR, INTERNAL)
 
-TOLERANCES = {"int2": 0.0, "int4": 0.0, "int8": 0.0, "numeric": 1e-11, "float8": 1e-11, "float4": 1e-6}
-"""The relative difference up to which numbers are equal. All other values must have the same text."""
+TOLERANCES = {"numeric": 1e-12, "float8": 1e-12, "float4": 1e-6}
+"""The difference up to which floats and quotients are equal. Everything else is compared exactly."""
+QUOTIENT_SCALE = 16
+"""The least scale in which the endpoint sends a numeric that it has computed as a float."""
 
 Row = tuple[str | None, ...]
 
@@ -75,16 +78,11 @@ class Comparison(logging.Handler):
             self._logged = f"{Path(place.filename).name}:{place.lineno} {type(error).__name__}: {error}"
 
     def compare(self, statement: Statement) -> Outcome:
-        outcome = self._compare(statement)
-        if outcome.kind == WRONG_ROWS:
-            fixed = statement.fix_scales()
-            if str(fixed) != str(statement) and self._compare(fixed).kind == EQUAL:
-                outcome.kind = OTHER_SCALE
-        return outcome
-
-    def _compare(self, statement: Statement) -> Outcome:
+        expected: Answer | psycopg.DataError
         try:
             expected = _ask(self.reference, statement, for_cubes=False)
+        except psycopg.DataError as error:
+            expected = error
         except psycopg.Error as error:
             return Outcome(statement, INVALID, *_describe(error.sqlstate, str(error)))
         self._logged = ""
@@ -93,8 +91,11 @@ class Comparison(logging.Handler):
         except psycopg.Error as error:
             if self.endpoint.broken:
                 raise AssertionError(f"the endpoint has closed the connection: {statement}") from error
-            kind = INTERNAL if error.sqlstate in (None, "XX000") else REFUSED
+            failed = REFUSED if isinstance(expected, Answer) else INVALID
+            kind = INTERNAL if error.sqlstate in (None, "XX000") else failed
             return Outcome(statement, kind, *_describe(error.sqlstate, self._logged or str(error)))
+        if not isinstance(expected, Answer):
+            return Outcome(statement, MISSED_ERROR, *_describe(expected.sqlstate, str(expected)))
         if difference := _compare_rows(expected, actual, ordered=statement.is_ordered):
             return Outcome(statement, WRONG_ROWS, detail=difference)
         for kind, right, given in (
@@ -142,7 +143,7 @@ class Report:
         return self.counts[REFUSED] / max(1, self.counts.total() - self.counts[INVALID])
 
     def summarize(self) -> str:
-        counts = ", ".join(f"{self.counts[kind]} {kind}" for kind in (INVALID, EQUAL, *FAULTS, OTHER_SCALE, REFUSED))
+        counts = ", ".join(f"{self.counts[kind]} {kind}" for kind in (INVALID, EQUAL, *FAULTS, REFUSED))
         return f"{self.counts.total()} statements: {counts} ({self.refused_share:.1%})"
 
     def explain(self, comparison: Comparison, kinds: Iterable[str], shrunk: int) -> Iterator[str]:
@@ -191,10 +192,9 @@ def _compare_rows(expected: Answer, actual: Answer, *, ordered: bool) -> str:
     """Return the first difference between the rows of two answers, "" if there is none."""
     if len(expected.types) != len(actual.types):
         return f"expected the columns {expected.names}, got {actual.names}"
-    tolerances = [TOLERANCES.get(kind) for kind in expected.types]
 
     def equal(one: Row, other: Row) -> bool:
-        return one == other or all(map(_is_close, one, other, tolerances))
+        return one == other or all(map(_is_close, one, other, expected.types))
 
     missing, extra = Counter(expected.rows), Counter(actual.rows)
     unmatched, absent = list((extra - missing).elements()), []
@@ -213,10 +213,12 @@ def _compare_rows(expected: Answer, actual: Answer, *, ordered: bool) -> str:
     return ""
 
 
-def _is_close(one: str | None, other: str | None, tolerance: float | None) -> bool:
-    if one is None or other is None or tolerance is None or one == other:
+def _is_close(one: str | None, other: str | None, kind: str) -> bool:
+    if one is None or other is None or kind not in TOLERANCES or one == other:
         return one == other
     try:
-        return math.isclose(float(one), float(other), rel_tol=tolerance, abs_tol=tolerance)
-    except ValueError:
+        if kind == "numeric" and len(other.partition(".")[2]) < QUOTIENT_SCALE:
+            return Decimal(one) == Decimal(other)
+        return math.isclose(float(one), float(other), rel_tol=TOLERANCES[kind], abs_tol=TOLERANCES[kind])
+    except (ValueError, InvalidOperation):
         return False

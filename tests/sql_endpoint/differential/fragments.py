@@ -85,18 +85,6 @@ class Statement:
     def is_ordered(self) -> bool:
         return any(isinstance(part, Fragment) and part.role == "order" for part in self.tree.parts)
 
-    def fix_scales(self) -> Statement:
-        """Return the statement with each numeric rounded to four places before it becomes a text."""
-        changes: dict[Fragment, Fragment | None] = {}
-        for outer in reversed([*self.tree.walk()]):
-            if "{printable}" in outer.rule and outer not in changes:
-                parts = [part if isinstance(part, str) else _changed(part, changes) or part for part in outer.parts]
-                rounded = (
-                    sql("round(", p, ", 4)") if isinstance(p, Fragment) and p.type == "num" else p for p in parts
-                )
-                changes[outer] = replace(outer, parts=tuple(rounded))
-        return replace(self, tree=_changed(self.tree, changes) or self.tree)
-
     def __str__(self) -> str:
         text, parameters = self.write()
         notes = [*([repr(parameters)] if parameters else []), *([self.zone] if self.zone != "UTC" else [])]

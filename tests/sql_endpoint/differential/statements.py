@@ -67,6 +67,20 @@ OF_COLUMNS = {
 }
 """Aggregates over the rows of a subquery."""
 
+OF_JOINED = read_rules("""
+    4 sum({revenue})
+    2 sum({units} * {int})
+    2 sum(CASE WHEN {bool} THEN {revenue} ELSE 0 END)
+    1 sum(coalesce({units}, 0))
+    1 max({peak})
+""")
+JOINED = [
+    ("(SELECT city AS k, min(day) AS since FROM sales GROUP BY 1) o", "o.k = s.city", {"since": "date"}),
+    ("(VALUES ('AT', 'EU'), ('AT', 'Alps'), ('FR', 'EU')) o (k, area)", "o.k = s.country", {"area": "text"}),
+    ("(SELECT country AS k, year FROM targets) o", "o.k = s.country AND s.qty > 2", {"year": "int"}),
+]
+"""Tables that rows are joined with, each with the condition and its columns."""
+
 WINDOWS = read_rules("""
     3 num:({value} / nullif(sum({value}) OVER ({partition}), 0))
     2 num:round(100.0 * {value} / nullif(sum({value}) OVER ({partition}), 0), 2)
@@ -149,7 +163,7 @@ class Statements(Expressions):
     def statement(self) -> Fragment:
         shapes = {
             self.grouped_sales: 50, self.single_rows: 9, self.over_groups: 16, self.joined_groups: 8, self.union: 7,
-            self.largest_groups: 3, self.with_lookup: 2, self.calendar: 1, self.without_table: 4,
+            self.largest_groups: 3, self.with_lookup: 2, self.joined_rows: 4, self.calendar: 1, self.without_table: 4,
         }  # fmt: skip
         query = self.draw.choices(list(shapes), list(shapes.values()))[0]()
         if self.chance(0.5):
@@ -214,6 +228,19 @@ class Statements(Expressions):
         order = f"GROUP BY {', '.join(names)} ORDER BY sum(revenue) DESC, {', '.join(names)} LIMIT 3"
         join = sql(f" JOIN (SELECT {keys} FROM sales {order}) top ON {on}", rule="join of the largest")
         return self.grouped(replace(source, text=sql(source.text, join)))
+
+    def joined_rows(self) -> Query:
+        """Return groups of rows that are joined first: with a summary, a list, or the rows of another cube."""
+        source = self.table("s", self.draw.choice(["sales", "sales", "(SELECT * FROM sales WHERE qty <> 3)"]))
+        other, on, columns = self.draw.choice(JOINED)
+        join = self.draw.choice(["JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"])
+        text = sql(source.text, f" {join} {other} ON {on}", rule="join of rows")
+        offered = source.columns | {name: sql(f"o.{name}", type=kind) for name, kind in columns.items()}
+        joined = Source(text, offered)
+        key = self.column(self.expression("shown", joined.scope, 1))
+        total = self.fill(self.pick(OF_JOINED), "num", joined.scope, 0, **source.measures)
+        values = [self.column(each) for each in (total, self.aggregate("number", joined))]
+        return self.select(joined, [key, *values], self.where(joined), self.group_by([key], sets=False, named=True))
 
     def with_lookup(self) -> Query:
         """Return groups that are labelled from a list of values."""

@@ -34,7 +34,7 @@ CONSTANTS: dict[tuple[str, int], Sequence[str]] = {
     ("timezone", 0): ["'Asia/Tokyo'", "'+05:30'", "'CET'", "'utc-2'"],
     ("to_char", 1): [
         *("""'YYYY-"Q"Q MON Month dy FMDay D W WW IYYY-IW'""", "'HH12:MI:SS.MS am DDD'"),
-        *("'FM9,990.09'", "'999D99'", "'000'", "'FM9.99'", "'9'"),
+        *("'FM9,990.09'", "'999D99'", "'000'", "'FM9.99'", "'9'", "'FM$990.0%'", "'S999 \"kg\"'"),
     ],
     ("date_trunc", 2): ["'Asia/Kolkata'", "'America/New_York'"],
     ("to_date", 0): ["'29.02.2024'"],
@@ -42,6 +42,7 @@ CONSTANTS: dict[tuple[str, int], Sequence[str]] = {
     ("to_timestamp", 0): ["'2024-07-01 13:05'"],
     ("to_timestamp", 1): ["'YYYY-MM-DD HH24:MI'"],
     ("substring", 1): ["'[aeiou].'", "'(w)e'"],
+    **{(f"regexp_{name}", 1): ["'[aeiou].'", "'(w)(e)'", "'z'"] for name in ("like", "substr", "match", "count")},
     ("regexp_replace", 1): ["'[a-e]'", r"'t\y|(\w) '"],
     ("regexp_replace", 2): [r"'<\&>'"],
     ("similar_to", 1): ["'%(w|x)es_'", "'.'"],
@@ -56,6 +57,7 @@ NUMBERS: dict[tuple[str, int], Sequence[str]] = {
     **{(name, 1): ["1", "-1"] for name in ("round", "trunc")},
     **{(name, 1): ["1"] for name in ("nth_value", "generate_subscripts", "<<", ">>")},
     **{("make_timestamp", place): [str(value)] for place, value in enumerate((2024, 2, 29, 1, 30, 7.5))},
+    **{("make_timestamptz", place): [str(value)] for place, value in enumerate((2024, 3, 31, 2, 30, 7.5))},
     ("<<", 0): ["5::int4"],
     ("ntile", 0): ["2"],
     ("make_date", 0): ["2024"],
@@ -79,8 +81,9 @@ SYNTAX = {
     "now": "date_trunc('year', now())",
     "current_timestamp": "date_trunc('year', CURRENT_TIMESTAMP(0))",
     "localtimestamp": "date_trunc('year', LOCALTIMESTAMP)",
+    "pg_typeof": "pg_typeof({0})::text",
     "localtime": "LOCALTIME IS NULL",
-    "json_build_object": "json_build_object('a', 1) IS NULL",  # the spaces in JSON differ
+    "json_build_object": "json_build_object('a', {0}, 1, 1.50, 'c', 'x\"y')::text",
 }
 NOT_COMPARED = {("any_value", "T"), ("age", "xid")}
 """PostgreSQL has the first since version 16, and the second depends on the transactions of a server."""
@@ -99,6 +102,8 @@ def arguments(row: Signature, turn: int) -> list[list[str]]:
         constants = (CONSTANTS if parameter == "text" else NUMBERS).get((row.name, place))
         if parameter.startswith("'"):
             constants = [f"'{each}'" for each in parameter.strip("'").split("|")]
+        elif row.parameters == ("interval", "text") and constants:
+            constants = ["'DD HH24:MI:SS'", "'FMDD \"days\"'"]
         elif row.name == "to_char" and constants:
             constants = constants[:2] if row.parameters[0].startswith("time") else constants[2:]
         kind = STANDS_FOR.get(parameter, parameter)
