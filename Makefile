@@ -26,7 +26,7 @@ PEERS := $(ENV)/.peers-$(shell cat benchmarks/requirements.lock requirements.loc
 READY := $(ENV)/.ready-$(shell cat requirements.lock pyproject.toml starters/*/pyproject.toml | cksum | tr ' ' '-')
 
 .DEFAULT_GOAL := help
-.PHONY: help demo run test test-processes check acceptance soak peers bench docs lock release clean
+.PHONY: help demo run test test-slow test-processes check acceptance soak peers bench docs lock release clean
 
 help: ## show this list
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' Makefile | awk -F '\t' '{ printf "  make %-15s %s\n", $$1, $$2 }'
@@ -37,8 +37,11 @@ demo: $(READY) ## start the sample application on real data and print its URLs; 
 run: $(READY) ## start one node of the sample application
 	@exec $(BIN)/af run sample_app.main:app $(ARGS)
 
-test: $(READY) ## run the default suite; with ARGS, also the selected tests of test-processes
-	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and not $(PROCESSES))" -n $(if $(ARGS),2,3) --dist loadfile $(ARGS)
+test: $(READY) ## run the default suite; with ARGS, also the selected tests of test-slow and test-processes
+	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and not slow and not $(PROCESSES))" -n $(if $(ARGS),2,3) --dist loadfile $(ARGS)
+
+test-slow: $(READY) ## run the tests that take seconds each, such as comparisons on generated data
+	@$(BIN)/python -m pytest -m "$(USUAL) and slow and not $(PROCESSES)" -n 3 --dist loadfile $(ARGS)
 
 test-processes: $(READY) ## run the tests that need a browser, or nodes in processes of their own
 	@$(BIN)/python -m pytest -m "$(USUAL) and $(PROCESSES)" -n 3 --dist loadfile $(ARGS)
