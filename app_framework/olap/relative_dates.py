@@ -1,26 +1,27 @@
 """Relative periods in the filters of queries. They become plain filters in two steps, before a query is planned.
 
 1. `pin` writes the day into each period: today, or the last day with data. Now the same data gives the same answer,
-   so caches can use the query as their key.
+   so caches can use the query as their key. A fiscal period also gets its days, which only the calendar knows.
 2. `expand` replaces each period by a range or by paths. Aggregates, engines and data cubes see nothing else.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import copy
 from dataclasses import dataclass, replace
 from datetime import date, datetime
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 from zoneinfo import ZoneInfo
 
 from app_framework._internal.recent import RecentValues
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap.date_levels import DateLevels, DayLevels
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.fiscal_periods import FiscalCalendar, Span
 from app_framework.olap.long_queries import is_long, run_aside
 from app_framework.olap.query import CubeQuery, FilterShapeError, In, is_period, read_period
 from app_framework.olap.relative_period import LATEST, RELATIVE, RelativePeriod, span_of
@@ -47,6 +48,18 @@ class Expansion:
     problems: tuple[QueryProblem, ...] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class _FiscalFilter:
+    """A fiscal period in a query, and the query for the members of the days around it."""
+
+    field: str
+    name: str
+    period: RelativePeriod
+    day: date
+    calendar: FiscalCalendar
+    probe: CubeQuery
+
+
 class RelativeDates:
     """Resolves the relative periods in the queries to one cube.
 
@@ -61,13 +74,18 @@ class RelativeDates:
         self._clock = clock
         self._model_for = model_for
         self._latest = RecentValues[str, tuple[Mapping[str, int], date | None]](LATEST_KEPT)
+        self._fiscal = RecentValues[tuple[str, RelativePeriod], tuple[Mapping[str, int], Span]](LATEST_KEPT)
 
     def today(self, query: CubeQuery) -> date:
         """Return the present day in the time zone of a query."""
         return self._clock.now().astimezone(ZoneInfo(query.time_zone or "UTC")).date()
 
     async def pin(self, query: CubeQuery) -> CubeQuery:
-        """Return the query with a date in each of its relative periods."""
+        """Return the query with a date in each of its relative periods.
+
+        Raises:
+            QueryError: the calendar does not have a fiscal period.
+        """
         if not has_periods(query):
             return query
         latest = {}
@@ -75,7 +93,12 @@ class RelativeDates:
             key = self._key(probe)
             known = self._recall(key, probe) or self._keep(key, levels, probe, await self._cube.query(probe))
             latest[name] = known[1]
-        return self._pinned(query, latest)
+        pinned, found = self._pinned(query, latest), {}
+        for each in await run_aside(lambda: self._list_fiscal(pinned), if_long=is_long(query)):
+            found[each.name, each.period] = self._recall_days(each) or self._count(
+                each, await self._cube.query(each.probe)
+            )
+        return _with_found(pinned, found)
 
     def pin_sync(self, query: CubeQuery) -> CubeQuery:
         """Return the query like `pin`, and block this thread until then."""
@@ -86,7 +109,12 @@ class RelativeDates:
             key = self._key(probe)
             known = self._recall(key, probe) or self._keep(key, levels, probe, self._cube.query_sync(probe))
             latest[name] = known[1]
-        return self._pinned(query, latest)
+        pinned, found = self._pinned(query, latest), {}
+        for each in self._list_fiscal(pinned):
+            found[each.name, each.period] = self._recall_days(each) or self._count(
+                each, self._cube.query_sync(each.probe)
+            )
+        return _with_found(pinned, found)
 
     def expand(self, query: CubeQuery) -> Expansion:
         """Replace the relative periods of a query. Those without a date count from today, which suffices for checks."""
@@ -117,11 +145,49 @@ class RelativeDates:
     def _probes(self, query: CubeQuery) -> dict[str, tuple[DayLevels, CubeQuery]]:
         """Return the queries for the last day with data, by the names of the filters that count from it."""
         periods = [(name, _valid_period(body)) for _, filters in _filters(query) for name, body in filters.items()]
-        names = dict.fromkeys(name for name, period in periods if period is not None and period.as_of == LATEST)
+        names = {name: period for name, period in periods if period is not None and period.as_of == LATEST}
         if not names or len(names) > PERIODS_MAX:
             return {}
         dates = self._date_levels(query)
-        return {name: (levels, self._probe(query, dates, levels)) for name in names if (levels := dates.find(name))}
+        found = {}
+        for name, period in names.items():
+            with suppress(FilterShapeError):  # `expand` reports it
+                if levels := _find_days(dates, name, period):
+                    found[name] = levels, self._probe(query, dates, levels)
+        return found
+
+    def _list_fiscal(self, query: CubeQuery) -> list[_FiscalFilter]:
+        """Return the fiscal periods of a pinned query whose days are not known yet."""
+        periods = [
+            (f"{place}.{name}", name, period)
+            for place, filters in _filters(query)
+            for name, body in filters.items()
+            if (period := _valid_period(body)) and period.is_fiscal and not period.found
+        ]
+        found = []
+        for field, name, period in periods if len(periods) <= PERIODS_MAX else ():
+            model, day = self._date_levels(query).model, cast("date", period.as_of)
+            with suppress(FilterShapeError, ValueError, OverflowError):  # `expand` reports it
+                if _is_known(model, name):
+                    calendar = FiscalCalendar.find(model, name)
+                    levels, where = [each.full_name for each in calendar.levels], calendar.filter_around(period, day)
+                    probe = replace(_count_rows(query, levels), where=where, all_members=levels)
+                    found.append(_FiscalFilter(field, name, period, day, calendar, probe))
+        return found
+
+    def _recall_days(self, fiscal: _FiscalFilter) -> Span | None:
+        known = self._fiscal.get((self._key(fiscal.probe), fiscal.period))
+        return known[1] if known is not None and self._is_current(known[0], fiscal.probe) else None
+
+    def _count(self, fiscal: _FiscalFilter, cells: CellSet) -> Span:
+        """Return the days of a fiscal period, given the answer to its query."""
+        try:
+            days = fiscal.calendar.count(fiscal.period, fiscal.day, cells.rows)
+        except FilterShapeError as error:
+            raise QueryError.of([QueryProblem(INVALID_QUERY, fiscal.field, str(error))]) from None
+        if not cells.partial:
+            self._fiscal.keep((self._key(fiscal.probe), fiscal.period), (cells.versions, days))
+        return days
 
     def _probe(self, query: CubeQuery, dates: DateLevels, levels: DayLevels) -> CubeQuery:
         """Return a query whose rows end with the members of `levels`, followed by a count."""
@@ -129,16 +195,7 @@ class RelativeDates:
         # Without their first levels, slicing hierarchies would show only the rows of their default members.
         slicing = [each.levels[0].full_name for each in dates.model.hierarchies if each.slicing and each.levels]
         define = {**(_defined_levels(query) if levels.levels[0].computed else {}), _ROWS: {"count": "*"}}
-        probe = CubeQuery(
-            [_ROWS],
-            [*(name for name in slicing if name not in own), *own],
-            branch=query.branch,
-            version=query.version,
-            timeout=query.timeout,
-            unavailable=query.unavailable,
-            define=define,
-            time_zone=query.time_zone,
-        )
+        probe = replace(_count_rows(query, [*(name for name in slicing if name not in own), *own]), define=define)
         level = levels.levels[0]
         if level.type.family not in ("timestamp", "zoned") or level.derived:
             return probe
@@ -155,9 +212,12 @@ class RelativeDates:
 
     def _recall(self, key: str, probe: CubeQuery) -> tuple[Mapping[str, int], date | None] | None:
         known = self._latest.get(key)
+        return known if known is not None and self._is_current(known[0], probe) else None
+
+    def _is_current(self, versions: Mapping[str, int], probe: CubeQuery) -> bool:
         with suppress(ServiceUnavailableError, UserError):  # the query reports it, or accepts a partial answer
-            return known if known is not None and known[0] == self._cube.versions(probe) else None
-        return None
+            return versions == self._cube.versions(probe)
+        return False
 
     def _keep(
         self, key: str, levels: DayLevels, probe: CubeQuery, cells: CellSet
@@ -199,14 +259,15 @@ class _Expander:
         return plain
 
     def _expand_one(self, field: str, name: str, period: RelativePeriod, taken: set[str]) -> Filters:
-        model, levels = self._dates.model, self._dates.find(name)
+        model, levels = self._dates.model, _find_days(self._dates, name, period)
         if levels is None:
-            if len(model.find_levels(name) or model.find_hierarchies(name)) != 1:
+            if not _is_known(model, name):
                 return {name: In(())}  # the planner reports the name
             known = [level.name for level in model.levels if self._dates.find(level.full_name)]
             raise FilterShapeError(
                 f"{name!r} is not a date, nor in a hierarchy that begins with a calendar year. Filter a level of "
-                "dates; `define` can add one, such as make_date(year, month, 1).",
+                "dates; `define` can add one, such as make_date(year, month, 1). "
+                "For fiscal periods, write 'this fiscal year'.",
                 near=tuple(known[-3:]),
             )
         if not period.consists_of(levels.unit):
@@ -228,6 +289,43 @@ class _Expander:
         days = {"as-of": day, "from": first, "to": last}
         self.periods.append({"field": field, RELATIVE: period.words} | {key: str(each) for key, each in days.items()})
         return {free: plain}
+
+
+def _find_days(dates: DateLevels, name: str, period: RelativePeriod) -> DayLevels | None:
+    """Return the levels that a period filters. Those of a fiscal period are the dates of its hierarchy."""
+    if period.is_fiscal and _is_known(dates.model, name):
+        return DayLevels(FiscalCalendar.find(dates.model, name).levels[-1:], "day")
+    return dates.find(name)
+
+
+def _is_known(model: CubeModel, name: str) -> bool:
+    return len(model.find_levels(name) or model.find_hierarchies(name)) == 1
+
+
+def _count_rows(query: CubeQuery, levels: Sequence[str]) -> CubeQuery:
+    """Return the query that counts all rows of the data that another one reads."""
+    return CubeQuery(
+        [_ROWS],
+        levels,
+        branch=query.branch,
+        version=query.version,
+        timeout=query.timeout,
+        unavailable=query.unavailable,
+        define={_ROWS: {"count": "*"}},
+        time_zone=query.time_zone,
+    )
+
+
+def _with_found(query: CubeQuery, found: Mapping[tuple[str, RelativePeriod], Span]) -> CubeQuery:
+    """Return a query in which fiscal periods have their days."""
+
+    def filled(name: str, body: object) -> object:
+        period = _valid_period(body)
+        return replace(period, found=found[name, period]) if period and (name, period) in found else body
+
+    if not found:
+        return query
+    return _with_filters(query, lambda _, filters: {name: filled(name, body) for name, body in filters.items()})
 
 
 def has_periods(query: CubeQuery) -> bool:

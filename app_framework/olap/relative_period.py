@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from calendar import monthrange
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import date, timedelta
 from typing import Final, Literal
 
@@ -19,17 +19,20 @@ WORDS_CHARS_MAX = 100
 EXAMPLES = (
     *("today", "yesterday", "last 7 days", "this week", "last complete week", "this month", "last month"),
     *("last 3 complete months", "next 30 days", "rolling 12 months", "year to date", "last 7 days as of latest data"),
+    *("this fiscal year", "fiscal year to date", "last fiscal quarter"),
 )
 
 _DAYS = {"day": 1, "week": 7}
 _MONTHS = {"month": 1, "quarter": 3, "year": 12}
-_UNIT = "day|week|month|quarter|year"
+_UNIT = "day|(?:fiscal )?(?:week|month|quarter|year)|fiscal period"
 _SHORT = {
     "today": "this day",
     "yesterday": "last day",
     "tomorrow": "next day",
     **{f"{unit[0]}td": f"{unit} to date" for unit in ("week", "month", "quarter", "year")},
+    "fytd": "fiscal year to date",
 }
+_FOUND = re.compile(r"(?P<text>.*?) \(from (?P<first>[0-9-]{10}) to (?P<last>[0-9-]{10})\)")
 _WHOLE = re.compile(rf"(?P<period>.*?)(?:(?:^|,? )(?P<back>[0-9]+) (?P<by>{_UNIT})s? ago)?(?:,? as of (?P<day>.+))?")
 _PERIOD = re.compile(
     rf"(?P<way>this|last|previous|next|rolling)(?: (?P<count>[0-9]+))?(?P<complete> complete)? (?P<unit>{_UNIT})s?"
@@ -52,6 +55,9 @@ class RelativePeriod:
     cut: Literal["", "before", "after", "rolling"] = ""  # the side of the day that is left out of its own unit
     back: tuple[int, str] = (0, "day")  # the distance by which the day is moved into the past
     as_of: date | Literal["latest data"] | None = None  # the day; None for today
+    is_fiscal: bool = False  # whether the units are members of a hierarchy, see `fiscal_periods.py`
+    is_back_fiscal: bool = False  # whether the distance into the past is a number of these members, too
+    found: tuple[date, date] | None = None  # the first and the last day of a fiscal period, once they are known
 
     @classmethod
     def parse(cls, text: str) -> RelativePeriod:
@@ -60,6 +66,9 @@ class RelativePeriod:
         Raises:
             ValueError: they describe none. The message says what to write.
         """
+        pinned = _FOUND.fullmatch(text) if len(text) <= 2 * WORDS_CHARS_MAX else None
+        if pinned and (plain := cls.parse(pinned["text"])).is_fiscal:
+            return replace(plain, found=(date.fromisoformat(pinned["first"]), date.fromisoformat(pinned["last"])))
         words = " ".join(text.lower().split()) if len(text) <= WORDS_CHARS_MAX else ""
         whole = _WHOLE.fullmatch(words)
         assert whole is not None, "every text matches, at least as a period"
@@ -70,11 +79,22 @@ class RelativePeriod:
                 f"{text[:WORDS_CHARS_MAX]!r} is not a relative period. Count days, weeks, months, quarters or years: "
                 "today, last 7 days, this month, last complete week, year to date."
             )
-        unit, back = period["unit"] or period["begun"], (int(whole["back"] or 0), whole["by"] or "day")
+        unit, is_fiscal = _read_unit(period["unit"] or period["begun"])
+        by, is_back_fiscal = _read_unit(whole["by"] or "day")
+        back = int(whole["back"] or 0), by
+        if (is_back_fiscal and (by, True) != (unit, is_fiscal)) or (is_fiscal and units[2] == "rolling"):
+            raise ValueError(
+                "a fiscal period does not roll, and goes back by its own unit: fiscal year to date 1 fiscal year ago."
+            )
         if max(_count_years(int(period["count"] or 1), unit), _count_years(*back)) > YEARS_MAX:
             raise ValueError(f"a relative period counts at most {YEARS_MAX} years.")
         shown = words.partition(" as of ")[0].removesuffix(",")
-        return cls(shown, unit, *units, back, _read_day(whole["day"]) if whole["day"] else None)
+        as_of = _read_day(whole["day"]) if whole["day"] else None
+        return cls(shown, unit, *units, back, as_of, is_fiscal, is_back_fiscal)
+
+    def move_back(self, day: date) -> date:
+        """Return the day from which the units are counted, unless that is some fiscal units earlier."""
+        return day if self.is_back_fiscal else add_units(day, -self.back[0], self.back[1])
 
     def days(self, day: date) -> tuple[date, date]:
         """Return the first and the last day of the period, counted from `day`.
@@ -82,7 +102,9 @@ class RelativePeriod:
         Raises:
             ValueError, OverflowError: they are not between the years 1 and 9999.
         """
-        day = add_units(day, -self.back[0], self.back[1])
+        if self.is_fiscal and self.found:
+            return self.found
+        day = self.move_back(day)
         if self.cut == "rolling":
             return add_units(day, self.first - 1, self.unit) + timedelta(1), day
         start = span_of(day, self.unit)[0]
@@ -97,7 +119,13 @@ class RelativePeriod:
 
     def to_json(self) -> object:
         """Return the filter as JSON writes it."""
-        return {RELATIVE: self.words if self.as_of is None else f"{self.words} as of {self.as_of}"}
+        found = f" (from {self.found[0]} to {self.found[1]})" if self.found else ""
+        return {RELATIVE: (self.words if self.as_of is None else f"{self.words} as of {self.as_of}") + found}
+
+
+def _read_unit(words: str) -> tuple[str, bool]:
+    """Return a unit, and whether it is a fiscal one. Accountants call fiscal months periods."""
+    return words.removeprefix("fiscal ").replace("period", "month"), words.startswith("fiscal ")
 
 
 def _read_units(period: re.Match[str]) -> tuple[int, int, Literal["", "before", "after", "rolling"]] | None:
