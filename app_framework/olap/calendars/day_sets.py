@@ -35,6 +35,23 @@ def write_places(calendar: Calendar, days: str, levels: Sequence[Level]) -> str:
     return f"SELECT *, min({NUMBER}) OVER (PARTITION BY {members}) AS {PLACE} FROM {days} WHERE {known}"
 
 
+def write_starts(calendar: Calendar, days: str, path: Sequence[Level], unit: str) -> str:
+    """Write the members of a path with the number of their first day, or with the day or month in which they begin."""
+    members = [*map(calendar.column, path)]
+    known = " AND ".join(f"{member} IS NOT NULL" for member in members)
+    source, names = f"{days} WHERE {known}", ", ".join(members)
+    if not unit:
+        return f"SELECT {names}, min({NUMBER}) AS {PLACE} FROM {source} GROUP BY ALL"
+    ends = f"date_trunc('{unit}', min({TIME})) AS {_LOW}, date_trunc('{unit}', max({TIME})) AS {_HIGH}"
+    wrong, why = f"{_LOW} <= lag({_HIGH}) OVER (ORDER BY {_LOW})", f"are not whole {unit}s that follow each other"
+    if any(level.role == "stored" for level in path):  # days without rows may belong to a member, too
+        wrong += f" OR bool_or({_LOW} < {_HIGH}) OVER ()"
+        why = "are not single months, and only a calendar table would tell when they begin"
+    text = f"the members of level {path[-1].name!r} {why}. Count members, as in `window: [-2, 0]`, or use the date."
+    start = f"CASE WHEN {wrong} THEN error({literal(text)}) ELSE CAST({_LOW} AS TIMESTAMP) END"
+    return f"SELECT {names}, {start} AS {PLACE} FROM (SELECT {names}, {ends} FROM {source} GROUP BY ALL)"
+
+
 def _write_known(calendar: Calendar, levels: Sequence[Level], table: str = "") -> str:
     """Write the condition that leaves out days without facts whose members are unknown."""
     members = [f"{calendar.column(level, table)} IS NOT NULL" for level in levels]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from app_framework.olap.model.calendar import ABOVE, PARTS, TIMES
@@ -59,6 +59,17 @@ def find_civil_parts(levels: Iterable[Level]) -> tuple[Level, ...]:
         if {*ABOVE[name], name} <= parts.keys():
             return tuple(parts[each] for each in (*ABOVE[name], name))
     return ()
+
+
+def find_named_months(levels: Sequence[Level]) -> Mapping[str, Level]:
+    """Return levels without a date by their parts, if they are only numbers called year, and quarter or month."""
+    parts = {level.name.casefold(): level for level in sorted(levels, key=lambda each: each.ordinal)}
+    is_plain = all(
+        each.type.family == "integer" and not (each.date or each.order.key or each.derived) for each in levels
+    )
+    is_path = len({*map(place_of, levels)}) == 1 and not any(level.slicing for level in levels)
+    names = (["year"], ["year", "quarter"], ["year", "month"], ["year", "quarter", "month"])
+    return parts if is_plain and is_path and [*parts] in names else {}
 
 
 def tells_time(path: Sequence[Level]) -> bool:

@@ -13,7 +13,14 @@ from dataclasses import dataclass
 from datetime import date
 
 from app_framework.database.model.quoting import literal, quote
-from app_framework.olap.calendars.levels import decides, find_civil_parts, is_date, is_in_calendar, order_in_time
+from app_framework.olap.calendars.levels import (
+    decides,
+    find_civil_parts,
+    find_named_months,
+    is_date,
+    is_in_calendar,
+    order_in_time,
+)
 from app_framework.olap.model.calculation import DateShift
 from app_framework.olap.model.calendar import CALENDAR, DAY, Period
 from app_framework.olap.model.dimension import Level
@@ -48,6 +55,7 @@ class Calendar:
     # With `all-members`, the first and the last day that filters ask for. Without it, None.
     asked: tuple[date | None, date | None] | None = None
     forward: bool = False  # whether `descending` is ignored also for levels that are not known to be times
+    whole: bool = False  # whether it needs all days of its first and last period
 
     @staticmethod
     def of(
@@ -145,6 +153,8 @@ def write_calendar(calendar: Calendar, facts: tuple[str, Columns], listed: tuple
             tables["in_table"] = _write_members(calendar, calendar.listed, *listed)
         tables["without_facts"] = _write_days_without_facts(calendar, is_listed=listed is not None)
         days = _fill_gaps(calendar, f"{days}\nUNION ALL BY NAME\nSELECT * FROM without_facts")
+    elif calendar.asked is not None and (months := find_named_months(calendar.levels)):
+        days += f"\nUNION ALL BY NAME\n({_write_months_without_facts(calendar, months)})"
     order = [TIME] if calendar.clock else []
     for level in () if calendar.is_exact else calendar.levels:
         own = order_in_time(level, calendar.levels)
@@ -192,12 +202,32 @@ def _write_series(calendar: Calendar, *, is_listed: bool) -> tuple[str, str]:
     high = ["max(" + TIME + ")", *([f"DATE '{last.isoformat()}'"] if last else [])]
     high += [f"(SELECT max({TIME}) FROM in_table)"] if is_listed and calendar.asked is not None else []
     ends = f"SELECT least({', '.join(low)}) AS low, greatest({', '.join(high)}) AS high FROM with_facts"
-    margin = _MARGIN_DAYS if any(move.members or move.level not in calendar.clock for move in calendar.moves) else 0
+    is_whole = calendar.whole or any(move.members or move.level not in calendar.clock for move in calendar.moves)
+    margin = _MARGIN_DAYS if is_whole else 0
     unit = calendar.clock[-1].part[0] if calendar.clock[-1].part else "day"
     start = f"date_trunc('{unit}', greatest(low, DATE '{FIRST_DAY}') - {margin})"
     series = f"generate_series({start}, least(high, DATE '{LAST_DAY}') + {margin}, INTERVAL 1 {unit})"
     times = f'SELECT CAST(unnest({series}) AS DATE) AS "#day", low, high FROM ({ends}) WHERE low IS NOT NULL'
     return times, "false" if calendar.asked is None else f"{DAY} BETWEEN low AND high"
+
+
+def _write_months_without_facts(calendar: Calendar, levels: Mapping[str, Level]) -> str:
+    """Write the months between the first and the last one of a hierarchy without a date.
+
+    None are added if some row is not a month of a year, such as period 13.
+    """
+    columns = {part: calendar.column(level) for part, level in levels.items()}
+    numbers = {part: f"TRY_CAST({sql} AS BIGINT)" for part, sql in columns.items()}
+    first = f"TRY({write_first_day(numbers)})"
+    valid = [f"{first} BETWEEN DATE '{FIRST_DAY}' AND DATE '{LAST_DAY}'"]
+    valid += [f"{part}({first}) = {sql}" for part, sql in columns.items()]
+    is_valid = f"coalesce({' AND '.join(valid)}, {' OR '.join(f'{sql} IS NULL' for sql in columns.values())})"
+    ends = f"SELECT min({first}) AS low, max({first}) AS high FROM with_facts HAVING bool_and({is_valid})"
+    times = f'SELECT unnest(generate_series(low, high, INTERVAL 1 {[*columns][-1]})) AS "#day" FROM ({ends})'
+    members = [f"TRY_CAST({part}({DAY}) AS {level.type.sql}) AS {columns[part]}" for part, level in levels.items()]
+    known = f"SELECT {', '.join(columns.values())} FROM with_facts"
+    added = f"SELECT {', '.join(members)} FROM ({times}) AS {CALENDAR} EXCEPT {known}"
+    return f"SELECT *, false AS {HAS_FACTS}, true AS {COUNTS} FROM ({added})"
 
 
 def _write_moved_times(calendar: Calendar) -> str:

@@ -8,8 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import date
+from typing import Literal
 
+from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.levels import (
+    find_named_months,
     is_above,
     is_along,
     is_date,
@@ -18,7 +21,8 @@ from app_framework.olap.calendars.levels import (
     tells_time,
 )
 from app_framework.olap.calendars.table import FIRST_DAY, LAST_DAY, Calendar
-from app_framework.olap.model.calculation import AtEnd, DateShift, LastMember
+from app_framework.olap.model.calculation import AtEnd, Cumulative, DateShift, LastMember
+from app_framework.olap.model.calendar import TimeWindow
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Condition, Level, Predicate, place_of, read_by
 from app_framework.olap.planner.cuboids import Cuboid, CuboidView, Key
@@ -32,6 +36,26 @@ class CalendarSource:
     calendar: Calendar
     facts: Cuboid  # the members that facts have, for each member of the slicing hierarchies that the cells show
     listed: Cuboid | None  # the rows of the calendar table, if there is one
+
+
+@dataclass(frozen=True, slots=True)
+class TimeOrder:
+    """A column that cells take from the calendar: the place of their member of a level, or its beginning."""
+
+    level: Level
+    unit: Literal["", "day", "month"] = ""  # the precision of the beginning; none for the place
+
+    @staticmethod
+    def of(walk: Cumulative) -> TimeOrder:
+        """Return the column by which the window of a measure runs."""
+        if not isinstance(walk.window, TimeWindow):
+            return TimeOrder(walk.level)
+        return TimeOrder(walk.level, "month" if any(period.months for period in walk.window.periods) else "day")
+
+    @property
+    def column(self) -> str:
+        """The name of the column, as SQL."""
+        return quote(f"#{self.unit or 'place'} {self.level.full_name}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,15 +105,18 @@ class TimePlanner:
     def find_gaps(self, members: Cuboid) -> CalendarSource | None:
         """Return the calendar with the periods without rows for `all-members`, None if the levels are not times."""
         levels = sorted((key.level for key in members.keys), key=lambda level: level.ordinal)
-        if not levels[-1].date or any(level.timed or not is_in_calendar(level, levels[-1]) for level in levels):
+        is_dated = levels[-1].date and all(not each.timed and is_in_calendar(each, levels[-1]) for each in levels)
+        if not is_dated and not find_named_months(levels):
             return None
         source = self.find_calendar(replace(members, without=()), levels)
-        return source if source.calendar.is_exact else None
+        return source if source.calendar.is_exact or find_named_months(source.calendar.levels) else None
 
-    def find_order(self, cuboid: Cuboid, level: Level) -> CalendarSource:
+    def find_order(self, cuboid: Cuboid, order: TimeOrder) -> CalendarSource:
         """Return the calendar that tells the order of the members of a level, and checks the levels above them."""
         plain = Cuboid((), without=self.filters, apart=cuboid.apart, holding=cuboid.holding).of(cuboid.applications)
-        return self.find_calendar(plain.plus(self.list_stored(cuboid, level)), [e.level for e in cuboid.path(level)])
+        path = [key.level for key in cuboid.path(order.level)]
+        source = self.find_calendar(plain.plus(self.list_stored(cuboid, order.level)), path)
+        return replace(source, calendar=replace(source.calendar, whole=True)) if order.unit else source
 
     def list_stored(self, cuboid: Cuboid, way: Level) -> list[Level]:
         """Return the levels of the query that are taken for levels of time only because they stand above a date."""
@@ -140,9 +167,9 @@ def list_grain(calendar: Calendar) -> tuple[Level, ...]:
     return calendar.clock if calendar.is_exact else calendar.levels
 
 
-def needs_order(cuboid: Cuboid, level: Level) -> bool:
+def needs_order(cuboid: Cuboid, level: Level, grouping: int = 0) -> bool:
     """Return whether only the calendar knows the order of a level in time, as of the months of a fiscal year."""
-    path = [key.level for key in cuboid.path(level)]
+    path = [key.level for key in cuboid.path(level, grouping)]
     return bool(path) and level.day is not None and is_placed(path) and not tells_time(path)
 
 

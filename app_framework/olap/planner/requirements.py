@@ -62,6 +62,7 @@ from app_framework.olap.model.dimension import (
 )
 from app_framework.olap.planner.along_time import (
     CalendarSource,
+    TimeOrder,
     TimePlanner,
     find_rows_at_ends,
     group_at_ends,
@@ -116,7 +117,7 @@ class CalculationPlan:
         filters: the filters of the query.
         time: finds calendars.
         calendars: the calendars, each with the aggregates for which it can say on which days they have a value.
-        ordered: for each cuboid, the levels whose order in time its cells take from a calendar.
+        ordered: for each cuboid, the columns that its cells take from a calendar.
     """
 
     def __init__(
@@ -140,7 +141,7 @@ class CalculationPlan:
         self._complete = complete
         self.calendars: dict[CalendarSource, dict[str, AggregateMeasure]] = {}
         self.time = TimePlanner(filters, complete)
-        self.ordered: dict[Cuboid, dict[Level, None]] = {}
+        self.ordered: dict[Cuboid, dict[TimeOrder, None]] = {}
         self.filters = filters
         self._required: dict[tuple[CuboidView, str], set[int]] = {}
         self._need(self.top, asked)
@@ -344,8 +345,9 @@ class CalculationPlan:
         """Require the calendar for a way along the cells themselves, if it has their order or must check levels."""
         is_unordered = isinstance(walk, Cumulative) and needs_order(cuboid, walk.level)
         if is_unordered or (cuboid.path(walk.level) and self.time.list_stored(cuboid, walk.level)):
-            self.ordered.setdefault(cuboid, {})[walk.level] = None
-            self._need_calendar(self.time.find_order(cuboid, walk.level))
+            order = TimeOrder.of(walk) if is_unordered and isinstance(walk, Cumulative) else TimeOrder(walk.level)
+            self.ordered.setdefault(cuboid, {})[order] = None
+            self._need_calendar(self.time.find_order(cuboid, order))
 
     def _merge(self, view: CuboidView, name: str, measure: AggregateMeasure, groupings: set[int]) -> None:
         """Record that the cells of a cuboid are merged from those of other rows, if they are."""

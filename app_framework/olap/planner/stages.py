@@ -107,7 +107,6 @@ from app_framework.olap.planner.windows import (
     members_before,
     merged_over,
     only_if,
-    order_column,
     places,
     rank,
     shift,
@@ -270,7 +269,7 @@ class StageWriter:
         columns = [quote(key.name) for key in view.cuboid.keys] + [quote(GROUPING)]
         columns += [quote(EMPTY)] if view.cuboid.has_empty else []
         columns += [quote(sort_key(key.name)) for key in view.cuboid.keys if key.level.order.key]
-        columns += map(order_column, self._plan.ordered.get(view.cuboid, ()))
+        columns += [order.column for order in self._plan.ordered.get(view.cuboid, ())]
         # Filtered measures of this view read columns of other contexts, which keep their names among the cells.
         read = dict.fromkeys(self._filtered(view, measure) for measure in self._plan.views[view].values())
         columns += [quote(column) for column in read if column]
@@ -377,8 +376,8 @@ class StageWriter:
         if completing := self._plan.completing(cuboid):
             members = [self._time.write_gaps(each, self._read(self._cells(each))) for each in completing]
             self._cells_of[cuboid] = self._completed(cuboid, self._cells_of[cuboid], completing, members)
-        for level in self._plan.ordered.get(cuboid, ()):
-            cells = self._time.write_order(cuboid, level, self._read(self._cells_of[cuboid]))
+        for order in self._plan.ordered.get(cuboid, ()):
+            cells = self._time.write_order(cuboid, order, self._read(self._cells_of[cuboid]))
             self._cells_of[cuboid] = self._table("ordered", cells)
         return self._cells_of[cuboid]
 

@@ -23,6 +23,7 @@ from app_framework.olap.calendars.day_sets import (
     write_pairs,
     write_places,
     write_reach,
+    write_starts,
 )
 from app_framework.olap.calendars.days import DayTable, valued_column
 from app_framework.olap.calendars.levels import divides, filters_calendar, is_in_calendar
@@ -32,14 +33,16 @@ from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Level, Path, read_by
 from app_framework.olap.planner.along_time import (
     CalendarSource,
+    TimeOrder,
     group_at_ends,
     is_valued_by_day,
     list_decided,
     list_grain,
+    needs_order,
 )
 from app_framework.olap.planner.cells import EMPTY, ConditionWriter, RowSource, sort_key
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView, Key, target
-from app_framework.olap.planner.windows import by_grouping, has_value, left_join, order_column
+from app_framework.olap.planner.windows import by_grouping, has_value, left_join
 
 if TYPE_CHECKING:
     from app_framework.olap.planner.requirements import CalculationPlan
@@ -225,16 +228,22 @@ class TimeStageWriter:
         names += [f"min({quote(sort_key(key.name))}) AS {quote(sort_key(key.name))}" for key in ordered]
         return self.add("members", f"SELECT {', '.join(names)}, 0 AS {_GROUPING} FROM ({both}) GROUP BY ALL")
 
-    def write_order(self, cuboid: Cuboid, level: Level, cells: str) -> str:
-        """Write cells with the place that their member of a level has in the calendar."""
-        source, path = self.plan.time.find_order(cuboid, level), cuboid.path(level)
-        members = [source.calendar.column(key.level) for key in path]
-        days = self._write_calendar(source)
-        first = f"(SELECT {', '.join(members)}, min({NUMBER}) AS {PLACE} FROM {days} GROUP BY ALL)"
-        same = [f"m.{member} = c.{quote(key.name)}" for member, key in zip(members, path, strict=True)]
+    def write_order(self, cuboid: Cuboid, order: TimeOrder, cells: str) -> str:
+        """Write cells with the place or the beginning that their member of a level has in the calendar."""
+        source, keys = self.plan.time.find_order(cuboid, order), cuboid.path(order.level)
+        calendar, days = source.calendar, self._write_calendar(source)
+        paths: dict[tuple[Key, ...], list[int]] = {keys: [0]}
+        for grouping in sorted(self.plan.needs(cuboid).groupings - {0}):
+            if needs_order(cuboid, order.level, grouping):
+                paths.setdefault(cuboid.path(order.level, grouping), []).append(grouping)
+        parts = [
+            f"SELECT *, unnest({of}) AS {OF} FROM ({write_starts(calendar, days, [e.level for e in path], order.unit)})"
+            for path, of in paths.items()
+        ]
+        same = [f"m.{calendar.column(key.level)} IS NOT DISTINCT FROM c.{quote(key.name)}" for key in keys]
+        join = left_join(f"({' UNION ALL BY NAME '.join(parts)})", "m", [f"m.{OF} = c.{_GROUPING}", *same])
         checked = f"(SELECT count(*) FROM {days}) >= 0"  # the engine must not skip the calendar, which checks its days
-        join = left_join(first, "m", same)
-        return f"SELECT c.*, m.{PLACE} AS {order_column(level)} FROM {cells} AS c\n{join}\nWHERE {checked}"
+        return f"SELECT c.*, m.{PLACE} AS {order.column} FROM {cells} AS c\n{join}\nWHERE {checked}"
 
 
 @dataclass(frozen=True, slots=True)

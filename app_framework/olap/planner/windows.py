@@ -33,8 +33,8 @@ from app_framework.olap.model.calculation import (
 )
 from app_framework.olap.model.calendar import ABOVE, TIMES, WEEKS, TimeWindow
 from app_framework.olap.model.cube_model import CalculatedMeasure, Measure
-from app_framework.olap.model.dimension import Hierarchy, Level
-from app_framework.olap.planner.along_time import needs_order
+from app_framework.olap.model.dimension import Hierarchy
+from app_framework.olap.planner.along_time import TimeOrder, needs_order
 from app_framework.olap.planner.cells import EMPTY, in_level_order, sort_key
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, Key, target
 from app_framework.olap.planner.window_distinct import PLACE, place_in
@@ -138,7 +138,9 @@ def _around(calculation: Cumulative, cuboid: Cuboid, grouping: int, there: str) 
     if isinstance(calculation.window, TimeWindow):
         path, kept = cuboid.path(calculation.level, grouping), _within(calculation, cuboid, grouping)
         left = _left(calculation, cuboid, path, kept)
-        return _near(calculation.window, cuboid, path, left, *_own_period(calculation, path, kept))
+        is_listed = needs_order(cuboid, calculation.level, grouping)
+        start = TimeOrder.of(calculation).column if is_listed else ""
+        return _near(calculation.window, cuboid, path, left, *_own_period(calculation, path, kept), start=start)
     first, last = calculation.window
     rows = f"ROWS BETWEEN {_bound(first, 'PRECEDING')} AND {_bound(last, 'FOLLOWING')}"
     return _along(calculation, cuboid, grouping, *filter(None, [there])), rows
@@ -200,11 +202,6 @@ def in_order(path: Sequence[Key]) -> str:
     return ", ".join(term for order, name in orders for term in order.terms(quote(name), quote(sort_key(name))))
 
 
-def order_column(level: Level) -> str:
-    """Return the column with the place that the member of a level has in the calendar."""
-    return quote(f"#place {level.full_name}")
-
-
 def partition(cuboid: Cuboid, walked: Iterable[Key], *more: str) -> str:
     """Write the window of the cells that differ only in the keys that a calculation moves along."""
     left = set(walked)
@@ -224,9 +221,14 @@ def _time_of(hierarchy: Hierarchy, cuboid: Cuboid, grouping: int) -> Key | None:
     return finest if finest is not None and finest.level.type.family in TIMES else None
 
 
-def _near(window: TimeWindow, cuboid: Cuboid, path: Sequence[Key], left: Sequence[Key], *more: str) -> tuple[str, str]:
-    """Write the window of the cells near the time of each cell, the last key of a path. They differ only in `left`."""
-    time = time_of(path)
+def _near(
+    window: TimeWindow, cuboid: Cuboid, path: Sequence[Key], left: Sequence[Key], *more: str, start: str = ""
+) -> tuple[str, str]:
+    """Write the window of the cells near the time of each cell. They differ only in `left`.
+
+    The time is that of the last key of a path, or the column `start` if only the calendar knows it.
+    """
+    time = start or time_of(path)
     if not time:
         return partition(cuboid, ()), ""
     if path[-1].level.type.family == "zoned" and all(period.is_exact for period in window.periods):
@@ -252,8 +254,8 @@ def time_of(path: Sequence[Key], table: str = "") -> str:
 def _along(calculation: Shift | Cumulative, cuboid: Cuboid, grouping: int, *more: str) -> str:
     path, kept = cuboid.path(calculation.level, grouping), _within(calculation, cuboid, grouping)
     window = partition(cuboid, _left(calculation, cuboid, path, kept), *more, *_own_period(calculation, path, kept))
-    is_placed = isinstance(calculation, Cumulative) and needs_order(cuboid, calculation.level)
-    first = f"{order_column(calculation.level)}, " if is_placed else ""
+    is_placed = isinstance(calculation, Cumulative) and needs_order(cuboid, calculation.level, grouping)
+    first = f"{TimeOrder(calculation.level).column}, " if is_placed else ""
     return f"{window} ORDER BY {first}{in_order(path)}" if path else window
 
 

@@ -158,3 +158,20 @@ def test_time_runs_forward_when_the_newest_date_is_shown_first() -> None:
             (1, 1),
             (10, 11),
         ]
+
+
+def test_a_fiscal_year_that_is_moved_by_three_months_reads_the_calendar_year() -> None:
+    measures = {"v": MEASURES["v"], "moved": {"date_shift": "v", "level": "year", "by": "P3M"}}
+    levels: dict[str, object] = {"year": "year(day - INTERVAL 3 MONTH)", "date": "day"}
+    with CubeTester.of(TABLES, **model_of(levels, measures), **BY_KEY) as cube:
+        assert cube.query(["moved"], ["year"]).rows == [(2022, None), (2023, 111), (2024, 111000)]
+
+
+@pytest.mark.parametrize(("period", "added"), [(1, [(2023, 12, None, 10, 11)]), (13, [])])
+def test_all_members_of_years_and_months_without_a_date_have_no_gaps(period: int, added: list[object]) -> None:
+    """A thirteenth period is no month, so nothing is known about the gaps."""
+    rows = [{"y": y, "m": m, "shop": "N", "v": v} for y, m, v in [(2023, 10, 1), (2023, 11, 10), (2024, period, 100)]]
+    along = {"stock": {"closing": "v", "level": "month"}, "so_far": {"cumulative": "v", "level": "month"}}
+    with CubeTester.of({"sales": rows}, **model_of({"year": "y", "month": "m"}, {"v": MEASURES["v"], **along})) as cube:
+        found = cube.query(["v", *along], ["year", "month"], {"month": {"not": [10]}}, all_members=["month"]).rows
+        assert found == [(2023, 11, 10, 10, 11), *added, (2024, period, 100, 100, 111)]
