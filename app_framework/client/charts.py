@@ -269,8 +269,13 @@ class _Chart:
         across = {each.path: each for each in self._series if each.measure == self._measures[0]}
         data = [
             {
-                "type": "scatter", "mode": "markers", "name": _escape(up.name), "hoverinfo": "text+x",
-                "x": across[up.path].values, "y": up.values, "hovertext": self._hover_texts(up),
+                "type": "scatter",
+                "mode": "markers",
+                "name": _escape(up.name),
+                "hoverinfo": "text+x",
+                "x": across[up.path].values,
+                "y": up.values,
+                "hovertext": self._hover_texts(up),
                 "marker": {"color": up.color, "size": 9, "opacity": 0.75},
             }
             for up in self._series
@@ -287,7 +292,12 @@ class _Chart:
             scale = {"colorscale": [[0, LOSS], [0.5, "#fafafa"], [1, GAIN]], "zmin": -most, "zmax": most}
         x, y = _make_labels([each.name for each in series]), _make_labels(self._names)
         trace = {
-            "type": "heatmap", "x": x, "y": y, "hoverinfo": "text", "hoverongaps": False, **scale,
+            "type": "heatmap",
+            "x": x,
+            "y": y,
+            "hoverinfo": "text",
+            "hoverongaps": False,
+            **scale,
             "z": [[*row] for row in zip(*(each.values for each in series), strict=True)],
             "hovertext": [[*row] for row in zip(*map(self._hover_texts, series), strict=True)],
             "colorbar": {"tickformat": _value_axis(series[0].measure, "").get("tickformat")},

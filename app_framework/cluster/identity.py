@@ -98,7 +98,7 @@ class NodeFolder:
         self.path = path
         try:
             path.mkdir(parents=True, exist_ok=True, mode=0o700)
-            self._lock = _locked(path / "LOCK")
+            self._lock = lock_folder(path)
         except OSError as error:
             raise ClusterDataError(
                 str(path), f"{error.strerror or error}", "Choose another app.data-dir, or make this one writable"
@@ -195,8 +195,13 @@ def cluster_folder(data_dir: Path) -> Path:
     return data_dir / "cluster"
 
 
-def _locked(path: Path) -> IO[str]:
-    lock = path.open("a+")
+def lock_folder(folder: Path) -> IO[str]:
+    """Reserve a folder for this process, until the returned file is closed.
+
+    Raises:
+        ClusterDataError: another process has reserved it.
+    """
+    lock = (folder / "LOCK").open("a+")
     try:
         is_ours = try_lock(lock.fileno())
     except OSError:
@@ -207,11 +212,11 @@ def _locked(path: Path) -> IO[str]:
         pid = lock.read().strip()
         lock.close()
         raise ClusterDataError(
-            str(path.parent),
+            str(folder),
             f"it is in use by another node (process {pid})" if pid else "it is in use by another node",
             "Stop that node, or give this one a folder of its own (app.data-dir, --data-dir)",
         )
-    lock.truncate(0)
-    lock.write(str(os.getpid()))
-    lock.flush()
+    with suppress(OSError):  # the number only improves the message, and a node must start on a full disk
+        lock.truncate(0)
+        os.write(lock.fileno(), b"%d" % os.getpid())
     return lock

@@ -315,7 +315,7 @@ class DocumentsAutoConfiguration:
         return DocumentDatabases(
             node.name if node else context.node_name,
             folder,
-            lambda: decision_store(node, folder / DECISIONS),
+            lambda: decision_store(node, folder / DECISIONS, is_exclusive=True),
             messenger=messengers.default if messengers else None,
             limits=properties.document_limits,
             resolvers=resolvers,

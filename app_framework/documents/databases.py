@@ -163,6 +163,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
     async def _open(self) -> None:
         async with self._opening:  # several requests may need the first database at once
             if not self._is_open:
+                self.registry.store  # noqa: B018 (without a cluster, this reserves the folder before anything changes)
                 await asyncio.to_thread(self._prepare_folder)
                 self._is_open = True
                 self.registry.open()

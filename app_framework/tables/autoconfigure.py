@@ -84,7 +84,7 @@ class TablesAutoConfiguration:
         return KeyedTables(
             node.name if node else context.node_name,
             folder,
-            lambda: decision_store(node, folder / DECISIONS),
+            lambda: decision_store(node, folder / DECISIONS, is_exclusive=True),
             messenger=messengers.default if messengers else None,
             nodes=node.data_nodes if node else None,
             lacking=(lambda: node.lacking(Feature.DOCUMENTS)) if node else tuple,

@@ -2,7 +2,7 @@
 
 context[WebApp]                     # an ASGI application
 context[WebApp].api.openapi()       # its API description
-asgi_app(application)               # for another server, such as `uvicorn --factory shop.main:app.asgi`
+asgi_app(application)               # for another server, such as `uvicorn --workers 4`
 """
 
 from __future__ import annotations

@@ -1,0 +1,31 @@
+"""A local consensus store that reserves its folder, because the files beside it have only one writer."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from typing_extensions import override
+
+from app_framework.cluster.identity import lock_folder
+from app_framework.cluster.store.sqlite import LocalConsensusStore
+
+
+class ExclusiveStore(LocalConsensusStore):
+    """The decisions of a folder with databases or tables, which no other process may open meanwhile.
+
+    Raises:
+        ClusterDataError: another process uses the folder.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self._folder_lock = lock_folder(path.parent)
+        try:
+            super().__init__(path)
+        except BaseException:
+            self._folder_lock.close()
+            raise
+
+    @override
+    def close_now(self) -> None:
+        super().close_now()
+        self._folder_lock.close()
