@@ -40,7 +40,9 @@ from app_framework.olap.model.definition import (
     LevelDefinition,
     MeasureDefinition,
     OrderDefinition,
+    TreeDefinition,
 )
+from app_framework.olap.model.tree import find_owner
 from app_framework.security.cube_rules import CubeRule
 
 
@@ -229,10 +231,10 @@ def _completed(model: CubeModel, merged: MergedModel, applications: Mapping[str,
     """
 
     def defined(measure: Measure) -> Measure:
-        outline = merged.measures.get(measure.name)
+        outline = merged.measures.get(find_owner(measure.name))
         if outline is None or not isinstance(measure, AggregateMeasure):
             return measure
-        having = frozenset(name for name, known in applications.items() if measure.name in known.measure)
+        having = frozenset(name for name, known in applications.items() if outline.name in known.measure)
         return replace(measure, text=outline.text, applications=having)
 
     return replace(model, measures=MappingProxyType({name: defined(each) for name, each in model.measures.items()}))
@@ -366,10 +368,12 @@ class RowlessCube:
         )
 
     def _hierarchy(self, hierarchy: PublishedHierarchy) -> HierarchyDefinition:
+        known = hierarchy.tree  # a data cube without signs refuses a measure that needs them
+        tree = TreeDefinition(known.nodes, "", "name" * known.named, "sign", is_flat=True) if known else None
         return HierarchyDefinition(
             hierarchy.name, tuple(self._level(full, level) for full, level in hierarchy.full_names()), self.path,
             hierarchy.slicing, hierarchy.default, hierarchy.caption, hierarchy.description, hierarchy.folder,
-            hierarchy.visible,
+            hierarchy.visible, tree=tree,
         )  # fmt: skip
 
     def _level(self, full_name: str, level: PublishedLevel) -> LevelDefinition:

@@ -22,6 +22,7 @@ from app_framework.distribution.published_model import (
     PublishedMeasure,
     PublishedModel,
     PublishedOrder,
+    PublishedTree,
 )
 from app_framework.errors import near_matches
 from app_framework.olap.access.hidden_fields import Concealed, alike, drillable, revealing
@@ -44,8 +45,11 @@ from app_framework.olap.model.dimension import (
     Hierarchy,
     Level,
     Predicate,
+    Subtrees,
     place_of,
 )
+from app_framework.olap.model.language import SIGNS
+from app_framework.olap.model.tree import name_parts
 from app_framework.olap.query import member_json
 
 if TYPE_CHECKING:
@@ -91,7 +95,7 @@ class _ModelPublisher:
         return PublishedModel(
             tuple(_dimension(each) for each in visible.dimensions),
             tuple(_hierarchy(each, hierarchies[each.full_name]) for each in visible.hierarchies),
-            tuple(self._measure(self._measures[name], each) for name, each in visible.measures.items()),
+            tuple(self._measure(self._measures[name], visible.measures[name]) for name in visible.measure_names),
             {
                 each.full_name: tuple(level.name for level in each.levels)
                 for each in self._model.hierarchies
@@ -109,7 +113,8 @@ class _ModelPublisher:
         return drillable(self._model, self._concealed).joins.base.columns
 
     def _measure(self, definition: MeasureDefinition, measure: Measure) -> PublishedMeasure:
-        arguments = measure.arguments if isinstance(measure, AggregateMeasure) else ()
+        summed = self._model.measures.get(name_parts(measure.name)[0], measure)
+        arguments = summed.arguments if isinstance(summed, AggregateMeasure) else ()
         options = {key: self._option(key, value, measure) for key, value in definition.options.items()}
         if not options.get("ignore", True):  # query cubes see none of the levels
             del options["ignore"]
@@ -127,7 +132,7 @@ class _ModelPublisher:
             return value
         if key in ("level", "partition"):
             return self._level(value)
-        if key == "hierarchy":
+        if key in ("hierarchy", SIGNS):
             if isinstance(value, list | tuple):
                 return [self._model.find_hierarchies(str(name))[0].full_name for name in value]
             return self._model.find_hierarchies(str(value))[0].full_name
@@ -159,7 +164,7 @@ def _hierarchy(hierarchy: Hierarchy, definition: HierarchyDefinition) -> Publish
     return PublishedHierarchy(
         hierarchy.dimension, hierarchy.name, tuple(_level(each, levels[each.name]) for each in hierarchy.levels),
         hierarchy.slicing, _json(hierarchy.default), hierarchy.caption, hierarchy.description, hierarchy.folder,
-        hierarchy.visible,
+        hierarchy.visible, PublishedTree(hierarchy.tree.is_named, hierarchy.tree.nodes) if hierarchy.tree else None,
     )  # fmt: skip
 
 
@@ -192,6 +197,8 @@ def _conditions(written: Mapping[object, object], conditions: Sequence[Condition
         if isinstance(condition, AnyPath):
             dimension, hierarchy = place_of(condition.levels[0])
             full, filter_ = f"{dimension}.{hierarchy}", _json({"path": condition.paths})
+        elif isinstance(condition, Subtrees):
+            full, filter_ = condition.hierarchy, _json(condition.filter.to_json())
         else:
             assert isinstance(condition, Predicate)
             full, filter_ = condition.level.full_name, _json(condition.filter.to_json())
@@ -272,9 +279,9 @@ class _ConcealmentReader:
         return name
 
     def measure(self, position: int, name: str) -> str:
-        if name not in self._model.measures:
+        if name not in self._model.measure_names:
             text = f"cube {self._model.name!r} has no measure {name!r}."
-            near = near_matches(name, self._model.measures)
+            near = near_matches(name, self._model.measure_names)
             self._add(("concealed-measures", position), "UNKNOWN_MEASURE", text, near, name)
         return name
 

@@ -9,7 +9,7 @@ A query cube has no rows. It builds only measures that it can merge, or compute 
 from __future__ import annotations
 
 import json
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from functools import cached_property
 from hashlib import blake2b
@@ -24,7 +24,7 @@ from app_framework.distribution.errors import InvalidContributionError
 from app_framework.distribution.json_documents import Text, TypeName, read_json
 from app_framework.olap.model.aggregation import AGGREGATIONS, FORMULA, Aggregation, Aggregations
 from app_framework.olap.model.definition import ConfigurationPath, DimensionDefinition, MeasureDefinition
-from app_framework.olap.model.language import FORMS, LOOKUP, PYTHON
+from app_framework.olap.model.language import FORMS, LOOKUP, PYTHON, SIGNS
 from app_framework.olap.model.reader import DimensionReader, MeasureReader
 from app_framework.olap.query import MemberError, parse_member
 
@@ -70,6 +70,14 @@ class PublishedLevel:
 
 
 @dataclass(frozen=True, slots=True)
+class PublishedTree:
+    """The properties of a published hierarchy that is a tree."""
+
+    named: bool  # whether its members are names instead of keys
+    nodes: str = field(default="", compare=False)  # the same text in all trees that show the same nodes
+
+
+@dataclass(frozen=True, slots=True)
 class PublishedHierarchy:
     """A published hierarchy, with levels from coarse to fine."""
 
@@ -82,6 +90,7 @@ class PublishedHierarchy:
     description: str | None = field(default=None, compare=False)
     folder: str | None = field(default=None, compare=False)
     visible: bool = field(default=True, compare=False)
+    tree: PublishedTree | None = None
 
     @property
     def full_name(self) -> str:
@@ -102,7 +111,8 @@ class PublishedHierarchy:
         if self.slicing:
             default = "the first" if self.default is None else json.dumps(self.default, ensure_ascii=False)
             slicing = f", slicing with default {default}"
-        return f"{' > '.join(map(str, self.levels))}{slicing}"
+        tree = "" if self.tree is None else f", a tree of {'names' if self.tree.named else 'keys'}"
+        return f"{' > '.join(map(str, self.levels))}{slicing}{tree}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,6 +144,18 @@ class PublishedMeasure:
     def __str__(self) -> str:
         options = "".join(f", {name} {_option(value)}" for name, value in self.options.items())
         return f"{self.kind}({self.argument}{options})"
+
+    def needs(self, trees: Collection[str]) -> bool:
+        """Return whether the measure has signs, or filters one of some trees, given by full names."""
+        listed = self.options.get("any")
+        filters = [
+            self.options.get("where"),
+            self.options.get("members"),
+            *(listed if isinstance(listed, list) else ()),
+        ]
+        return SIGNS in self.options or any(
+            name in trees for each in filters if isinstance(each, dict) for name in each
+        )
 
     def over(self, levels: Container[str]) -> PublishedMeasure:
         """Return the measure for a model with some levels, given by full names. It ignores no filters on others."""
@@ -174,6 +196,25 @@ class PublishedModel:
     alike: Mapping[str, tuple[str, ...]] = field(default_factory=dict, compare=False)
     # the levels of calendars that have a calendar table, each with the full name of the level of its dates
     calendars: Mapping[str, str] = field(default_factory=dict, compare=False)
+    # Only while it is read: the measures that need trees, each with its position. Release 0.2 would refuse the whole
+    # data cube because of them, so they are sent apart and listed as concealed.
+    of_trees: Annotated[tuple[tuple[int, PublishedMeasure], ...], Field(alias="tree-measures")] = field(
+        default=(), compare=False
+    )
+
+    def __post_init__(self) -> None:
+        if self.of_trees:
+            measures = [*self.measures]
+            for position, measure in self.of_trees:
+                measures.insert(position, measure)
+            concealed = self.concealed_measures - {measure.name for _, measure in self.of_trees}
+            for name, value in {"measures": (*measures,), "concealed_measures": concealed, "of_trees": ()}.items():
+                object.__setattr__(self, name, value)
+
+    @cached_property
+    def trees(self) -> frozenset[str]:
+        """The full names of the hierarchies that are trees."""
+        return frozenset(each.full_name for each in self.hierarchies if each.tree)
 
     @cached_property
     def hierarchy(self) -> Mapping[str, PublishedHierarchy]:
@@ -234,15 +275,18 @@ class PublishedModel:
 
     def to_json(self) -> dict[str, object]:
         """Return the published model as a JSON document."""
+        apart = {each.name: (i, asdict(each)) for i, each in enumerate(self.measures) if each.needs(self.trees)}
+        hierarchies = map(asdict, self.hierarchies)
         return {
             "dimensions": [asdict(each) for each in self.dimensions],
-            "hierarchies": [asdict(each) for each in self.hierarchies],
-            "measures": [asdict(each) for each in self.measures],
+            "hierarchies": [{key: one for key, one in each.items() if key != "tree" or one} for each in hierarchies],
+            "measures": [asdict(each) for each in self.measures if each.name not in apart],
             "concealed-hierarchies": {name: list(levels) for name, levels in self.concealed_hierarchies.items()},
-            "concealed-measures": sorted(self.concealed_measures),
+            "concealed-measures": sorted({*self.concealed_measures, *apart}),
             "columns": None if self.columns is None else dict(self.columns),
             **({"alike": {name: list(others) for name, others in self.alike.items()}} if self.alike else {}),
             **({"calendars": dict(self.calendars)} if self.calendars else {}),
+            **({"tree-measures": [*apart.values()]} if apart else {}),
         }
 
     @staticmethod
@@ -329,7 +373,7 @@ def _check_aggregate(measure: PublishedMeasure, aggregation: Aggregation) -> Non
     rows = measure.kind == "count" and measure.argument == "*"
     if len(measure.types) != (0 if rows else 1 + len(aggregation.columns)):
         raise InvalidContributionError(f"measure {measure.name!r} has {len(measure.types)} arguments")
-    if set(measure.options) != set(aggregation.options) or not all(
+    if set(measure.options) - {SIGNS if measure.kind == "sum" else ""} != set(aggregation.options) or not all(
         isinstance(measure.options[key], int | float) for key in aggregation.fractions
     ):
         raise InvalidContributionError(f"measure {measure.name!r} has options that {measure.kind} does not support")

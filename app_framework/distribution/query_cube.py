@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -40,6 +40,7 @@ from app_framework.distribution.scatter_gather import (
     requested_versions,
 )
 from app_framework.distribution.subjects import SubjectNames
+from app_framework.distribution.trees.check import TreeCheck
 from app_framework.distribution.view import View, missing_of, missing_record, why_undiscovered
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.errors import UNKNOWN_VERSION, QueryError, QueryProblem
@@ -65,6 +66,7 @@ if TYPE_CHECKING:
     from app_framework.olap.execution.cellstream import CellStream
     from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
     from app_framework.olap.model.definition import CubeDefinition
+    from app_framework.olap.partial.tree_shapes import TreeNode
     from app_framework.olap.planner.plan import QueryPlan
 
 T = TypeVar("T")
@@ -158,6 +160,7 @@ class QueryCube:
         self._inline = inline
         self._aggregations = aggregations
         self._changing = asyncio.Lock()
+        self._trees = TreeCheck()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._registry: DataCubeRegistry | None = None
         self._versions_cache: dict[CubeQuery, dict[str, int]] = {}
@@ -470,6 +473,9 @@ class QueryCube:
             cell = await run_aside(lambda: self._plan_cell(view, drillthrough), if_long=is_long(drillthrough.query))
             plan = await self._planner.with_defaults(view, cell, drillthrough.query, deadline_s)
             plain = drillthrough._with_filters(self._dates.expand(drillthrough.query).query)
+            routed = self._gatherer.plans(view, split(plan), plain.query, {})
+            ids = {share.data_cube.id for each in routed for share in each.shares}
+            await self._with_nodes(view, plan, plain.query, ids, deadline_s)
             return await self._rows.gather(view, plan, plain, self.name, deadline_s)
 
         with query_span(self.name, "drillthrough"):
@@ -557,12 +563,33 @@ class QueryCube:
         """Return a split plan with the answers of the nodes, also to the plans of levels from measures."""
         split_plan = split(await self._planner.with_defaults(view, plan, query, deadline_s))
         gathered = await self._gatherer.gather(view, split_plan, query, deadline_s)
+        known = await self._with_nodes(view, split_plan.plan, query, gathered.work, deadline_s)
         measured = []
         for _, members in plan.measured:
             own, answer = await self._gathered(view, members, query, deadline_s)
             measured.append((own, answer.parts))
             gathered.add(answer)
-        return replace(split_plan, measured=tuple(measured)), gathered
+        return replace(split_plan, plan=known, measured=tuple(measured)), gathered
+
+    async def _with_nodes(
+        self, view: View, plan: QueryPlan, query: CubeQuery, ids: Iterable[str], deadline_s: float
+    ) -> QueryPlan:
+        """Return a plan after checking its trees in the data cubes that answer it, and looking up their nodes."""
+        if not any(outline.trees for outline in view.topology.outlines.values()):
+            return plan
+        return await self._trees.resolve(self._started, view, plan, query, ids, deadline_s)
+
+    async def _list_nodes(self, tree: str, query: CubeQuery) -> Mapping[object, TreeNode]:
+        """Return the nodes of a tree in the branch and the versions of a query."""
+
+        async def found(view: View, deadline_s: float) -> Mapping[object, TreeNode]:
+            return await self._trees.list_nodes(self._started, view, tree, query, deadline_s)
+
+        return await self._renewed(found, query.timeout_s, requested_versions(query))
+
+    def _list_nodes_sync(self, tree: str, query: CubeQuery) -> Mapping[object, TreeNode]:
+        """Return the nodes like `_list_nodes`, and block this thread until then."""
+        return self._run_from_thread(self._list_nodes(tree, query))
 
     async def _renewed(
         self,

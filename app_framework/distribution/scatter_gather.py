@@ -24,6 +24,7 @@ from app_framework.distribution.shared_model import fitted
 from app_framework.distribution.view import View, missing_of
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.dimension import Hierarchy, levels_of
+from app_framework.olap.model.tree import find_owner
 from app_framework.olap.partial.arrangement import ApplicationPart
 from app_framework.olap.partial.distinct import KnownDictionaries
 from app_framework.olap.partial.plan_splitter import ApplicationModel, Replication, Split, project
@@ -389,7 +390,7 @@ def _hierarchies(split: Split) -> frozenset[str]:
 
 def undiscovered_data_cubes(view: View, split: Split, plans: Sequence[ApplicationPlan]) -> list[MissingDataCube]:
     """Return the data cubes without a known contribution that a query needs and that its plans do not contain."""
-    measures = {cell.measure for cuboid in split.asked for cell in cuboid.cells}
+    measures = {find_owner(cell.measure) for cuboid in split.asked for cell in cuboid.cells}
     if measures - view.federated.model.measures.keys():  # the query defines one, and their rows may have its column
         measures = set()
     outlines = [view.topology.outlines[plan.application] for plan in plans if any(plan.cuboids)]
@@ -399,7 +400,7 @@ def undiscovered_data_cubes(view: View, split: Split, plans: Sequence[Applicatio
 
 def defined_in(cuboids: Iterable[PartialCuboid], query: CubeQuery) -> Mapping[str, object]:
     """Return the aggregated measures of cuboids that a query defines for itself."""
-    names = {cell.measure for cuboid in cuboids for cell in cuboid.cells}
+    names = {find_owner(cell.measure) for cuboid in cuboids for cell in cuboid.cells}
     return {name: body for name, body in query.define.items() if name in names}
 
 

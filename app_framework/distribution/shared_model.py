@@ -73,10 +73,14 @@ class _Comparison:
         name = hierarchy.partition(".")[2]
         known = [model.hierarchy[hierarchy] for model in self._models.values() if hierarchy in model.hierarchy]
         levels = {full: level for each in known for full, level in each.full_names()}
-        shared = []
+        shared, whole = [], ""
+        if any(each.tree for each in known):  # some of its levels are not a tree
+            whole = self._difference(
+                f"tree {hierarchy!r}", {i: m.hierarchy.get(hierarchy) for i, m in self._models.items()}
+            )
         for full, level in levels.items():
             found = {id_: model.levels.get(full) for id_, model in self._models.items()}
-            if reason := self._difference(f"level {full!r}", found):
+            if reason := whole or self._difference(f"level {full!r}", found):
                 self._note(reason, level.name, f"{name}.{level.name}", full)
             else:
                 shared.append(full)

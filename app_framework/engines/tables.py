@@ -93,6 +93,15 @@ class EngineTables(TableQueries, OutsideTables):
             text = f"cube {model.name!r} reads {read}. Put all its tables into one of them."
             raise ModelError([ModelProblem(("database", "tables", min(places[max(places)])), "SEVERAL_PLACES", text)])
         ((engine, tables),) = places.items()
+        for tree in (each for each in model.hierarchies if each.tree):
+            assert model.definition is not None, "it has tables"
+            text = (
+                f"tree {tree.name!r} needs a recursive query, which is not sent to engine {engine!r}. Give its table a"
+                " column for each level, and use these as ordinary levels."
+            )
+            raise ModelError(
+                [ModelProblem((*model.definition.path, "dimensions", tree.dimension), "NOT_COMPUTED", text)]
+            )
         keys = {
             join.table.name: join.table.key for join in model.joins.joins.values() if join.table != model.joins.base
         }

@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from app_framework.olap.execution.drillthrough import Drillthrough, RowPlan, RowSet
     from app_framework.olap.execution.external_engine import OutsideRows
     from app_framework.olap.execution.kept_calendars import CalendarReader, KeptCalendars
+    from app_framework.olap.execution.tree_nodes import NodeFinder, Run
     from app_framework.olap.function_run import FunctionRun
     from app_framework.olap.model.aggregation import Aggregations
     from app_framework.olap.model.cube_model import CubeModel
@@ -243,6 +244,19 @@ class Cube:
 
         return KeptCalendars()
 
+    @cached_property
+    def _nodes(self) -> NodeFinder | None:
+        """The finder of the nodes that filters name; None if the cube has no tree."""
+        if not any(join.flat for join in self.model.joins.joins.values()):
+            return None
+        from app_framework.olap.execution.tree_nodes import NodeFinder
+
+        return NodeFinder(self.database)
+
+    def _with_nodes(self, plan: QueryPlan, view: DataView, run: Run) -> QueryPlan:
+        """Return a plan after looking up the nodes of trees that it names."""
+        return plan if self._nodes is None else self._nodes.resolve(plan, view, run)
+
     def advise(self) -> Advice:
         """Return the aggregates that would be useful for the queries so far. This blocks the calling thread."""
         return self.aggregates.advise().result()
@@ -327,7 +341,7 @@ class Cube:
             stream.use_time_zone(plan.time_zone)
             reading = ExitStack()
             stream.when_closed(reading.close)
-            seen = reading.enter_context(self._seen(plan, view, query.branch))
+            seen = reading.enter_context(self._seen(self._with_nodes(plan, view, stream.query), view, query.branch))
             return CellStream(
                 self.name,
                 plan.columns,
@@ -544,6 +558,7 @@ class Cube:
 
         def opened(stream: RowStream, view: DataView) -> RowSet:
             if outside is None:
+                self._with_nodes(plan.cell, view, stream.query)
                 return open_rows(plan, stream, view, self.node, self.rows_max)
             rows = open_rows(plan, outside.reading(stream), view, self.node, self.rows_max)
             rows.versions = {self.node: outside.version}
@@ -584,10 +599,11 @@ class Cube:
 
         def read(view: DataView) -> Reading[T]:
             nonlocal of_rows, counted, calendars
-            of_rows = plan.at(view.sources)
+            known = self._with_nodes(plan, view, cursor.rows)
+            of_rows = known.at(view.sources)
             calendars = self._read_calendars(cursor, plan, view, query.branch)
             with (
-                calendars.prepare(of_rows) if calendars else self._seen(plan, view, query.branch) as seen,
+                calendars.prepare(of_rows) if calendars else self._seen(known, view, query.branch) as seen,
                 running_functions(cursor, seen, self.rows_max) as run,
                 self._aggregating(cursor, query.timeout_s) as aggregate,
             ):

@@ -13,7 +13,7 @@ from app_framework.olap.cube import ROWS_MAX
 from app_framework.olap.manager import BATCH_MAX
 from app_framework.olap.model.aggregation import AGGREGATIONS, FORMULA
 from app_framework.olap.model.calendar import PARTS
-from app_framework.olap.model.language import FORMS, LOOKUP, PYTHON
+from app_framework.olap.model.language import FORMS, LOOKUP, PYTHON, SIGNS
 
 _AGGREGATE_LIMITS = AggregateLimits()
 _NO_EFFECT = Deprecated(reason="it has no effect")
@@ -46,6 +46,10 @@ _HIERARCHY = {
             "levels": _LEVELS, "date": _TEXT, "slicing": {"type": "boolean"}, "default": {}, "folder": _TEXT,
             "visible": _VISIBLE, **_ABOUT,
         }),
+        _object({
+            "tree": _TEXT, "parent": _TEXT, "levels": {"type": ["integer", "array"], "items": _TEXT}, "name": _TEXT,
+            "key": _TEXT, "sign": _TEXT, "order": _ORDER["anyOf"][1], "folder": _TEXT, "visible": _VISIBLE, **_ABOUT,
+        }, required=["tree", "parent", "levels"]),
     ]
 }  # fmt: skip
 _DIMENSION = {"anyOf": [*_HIERARCHY["anyOf"], _object({"hierarchies": _mapping(_HIERARCHY), **_ABOUT})]}
@@ -78,7 +82,7 @@ def _options() -> dict[str, object]:
 
 
 _OPTIONS = _options()
-_MEASURE = _object({**_KINDS, **_OPTIONS, **_SHOWN}, minProperties=1)
+_MEASURE = _object({**_KINDS, **_OPTIONS, SIGNS: _TEXT, **_SHOWN}, minProperties=1)
 _NEEDS_ROWS = (*AGGREGATIONS, LOOKUP, PYTHON)
 
 

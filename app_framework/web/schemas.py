@@ -295,6 +295,9 @@ class Hierarchy(Shown):
     slicing: Annotated[bool, about("Whether its members are never added up.")]
     default: Annotated[Any, about("The member that queries read if they do not name a slicing hierarchy.")]
     levels: list[Level]
+    tree: NotRequired[
+        Annotated[bool, about("Whether its levels are the depths of a tree. Filters then name any node.")]
+    ]
     applications: NotRequired[Annotated[list[str], about("Of a query cube: the applications that have it.")]]
 
 

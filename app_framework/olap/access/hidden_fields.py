@@ -29,6 +29,7 @@ from app_framework.olap.model.calculation import (
     Rank,
     Shift,
     Siblings,
+    Signed,
     Unfiltered,
 )
 from app_framework.olap.model.cube_model import (
@@ -40,6 +41,7 @@ from app_framework.olap.model.cube_model import (
     Measure,
 )
 from app_framework.olap.model.dimension import Dimension, JoinTree, Level, levels_of
+from app_framework.olap.model.tree import find_owner
 
 if TYPE_CHECKING:
     from app_framework.olap.model.definition import MeasureDefinition
@@ -67,7 +69,7 @@ class Concealed:
         Their names are unknown in it, and error messages do not suggest them.
         """
         dimensions = map(self._dimension, model.dimensions)
-        measures = {name: measure for name, measure in model.measures.items() if name not in self.measures}
+        measures = {name: measure for name, measure in model.measures.items() if find_owner(name) not in self.measures}
         return replace(
             model,
             dimensions=tuple(dimension for dimension in dimensions if dimension.hierarchies),
@@ -80,7 +82,10 @@ class Concealed:
 
     def _dimension(self, dimension: Dimension) -> Dimension:
         hierarchies = (
-            replace(hierarchy, levels=levels)
+            # Without its own level, a node cannot be told from its children.
+            replace(
+                hierarchy, levels=levels, tree=hierarchy.tree if levels == hierarchy.levels[: len(levels)] else None
+            )
             for hierarchy in dimension.hierarchies
             if (levels := tuple(level for level in hierarchy.levels if not self.hides(level)))
         )
@@ -123,6 +128,7 @@ def alike(model: CubeModel) -> dict[str, tuple[str, ...]]:
     for level in model.levels:
         by_value.setdefault(level.sql, []).append(level.full_name)
     aggregates = {name: each for name, each in model.measures.items() if isinstance(each, AggregateMeasure)}
+    aggregates = {name: each for name, each in aggregates.items() if find_owner(name) == name}
     for name, measure in aggregates.items():
         by_value.setdefault(_computed(measure), []).append(name)
     found = {name: [other for other in same if other != name] for same in by_value.values() for name in same}
@@ -142,6 +148,8 @@ def _computed(measure: Measure) -> object:
     """Return what a measure computes, which does not depend on its name."""
     if isinstance(measure, AggregateMeasure | FormulaMeasure):
         return measure.kind, measure.sql
+    if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Signed):
+        return measure.kind, measure.calculation.summed
     return measure.calculation if isinstance(measure, CalculatedMeasure) else measure.name
 
 
@@ -154,7 +162,7 @@ def _members_used(model: CubeModel, measure: Measure, written: MeasureDefinition
     elif isinstance(calculation, Ancestor):
         # Without a name, it uses all hierarchies. In a query cube, concealed ones are not among them.
         yield from (("hierarchy", each.full_name) for each in calculation.hierarchies if "hierarchy" in written.options)
-    elif isinstance(calculation, Rank | Siblings):
+    elif isinstance(calculation, Rank | Siblings | Signed):
         yield from () if calculation.hierarchy is None else (("hierarchy", calculation.hierarchy.full_name),)
     elif calculation is not None and not isinstance(
         calculation, FunctionCall | Unfiltered | AtEnd | Earlier
@@ -197,7 +205,7 @@ def drillable(model: CubeModel, concealed: Concealed) -> CubeModel:
     shown = {name for level in visible.levels for name in level.expression.names}
     hidden = {name for level in model.levels if concealed.hides(level) for name in level.expression.names}
     hidden -= {name for level in visible.levels if _is_column(level) for name in level.expression.names}
-    measured = _measured(measure for name, measure in model.measures.items() if name in concealed.measures)
+    measured = _measured(measure for name, measure in model.measures.items() if find_owner(name) in concealed.measures)
     hidden |= measured - _measured(visible.measures.values()) - shown
     return replace(visible, joins=without_columns(model.joins, hidden), keeping=MaterializationPolicy(automatic=False))
 

@@ -22,7 +22,18 @@ from app_framework.database.model.quoting import literal, quote
 from app_framework.errors import near_matches
 from app_framework.olap.access.hidden_fields import Concealed, drillable, revealing, without_columns
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel, FormulaMeasure, NameReader, unknown_level
-from app_framework.olap.model.dimension import AnyOf, Condition, Join, JoinTree, Level, Path, Predicate, levels_of
+from app_framework.olap.model.dimension import (
+    AnyOf,
+    Condition,
+    Join,
+    JoinTree,
+    Level,
+    Path,
+    Predicate,
+    Subtrees,
+    levels_of,
+)
+from app_framework.olap.model.tree import name_parts
 from app_framework.olap.planner.cells import BaseRows, ConditionWriter, RowSource
 from app_framework.olap.protected_tables import Origins, unruled_cubes
 from app_framework.olap.query import FilterShapeError, In, MemberError, member_text, parse_member, read_filter
@@ -171,8 +182,11 @@ class _PartReader:
         try:
             condition: Condition | None
             if isinstance(body, UserValues):
-                level = names.level(f"where.{name}", name)
-                condition = None if level is None else Predicate(level, In(tuple(_members(body, level))))
+                tree = names.find_tree(name)
+                level = tree.levels[0] if tree else names.level(f"where.{name}", name)
+                members = In(tuple(_members(body, level)) if level else ())
+                condition = Predicate(level, members) if level else None
+                condition = Subtrees.of(tree.levels, members, "") if tree else condition
             else:
                 condition = names.condition(f"where.{name}", name, read_filter(body))
         except FilterShapeError as error:
@@ -181,6 +195,13 @@ class _PartReader:
         if condition is not None and any(level.measured for level in levels_of(condition)):
             text = f"level {name!r} has the values of a measure, which depend on the rows that somebody may read."
             self._refuse("MEASURED_LEVEL", f"where.{name}", text, ())
+        trees = [self._model.hierarchy_of(level).tree for level in levels_of(condition)] if condition else []
+        if any(each and each.is_named for each in trees):
+            text = (
+                f"{name!r} has the names of nodes, which change when another node gets the same one. Declare the tree a"
+                " second time without `name`, and filter its keys."
+            )
+            self._refuse("NAMED_TREE", f"where.{name}", text, ())
         return condition
 
     def concealed(self, names: Iterable[str]) -> Concealed:
@@ -197,8 +218,8 @@ class _PartReader:
             alike = {level.full_name for level in model.levels if level.sql in same}
             hierarchies |= found
             levels |= alike
-            measures |= {name} & model.measures.keys()
-            if not (found or alike or name in model.measures):
+            measures |= {name} & {*model.measure_names}
+            if not (found or alike or name in model.measure_names):
                 self._unknown(name)
         concealed = Concealed(frozenset(hierarchies), levels=frozenset(levels))
         while True:
@@ -216,14 +237,14 @@ class _PartReader:
         model = self._model
         if name in model.unavailable:  # in a query cube, while data cubes define it differently
             return
-        names = [*model.measures, *model.level_names, *(hierarchy.name for hierarchy in model.hierarchies)]
+        names = [*model.measure_names, *model.level_names, *(hierarchy.name for hierarchy in model.hierarchies)]
         near = near_matches(name, names)
         text = f"cube {model.name!r} has no measure, level or hierarchy {name!r}."
         self._refuse("UNKNOWN_NAME", "hide", text if near else f"{text} {unknown_level(model, name)[0]}", near)
 
     def _refuse_computable(self, name: str, concealed: Concealed) -> None:
         """Refuse to hide a measure that queries can compute from what stays visible."""
-        model, measure = self._model, self._model.measures[name]
+        model, measure = self._model, self._model.measures.get(name_parts(name)[0]) or self._model.measures[name]
         if isinstance(measure, FormulaMeasure) and not measure.names & concealed.measures:
             sources = " and ".join(map(repr, sorted(measure.names)))
             text = f"{name!r} can be computed from {sources}, which stay visible. Hide one of them as well."

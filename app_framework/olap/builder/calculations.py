@@ -24,6 +24,7 @@ from app_framework.olap.model.calculation import (
     Rank,
     Shift,
     Siblings,
+    Signed,
 )
 from app_framework.olap.model.calendar import ABOVE, TIMES, Period, TimeWindow
 from app_framework.olap.model.cube_model import (
@@ -38,6 +39,7 @@ from app_framework.olap.model.cube_model import (
 from app_framework.olap.model.definition import ConfigurationPath, CubeDefinition, MeasureDefinition
 from app_framework.olap.model.dimension import AnyOf, Condition, Hierarchy, Level
 from app_framework.olap.model.expressions import ExpressionReader
+from app_framework.olap.model.tree import find_owner
 from app_framework.olap.query import FilterShapeError, In, read_filter
 
 OVER_CELLS = ("sum", "avg", "min", "max", "count")
@@ -71,6 +73,9 @@ class CalculationBuilder:
         self._reader = reader
         self._database = database
         self._broken = _level_names(cube) - set(outline.level_names)
+        self._broken |= {
+            name for each in outline.hierarchies if not each.levels for name in (each.name, each.full_name)
+        }
         self._kinds: Mapping[str, Callable[[MeasureDefinition, Measure], Built | None]] = {
             "rank": self._rank,
             "siblings": self._siblings,
@@ -181,6 +186,12 @@ class CalculationBuilder:
             return None
         aggregation, kind = aggregated
         level, kept = walk
+        if merged and level in self._list_signed_levels(of):
+            text = (
+                f"a window along {level.name!r} has nodes with different signs. Add `aggregate: sum` to add up cells."
+            )
+            self._refuse(definition, "level", "INVALID_TREE", text)
+            return None
         window = TimeWindow.read(definition.options.get("window"))
         above = self._above(level) if window else ()
         if window and self._refuses_times(definition, "window", level, window.periods, above):
@@ -193,17 +204,24 @@ class CalculationBuilder:
             of.name, level, aggregation, window or (first, last), kept, above, ignored, coarser, merged
         ), kind
 
-    def _is_merged(self, of: Measure) -> bool:
+    def _is_merged(self, of: Measure, *, is_additive: bool = True) -> bool:
         """Return whether a window over a measure is computed from its rows. Sums and counts are simply added up."""
         parts = [*built_on([of.name], self._measures)] if of.name in self._measures else []
         aggregates = [part for part in parts if isinstance(part, AggregateMeasure)]
         mergeable = all(part.state is not None and not part.by_element for part in aggregates) and all(
             isinstance(part, AggregateMeasure | FormulaMeasure)
-            or (isinstance(part, CalculatedMeasure) and isinstance(part.calculation, Filtered))
+            or (isinstance(part, CalculatedMeasure) and isinstance(part.calculation, Filtered | Signed))
             for part in parts
         )
-        formulas = any(isinstance(part, FormulaMeasure) for part in parts)
+        formulas = not is_additive or any(isinstance(part, FormulaMeasure) for part in parts)
+        aggregates = [part for part in aggregates if part.kind in ADDITIVE or find_owner(part.name) == part.name]
         return mergeable and bool(aggregates) and (formulas or any(part.kind not in ADDITIVE for part in aggregates))
+
+    def _list_signed_levels(self, of: Measure) -> list[Level]:
+        """Return the levels of the trees whose signs a measure follows."""
+        parts = built_on([of.name], self._measures) if of.name in self._measures else ()
+        signed = (part.calculation for part in parts if isinstance(part, CalculatedMeasure))
+        return [level for each in signed if isinstance(each, Signed) for tree in each.alike for level in tree.levels]
 
     def _closing(self, definition: MeasureDefinition, of: Measure) -> Built | None:
         level = self._level(definition)
@@ -213,7 +231,8 @@ class CalculationBuilder:
         per, kind = tuple(each for each in levels if each is not None), of.type
         if len(per) < len(levels):
             return None
-        merged = bool(per) and self._is_merged(of)
+        # The balances of accounts with signs cannot simply be added up.
+        merged = bool(per) and self._is_merged(of, is_additive=not self._list_signed_levels(of))
         if per:
             added = of.type if merged else self._aggregations["sum"].result(of.type)
             if added is None:
@@ -376,11 +395,12 @@ class CalculationBuilder:
 
     def _place(self, definition: MeasureDefinition, name: str, member: object) -> tuple[Hierarchy, Condition] | None:
         """Return the hierarchy of a level, and the condition that selects one member."""
-        level = self._level(definition, "members", name)
+        names = self._names((*definition.path[:-1], "members", name))
+        tree = names.find_tree(name)
+        level = tree.levels[0] if tree else self._level(definition, "members", name)
         if level is None:
             return None
-        path = (*definition.path[:-1], "members", name)
-        condition = self._names(path).condition("", level.full_name, In((member,)))
+        condition = names.condition("", name if tree else level.full_name, In((member,)))
         return None if condition is None else (self._outline.hierarchy_of(level), condition)
 
     def _per(self, definition: MeasureDefinition, of: Measure) -> Built | None:

@@ -31,6 +31,7 @@ from app_framework.olap.model.definition import (
     LevelDefinition,
     MeasureDefinition,
     OrderDefinition,
+    TreeDefinition,
 )
 from app_framework.olap.model.dimension import (
     MEMBER,
@@ -47,11 +48,14 @@ from app_framework.olap.model.dimension import (
     table_of,
 )
 from app_framework.olap.model.expressions import ExpressionReader, RowReader, RowValue
+from app_framework.olap.model.language import SIGNS
+from app_framework.olap.model.tree import Tree, find_owner
 from app_framework.olap.query import Member, MemberError, member_fits, parse_member
 
 if TYPE_CHECKING:
     from app_framework.database import Database
     from app_framework.olap.builder.level_origins import Origins
+    from app_framework.olap.builder.trees import BuiltTree
 
 RESERVED = "grouping"
 """A name that levels and measures cannot have, because it is the last column of Arrow and CSV answers."""
@@ -59,6 +63,8 @@ RESERVED = "grouping"
 COUNT = "count"
 DERIVED = ("sum", "avg")
 _DATES = ("date", "timestamp", "zoned")
+Trees = Mapping[tuple[str, str], "BuiltTree"]
+"""The trees of a cube by the names of dimension and hierarchy."""
 
 
 class ModelBuilder:
@@ -99,8 +105,8 @@ class ModelBuilder:
             names.add(cube.name)
             if table := self._database.tables.get(cube.base):
                 whole = derive_cube(cube, table, self._database.references) if cube.auto else cube
-                rows = self._rows_of(table)
-                built.append(_CubeBuilder(whole, self._database, self._aggregations, self._reader, rows).build())
+                rows, trees = self._with_trees(whole, self._rows_of(table))
+                built.append(_CubeBuilder(whole, self._database, self._aggregations, self._reader, rows, trees).build())
             else:
                 near = near_matches(cube.base, self._database.tables)
                 text = f"there is no table {cube.base!r}."
@@ -113,7 +119,19 @@ class ModelBuilder:
         known = (measure for measure in model.definition.measures if measure.name in model.measures)
         cube = replace(model.definition, measures=(*known, *measures))
         rows = RowReader(self._reader, model.joins)
-        return _CubeBuilder(cube, self._database, self._aggregations, self._reader, rows).extended(model)
+        return _CubeBuilder(cube, self._database, self._aggregations, self._reader, rows, {}).extended(model)
+
+    def _with_trees(self, cube: CubeDefinition, rows: RowReader) -> tuple[RowReader, Trees]:
+        """Return the rows joined with the flattened trees of a cube, and the trees that could be built."""
+        joins, trees = rows.tree, {}
+        for dimension in cube.dimensions:
+            for each in dimension.hierarchies:
+                if each.tree is not None and not each.tree.is_flat:
+                    from app_framework.olap.builder.trees import TreeBuilder  # most cubes have none
+
+                    if built := TreeBuilder(dimension.name, each, each.tree, joins, self._reader).build():
+                        joins, trees[dimension.name, each.name] = joins.plus(built.join), built
+        return RowReader(self._reader, joins) if trees else rows, trees
 
     def _rows_of(self, base: TableSchema) -> RowReader:
         if base.name not in self._rows:
@@ -131,10 +149,11 @@ class _CubeBuilder:
     aggregations: Aggregations
     reader: ExpressionReader
     rows: RowReader
+    trees: Trees
 
     def __post_init__(self) -> None:
         self._joins = self.rows.tree
-        self._dimensions = DimensionBuilder(self.rows, self.reader)
+        self._dimensions = DimensionBuilder(self.rows, self.reader, self.trees)
 
     def build(self) -> CubeModel:
         cube = self.cube
@@ -194,7 +213,7 @@ class _CubeBuilder:
         new = [definition for definition in self.cube.measures if definition.name not in known]
         for definition in new:
             if definition.kind in self.aggregations and (aggregate := self._aggregate(definition)) is not None:
-                measures[definition.name] = aggregate
+                measures |= {each.name: each for each in self._with_signs(definition, aggregate, outline)}
         if any(definition.kind not in self.aggregations for definition in new):
             from app_framework.olap.builder.calculations import CalculationBuilder  # many cubes have only aggregates
             from app_framework.olap.builder.formula import FormulaBuilder
@@ -207,7 +226,16 @@ class _CubeBuilder:
             if definition.name in measures:
                 path = (*definition.path[:-1], "format")
                 self.reader.check_format(definition.format, measures[definition.name].type, path)
-        return {d.name: measures[d.name] for d in self.cube.measures if d.name in measures}
+        declared = {d.name: measures[d.name] for d in self.cube.measures if d.name in measures}
+        return declared | {name: each for name, each in measures.items() if find_owner(name) != name}
+
+    def _with_signs(self, definition: MeasureDefinition, plain: AggregateMeasure, outline: CubeModel) -> list[Measure]:
+        """Return an aggregate or, if it has `signs`, the measures of the signed sum."""
+        if SIGNS not in definition.options:
+            return [plain]
+        from app_framework.olap.builder.trees import build_signed_sum
+
+        return build_signed_sum(definition, plain, outline, self.reader)
 
     def _aggregate(self, definition: MeasureDefinition) -> AggregateMeasure | None:
         aggregation = self.aggregations[definition.kind]
@@ -289,7 +317,8 @@ class DimensionBuilder:
         definitions: the definitions of the levels that were built, by their full names.
     """
 
-    def __init__(self, rows: RowReader, reader: ExpressionReader) -> None:
+    def __init__(self, rows: RowReader, reader: ExpressionReader, trees: Trees = MappingProxyType({})) -> None:
+        self._trees = trees
         self.measured: Origins = {}
         self.definitions: dict[str, LevelDefinition] = {}
         self._tree = rows.tree
@@ -302,7 +331,8 @@ class DimensionBuilder:
         return Dimension(dimension.name, hierarchies, dimension.caption, dimension.description)
 
     def _hierarchy(self, hierarchy: HierarchyDefinition, dimension: DimensionDefinition) -> Hierarchy:
-        levels: dict[str, Level] = {}
+        built = self._trees.get((dimension.name, hierarchy.name))
+        levels = {level.name: level for level in built.levels} if built else {}
         for definition in self._definitions(hierarchy):
             if definition.name in levels:
                 text = f"hierarchy {dimension.name}.{hierarchy.name} has two levels called {definition.name!r}."
@@ -320,10 +350,13 @@ class DimensionBuilder:
             hierarchy.description,
             hierarchy.folder,
             hierarchy.visible,
+            _describe_tree(hierarchy.tree, built) if hierarchy.tree else None,
         )
 
     def _definitions(self, hierarchy: HierarchyDefinition) -> Sequence[LevelDefinition]:
         """Return the levels, or none if the source is not a date. A single problem then reports all of them."""
+        if hierarchy.tree is not None and not hierarchy.tree.is_flat:
+            return ()  # they are built with the tree
         if hierarchy.date is None:
             return hierarchy.levels
         path = (*hierarchy.path, "date")
@@ -452,6 +485,13 @@ class DimensionBuilder:
             self._reader.add(path, "INVALID_MEMBER", f"{value!r} is out of the range of type {kind.name}.")
             return None
         return member
+
+
+def _describe_tree(tree: TreeDefinition, built: BuiltTree | None) -> Tree:
+    """Return the properties of a tree. In a query cube, its data cubes have built it and named its nodes."""
+    path = built.join.path if built else ()
+    nodes = f"{'.'.join(path[:-1])} {built.join.reference} {tree.key} {tree.parent}" if built else tree.reference
+    return Tree(nodes, bool(tree.name), bool(tree.sign), path)
 
 
 def _value_of(full_name: str, level: LevelDefinition, measured: Measured, kind: DataType) -> RowValue:

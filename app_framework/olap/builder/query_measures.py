@@ -19,6 +19,7 @@ from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.language import LOOKUP, PYTHON
 from app_framework.olap.model.reader import MeasureReader
+from app_framework.olap.model.tree import find_owner
 
 if TYPE_CHECKING:
     from app_framework.database import Database
@@ -118,11 +119,11 @@ class DefinedMeasures:
         """Return the model of a query cube with the applications that can aggregate the new measures."""
         measures, problems = dict(model.measures), []
         for definition in definitions:
-            measure = measures[definition.name]
-            if isinstance(measure, AggregateMeasure):
-                read = {name for _, name in measure.columns}
+            own = (each for name, each in model.measures.items() if find_owner(name) == definition.name)
+            if aggregates := [each for each in own if isinstance(each, AggregateMeasure)]:
+                read = {name for each in aggregates for _, name in each.columns}
                 having = frozenset(name for name, known in columns.items() if known is None or read <= {*known})
-                measures[measure.name] = replace(measure, applications=having)
+                measures |= {each.name: replace(each, applications=having) for each in aggregates}
                 if not having:
                     text = (
                         "no application has all of these columns; define a measure for each, and a formula over them."

@@ -47,7 +47,7 @@ class CalendarFinder:
 
     def assign_roles(self, dimensions: Sequence[Dimension]) -> tuple[Dimension, ...]:
         """Return dimensions whose levels know their calendar."""
-        hierarchies = [hierarchy for dimension in dimensions for hierarchy in dimension.hierarchies]
+        hierarchies = [each for dimension in dimensions for each in dimension.hierarchies if not each.tree]
         levels = {level.full_name: level for each in hierarchies for level in each.levels if not level.measured}
         columns = {name: self._read_only_column(level) for name, level in levels.items()}
         types = self._find_dates(levels, columns)
@@ -155,7 +155,9 @@ class CalendarFinder:
 
     def _find_table(self, date: Level, levels: Sequence[Level]) -> Path | None:
         """Return the path of the table with one row for each day of a date, None if there is none."""
-        joins = [join for join in self.tree.joins.values() if join.reference and not join.reference.latest]
+        joins = [
+            join for join in self.tree.joins.values() if join.reference and not (join.reference.latest or join.flat)
+        ]
         if by_date := [join.path for join in joins if not date.timed and self._name_joined_date(date, join.path)]:
             read = [path for path in by_date if any(path in level.joins for level in levels)]
             return (read or by_date)[0]

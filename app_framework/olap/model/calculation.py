@@ -12,6 +12,7 @@ A calculation reads other cells of a hierarchy, rows that also pass a filter, or
 | the same, without some filters  | Unfiltered                              |
 | some of its own rows            | Filtered, At                            |
 | the finer cells within its cell | Per, ExtremeMember                      |
+| the sign of its node in a tree  | Signed                                  |
 | a table beside the cells        | Lookup                                  |
 | its own cell, in Python         | FunctionCall                                 |
 """
@@ -195,6 +196,24 @@ class Lookup:
 
 
 @dataclass(frozen=True, slots=True)
+class Signed:
+    """A sum in which each node of a tree adds or subtracts its children, see `planner.signs`."""
+
+    of: str  # the sum of the rows with their signs towards the total
+    bits: str  # the aggregate with the signs along the path of any row, see `tree.SIGNS`
+    hierarchy: Hierarchy  # the tree with the signs
+    alike: tuple[Hierarchy, ...]  # the trees that show the same nodes, including itself
+    summed: str  # the SQL of the signed value of a row
+    # the depths of the nodes that filters name, by tree and member, once they are looked up
+    depths: tuple[tuple[tuple[str, object], int], ...] = ()
+
+    @property
+    def uses(self) -> tuple[str, str]:
+        """The aggregates that it is computed from."""
+        return self.of, self.bits
+
+
+@dataclass(frozen=True, slots=True)
 class FunctionCall:
     """The result of a Python function over measures of the same cell."""
 
@@ -283,7 +302,7 @@ Calculation = (
 )
 """The calculations over one measure."""
 
-AnyCalculation = Calculation | Lookup | FunctionCall
+AnyCalculation = Calculation | Lookup | FunctionCall | Signed
 
 
 def walked_levels(calculation: AnyCalculation) -> tuple[Level, ...]:

@@ -34,7 +34,9 @@ from app_framework.olap.model.dimension import (
     Level,
     Path,
     Predicate,
+    Subtrees,
 )
+from app_framework.olap.model.tree import find_owner
 from app_framework.olap.query import (
     AtPath,
     Between,
@@ -110,6 +112,11 @@ class CubeModel:
         return frozenset(constraint for constraint in (*orders, *lookups) if constraint is not None)
 
     @property
+    def measure_names(self) -> tuple[str, ...]:
+        """The measures that queries may name: all but the aggregates behind signed sums."""
+        return tuple(name for name in self.measures if find_owner(name) == name)
+
+    @property
     def level_names(self) -> tuple[str, ...]:
         """Every name of a level, including ambiguous ones."""
         return tuple(self._levels)
@@ -145,8 +152,8 @@ def unknown_measure(model: CubeModel, name: str) -> tuple[str, tuple[str, ...]]:
     text = f"cube {model.name!r} has no measure {name!r}."
     if model.find_levels(name):
         return f"{text} It is a level: write it in `levels`.", ()
-    near = near_matches(name, model.measures)
-    return text if near else _with_names(text, [*model.measures]), near
+    near = near_matches(name, model.measure_names)
+    return text if near else _with_names(text, model.measure_names), near
 
 
 def unknown_level(model: CubeModel, name: str) -> tuple[str, tuple[str, ...]]:
@@ -199,13 +206,21 @@ class NameReader:
             self._refuse(UNKNOWN_LEVEL, field, self._model.unavailable.get(name, text), near)
         return self._single("hierarchy", field, name, found)
 
+    def find_tree(self, name: str) -> Hierarchy | None:
+        """Return the tree with a name, None if there is none or a level has this name."""
+        found = () if self._model.find_levels(name) else self._model.find_hierarchies(name)
+        return found[0] if len(found) == 1 and found[0].tree and found[0].levels else None
+
     def condition(self, field: str, name: str, filter_: Filter) -> Condition | None:
         """Return the condition for a filter on a level or a hierarchy."""
         if isinstance(filter_, AtPath):
             return self._any_path(field, name, filter_)
+        if (tree := self.find_tree(name)) is not None:
+            return Subtrees.of(tree.levels, self._predicate(field, name, filter_, tree.levels[0]).filter, field)
         level = self.level(field, name)
-        if level is None:
-            return None
+        return None if level is None else self._predicate(field, name, filter_, level)
+
+    def _predicate(self, field: str, name: str, filter_: In | NotIn | Between | StartsWith, level: Level) -> Predicate:
         if isinstance(filter_, StartsWith):
             if level.type.family != "text":
                 self._refuse(INVALID_QUERY, f"{field}.prefix", f"level {name!r} is {level.type.name}, not text.", ())
@@ -405,9 +420,9 @@ class CalculatedMeasure(Measure):
     @property
     def uses(self) -> tuple[str, ...]:
         """The measures that it is computed from: none for a lookup, any number for a function, else one."""
-        from app_framework.olap.model.calculation import FunctionCall, Lookup  # many cubes have no calculations
+        from app_framework.olap.model.calculation import FunctionCall, Lookup, Signed  # many cubes have no calculations
 
-        if isinstance(self.calculation, FunctionCall):
+        if isinstance(self.calculation, FunctionCall | Signed):
             return self.calculation.uses
         return () if isinstance(self.calculation, Lookup) else (self.calculation.of,)
 
@@ -480,7 +495,7 @@ def describe_model(model: CubeModel) -> dict[str, object]:
         "schema": model.schema,
         "base": model.joins.base.name,
         "dimensions": [_dimension(dimension) for dimension in model.dimensions],
-        "measures": [_measure(measure) for measure in model.measures.values()],
+        "measures": [_measure(model.measures[name]) for name in model.measure_names],
     }
 
 
@@ -503,6 +518,7 @@ def _hierarchy(hierarchy: Hierarchy) -> dict[str, object]:
         "slicing": hierarchy.slicing,
         "default": hierarchy.default,
         "levels": [_level(level) for level in hierarchy.levels],
+        **({"tree": True} if hierarchy.tree else {}),
     }
 
 

@@ -42,6 +42,19 @@ class LevelDefinition:
 
 
 @dataclass(frozen=True, slots=True)
+class TreeDefinition:
+    """A tree: a table in which each row names its parent. `parent`, `name` and `sign` are expressions over it."""
+
+    reference: str  # the reference that leads to the table
+    parent: str
+    name: str | None = None  # None if the members are the keys
+    sign: str | None = None
+    order: OrderDefinition | None = None  # the order of siblings
+    key: str | None = None  # the column to which parents refer; None for the key of the table
+    is_flat: bool = False  # whether the levels are columns already, as in a query cube
+
+
+@dataclass(frozen=True, slots=True)
 class HierarchyDefinition:
     """A hierarchy: levels from coarse to fine."""
 
@@ -55,6 +68,7 @@ class HierarchyDefinition:
     folder: str | None = None
     visible: bool = True
     date: str | None = None  # for a date hierarchy, the column or expression whose parts are the levels
+    tree: TreeDefinition | None = None  # for a tree, the table whose depths are the levels
 
 
 @dataclass(frozen=True, slots=True)

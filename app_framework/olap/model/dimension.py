@@ -21,6 +21,7 @@ from app_framework.database.model.quoting import literal, quote
 from app_framework.database.model.schema import Column, Reference, TableSchema
 from app_framework.errors import near_matches
 from app_framework.olap.model.calendar import ABOVE, WEEKS
+from app_framework.olap.model.tree import FlatTree, Tree
 from app_framework.olap.query import Between, In, NotIn, StartsWith, member_text
 
 
@@ -43,6 +44,7 @@ class LevelOrder:
     # The constraint on the rows that each member has one key.
     constraint: ModelConstraint | None = field(default=None, compare=False, repr=False)
     type: DataType | None = field(default=None, compare=False, repr=False)  # the type of the key
+    is_bound: bool = field(default=False, compare=False, repr=False)  # whether the key is null without a member
 
     def terms(self, member: str, key: str = "", *, reverse: bool = False) -> list[str]:
         """Return the terms after ORDER BY.
@@ -62,7 +64,7 @@ class LevelOrder:
 
     def row_key(self, member: str) -> str:
         """Return the sort key as SQL over a row. It is null if the row has no member."""
-        return f"CASE WHEN {member} IS NOT NULL THEN {self.key} END"
+        return self.key if self.is_bound else f"CASE WHEN {member} IS NOT NULL THEN {self.key} END"
 
     def describe(self, name: str) -> str:
         """Return the order of a level as shown in a plan."""
@@ -212,6 +214,7 @@ class Hierarchy:
             such a hierarchy reads its default member.
         default: the default member of a slicing hierarchy, None for the first in order.
         visible: whether browsers offer it. Queries may always use it.
+        tree: its properties as a tree, whose levels are the depths of nodes; None for other hierarchies.
     """
 
     name: str
@@ -223,6 +226,7 @@ class Hierarchy:
     description: str | None = None
     folder: str | None = None
     visible: bool = True
+    tree: Tree | None = None
 
     @property
     def full_name(self) -> str:
@@ -281,6 +285,7 @@ class Join:
     table: TableSchema
     alias: str
     reference: Reference | None = None
+    flat: FlatTree | None = None  # the tree whose levels the join has instead of the columns of the table
 
 
 class JoinTree:
@@ -327,6 +332,12 @@ class JoinTree:
         tree.sources = sources
         return tree
 
+    def plus(self, join: Join) -> JoinTree:
+        """Return the tree with one more join."""
+        tree = copy(self)
+        tree.joins = {**self.joins, join.path: join}
+        return tree
+
     def from_clause(self, joins: Iterable[Join]) -> str:
         """Return the SQL after FROM. LEFT JOIN keeps rows whose reference finds no row."""
         return "\n".join([self._named(self.joins[()]), *map(self._joined, joins)])
@@ -354,6 +365,8 @@ class JoinTree:
 
     def _named(self, join: Join) -> str:
         name = join.table.name
+        if join.flat is not None:
+            return f"{join.flat.write_rows(self.source(name))} AS {quote(join.alias)}"
         source = self.sources.get(name)
         if source is None and join.alias == name:
             return quote(name)
@@ -378,12 +391,12 @@ class JoinTree:
         exact = self.joins.get(tuple(path))
         if exact is None and path and path[0] == self.base.name:
             exact = self.joins.get(tuple(path[1:]))
-        if exact is not None and name in exact.table.columns:
+        if exact is not None and not exact.flat and name in exact.table.columns:
             return exact, exact.table.columns[name]
         candidates = [
             join
             for join in self.joins.values()
-            if name in join.table.columns and join.path[len(join.path) - len(path) :] == tuple(path)
+            if not join.flat and name in join.table.columns and join.path[len(join.path) - len(path) :] == tuple(path)
         ]
         if len(candidates) == 1:
             return candidates[0], candidates[0].table.columns[name]
@@ -399,6 +412,7 @@ class JoinTree:
         return [
             ".".join((*join.path[max(0, len(join.path) + 1 - len(parts)) :], column))
             for join in self.joins.values()
+            if not join.flat
             for column in join.table.columns
         ]
 
@@ -466,6 +480,34 @@ class AnyOf:
         return tuple(condition for alternative in self.alternatives for condition in alternative)
 
 
+@dataclass(frozen=True, slots=True)
+class Subtrees(AnyOf):
+    """A filter on the nodes of a tree, at any depth and with everything below them, as conditions on its levels."""
+
+    levels: tuple[Level, ...] = field(compare=False)
+    filter: In | NotIn | Between | StartsWith = field(compare=False)
+    place: str = field(compare=False)  # its place in the query
+
+    @staticmethod
+    def of(levels: tuple[Level, ...], filter_: In | NotIn | Between | StartsWith, place: str) -> Subtrees:
+        """Return the condition that any level has one of the nodes, or that none has an excluded one."""
+        tests = tuple(Predicate(level, filter_) for level in levels)
+        return Subtrees(
+            (tests,) if isinstance(filter_, NotIn) else tuple((each,) for each in tests), levels, filter_, place
+        )
+
+    @property
+    def hierarchy(self) -> str:
+        """The full name of the tree."""
+        return ".".join(place_of(self.levels[0]))
+
+    @property
+    def nodes(self) -> tuple[object, ...]:
+        """The nodes that the filter names."""
+        listed = self.filter.members if isinstance(self.filter, In | NotIn) else ()
+        return tuple(dict.fromkeys(member for member in listed if member is not None))
+
+
 Condition = Predicate | AnyPath | FirstMember | Slice | AnyOf
 
 
@@ -488,6 +530,8 @@ def read_by(condition: Condition) -> tuple[Level, ...]:
 
 def shown(condition: Condition) -> str:
     """Return a condition in the notation of a request. Long ones are cut."""
+    if isinstance(condition, Subtrees):
+        return f"{condition.hierarchy} at or below {_clipped(condition.filter.to_json())}"
     if isinstance(condition, AnyOf):
         return " or ".join(f"({' and '.join(map(shown, alternative))})" for alternative in condition.alternatives)
     if isinstance(condition, Slice):

@@ -234,6 +234,9 @@ def _forms() -> dict[str, Form]:
 LOOKUP = "lookup"
 """The key of the calculation that reads a column instead of a measure."""
 
+SIGNS = "signs"
+"""The option of `sum` that names the tree whose signs it follows."""
+
 PYTHON = "python"
 """The key of the calculation by a Python function."""
 

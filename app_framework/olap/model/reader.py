@@ -25,8 +25,10 @@ from app_framework.olap.model.definition import (
     MeasureDefinition,
     ModelDefinition,
     OrderDefinition,
+    TreeDefinition,
 )
-from app_framework.olap.model.language import FORMS, Form
+from app_framework.olap.model.language import FORMS, SIGNS, Form
+from app_framework.olap.model.tree import DEPTH_MAX
 
 TEXTS = ("caption", "description")
 """The keys that every part of a model may have."""
@@ -223,6 +225,11 @@ class ModelReader(ShapeReader):
 
 _COLUMN = re.compile(r'(?:[^\W\d]\w*|"[^"]+")(?:\.(?:[^\W\d]\w*|"[^"]+"))*')
 _SHOWN = ("format", "visible", *TEXTS)
+_TREE_NEEDS = {
+    "tree": "the reference to its table",
+    "parent": "the column with the key of the parent",
+    "levels": "the number of its levels, or their names",
+}
 
 
 class DimensionReader(ShapeReader):
@@ -240,9 +247,9 @@ class DimensionReader(ShapeReader):
             )
             texts = self.text(entries, "caption", path), self.text(entries, "description", path)
             return DimensionDefinition(name, hierarchies, path, *texts)
-        if isinstance(document, Mapping) and "levels" not in document and "date" not in document:
-            self.refuse_keys(document, ("hierarchies", "levels", "date", *TEXTS), path, "a dimension")
-            if all(lacks(document, key) for key in ("levels", "hierarchies", "date")):
+        if isinstance(document, Mapping) and document.keys().isdisjoint(("levels", "date", "tree", "parent")):
+            self.refuse_keys(document, ("hierarchies", "levels", "date", "tree", *TEXTS), path, "a dimension")
+            if all(lacks(document, key) for key in ("levels", "hierarchies", "date", "tree")):
                 text = f"dimension {name!r} needs `levels`, `date` or `hierarchies`."
                 self.add(path, "LEVELS_REQUIRED", text, of_key=True)
             return DimensionDefinition(name, (), path)
@@ -256,6 +263,8 @@ class DimensionReader(ShapeReader):
                 self.add(path, "LEVELS_REQUIRED", text, of_key=True)
                 return HierarchyDefinition(name, (), path)
             return HierarchyDefinition(name, self._levels(document, path), path)
+        if "tree" in document or "parent" in document:
+            return self._tree(name, document, path)
         known = ("levels", "date", "slicing", "default", "folder", "visible", *TEXTS)
         entries = self.mapping(document, path, "a hierarchy", known)
         if lacks(document, "levels") and lacks(document, "date"):
@@ -277,6 +286,54 @@ class DimensionReader(ShapeReader):
             self.flag(entries, "visible", path, default=True),
             date,
         )
+
+    def _tree(self, name: str, document: Mapping[object, object], path: ConfigurationPath) -> HierarchyDefinition:
+        """Read a hierarchy whose levels are the depths of a table in which each row names its parent."""
+        known = len(self.problems)
+        entries = self.mapping(
+            document, path, "a tree", (*_TREE_NEEDS, "key", "name", "sign", "order", "folder", *_SHOWN[1:])
+        )
+        for needed, meaning in _TREE_NEEDS.items():
+            if lacks(document, needed):
+                self.add(path, "INVALID_TREE", f"tree {name!r} needs `{needed}`: {meaning}.", of_key=True)
+        texts = (self.text(entries, each, path) for each in ("tree", "key", "parent", "name", "sign"))
+        reference, key, parent, members, sign = texts
+        order = self._order(entries["order"], (*path, "order")) if "order" in entries else None
+        if order is not None and order.members:
+            self.add(order.path, "INVALID_SHAPE", "siblings are sorted with `{by: column}` or `{descending: true}`.")
+        caption = self.text(entries, "caption", path)
+        named = self._name_depths(name, caption or name, entries.get("levels"), (*path, "levels"))
+        levels = tuple(
+            LevelDefinition(level, f"{members or 'key'} of {reference} at depth {depth}", (*path, "levels"), shown)
+            for depth, (level, shown) in enumerate(named, 1)
+        )
+        is_right = len(self.problems) == known
+        return HierarchyDefinition(
+            name,
+            levels if is_right else (),
+            path,
+            caption=caption,
+            description=self.text(entries, "description", path),
+            folder=self.text(entries, "folder", path),
+            visible=self.flag(entries, "visible", path, default=True),
+            tree=TreeDefinition(reference or "", parent or "", members, sign, order, key) if is_right else None,
+        )
+
+    def _name_depths(
+        self, tree: str, caption: str, levels: object, path: ConfigurationPath
+    ) -> list[tuple[str, str | None]]:
+        """Return the names and captions of the levels of a tree, given their number or their names."""
+        if isinstance(levels, int) and not isinstance(levels, bool) and 0 < levels <= DEPTH_MAX:
+            stem = "_".join(tree.lower().split())
+            return [(f"{stem}_{depth}", f"{caption} {depth}") for depth in range(1, levels + 1)]
+        names = levels if isinstance(levels, list | tuple) else ()
+        if not 0 < len(names) <= DEPTH_MAX or not all(isinstance(name, str) for name in names):
+            if levels not in (None, "", {}, []):
+                text = f"`levels` of a tree is a number from 1 to {DEPTH_MAX}, or a list with a name for each level."
+                self.add(path, "INVALID_SHAPE", text)
+        elif len({tree, *names}) <= len(names):
+            self.add(path, "DUPLICATE_LEVEL", f"tree {tree!r} and each of its levels need a name of their own.")
+        return [(str(name), None) for name in names]
 
     def _levels_of(
         self, entries: Mapping[str, object], date: str | None, path: ConfigurationPath
@@ -457,7 +514,7 @@ class MeasureReader(ShapeReader):
             self.add(path, "INVALID_SHAPE", text, of_key=True)
             return None
         options = {option for aggregation in self._aggregations.values() for option in aggregation.options}
-        options |= {option.name for form in FORMS.values() for option in form.options}
+        options |= {SIGNS, *(option.name for form in FORMS.values() for option in form.options)}
         extra = [str(key) for key in document if key not in (*SHOWN, *options)]
         if not extra:
             text = f"measure {name!r} does not say what it computes: {', '.join(kinds)}."
@@ -498,10 +555,13 @@ class MeasureReader(ShapeReader):
         """Return the aggregated or computed expression, and its options."""
         aggregation = self._aggregations.get(kind)
         options = aggregation.options if aggregation else ()
-        entries = self.mapping(document, path, "a measure", (kind, *options, *SHOWN))
+        entries = self.mapping(document, path, "a measure", (kind, *options, *([SIGNS] * (kind == "sum")), *SHOWN))
         argument = self._argument(entries.get(kind), kind, aggregation, path)
         given = self._options(name, entries, aggregation, path) if aggregation else {}
-        return None if argument is None or given is None else (argument, given)
+        if argument is None or given is None:
+            return None
+        signs = self.text(entries, SIGNS, path)
+        return argument, given if signs is None else {SIGNS: signs}
 
     def _argument(
         self, written: object, kind: str, aggregation: Aggregation | None, path: ConfigurationPath

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from decimal import Decimal
+from typing import cast
 
 from app_framework.database.expressions.parser import Expression
 from app_framework.database.model.datatype import DataType
@@ -48,6 +49,7 @@ from app_framework.olap.model.dimension import (
     shown,
     why_several,
 )
+from app_framework.olap.model.tree import find_owner
 from app_framework.olap.planner.along_time import CalendarSource
 from app_framework.olap.planner.cells import BaseRows, RowSource
 from app_framework.olap.planner.cuboids import (
@@ -248,9 +250,9 @@ class QueryPlan:
         aggregates = tuple(aggregate for aggregate in self.aggregates if aggregate.name in names)
         return replace(self, measures=measures, aggregates=aggregates, calculations=calculations, order=(), having=())
 
-    def measuring(self, others: Mapping[str, AggregateMeasure]) -> QueryPlan:
-        """Return the plan with aggregates replaced by `others` of the same names."""
-        aggregates = tuple(others.get(aggregate.name, aggregate) for aggregate in self.aggregates)
+    def measuring(self, others: Mapping[str, Measure]) -> QueryPlan:
+        """Return the plan with measures replaced by `others` of the same names and kinds."""
+        aggregates = tuple(cast("AggregateMeasure", others.get(each.name, each)) for each in self.aggregates)
         names = [measure.name for measure in self.computed]
         calculations = self.calculations and self.calculations.measuring(others, names)
         return replace(self, aggregates=aggregates, calculations=calculations)
@@ -484,7 +486,7 @@ class _Planner:
         return [(at, name) for i, name in enumerate(names) if (at := f"{field}[{i}]") not in refused]
 
     def _measure(self, field: str, name: str) -> Measure | None:
-        measure = self._model.measures.get(name)
+        measure = self._model.measures.get(name) if find_owner(name) == name else None
         if measure is None and name not in self._query.define:  # else the mistakes in its definition are reported
             self._add(UNKNOWN_MEASURE, field, *unknown_measure(self._model, name))
         return measure

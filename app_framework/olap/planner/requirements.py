@@ -40,6 +40,7 @@ from app_framework.olap.model.calculation import (
     Per,
     Rank,
     Shift,
+    Signed,
     Unfiltered,
 )
 from app_framework.olap.model.calendar import TIMES
@@ -83,6 +84,7 @@ from app_framework.olap.planner.cuboids import (
     target,
 )
 from app_framework.olap.planner.look_back_filters import Walk, left_behind
+from app_framework.olap.planner.signs import write_signed
 
 
 @dataclass(slots=True)
@@ -301,6 +303,10 @@ class CalculationPlan:
             self._merge(view, name, measure, new)
             return
         assert isinstance(measure, FormulaMeasure | CalculatedMeasure)
+        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Signed):
+            conditions = (*view.cuboid.held(self.filters), *view.context)
+            measure = write_signed(measure, measure.calculation, view.cuboid, required, conditions)
+            self.views[view].pop(name, None)
         if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Shift):
             measure = self._of_finest(view, measure, measure.calculation)
         if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Closing):
@@ -335,7 +341,7 @@ class CalculationPlan:
         if isinstance(measure, FormulaMeasure) or isinstance(measure.calculation, FunctionCall):
             for used in measure.uses:
                 self._require(view, used, new)
-        elif not isinstance(measure.calculation, Lookup):
+        elif not isinstance(measure.calculation, Lookup | Signed):
             self._require_of(view, measure.calculation, new)
         if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Shift | Cumulative | DateShift):
             self._require_order(view.cuboid, measure.calculation)
@@ -529,7 +535,10 @@ class CalculationPlan:
         last = LastMember((*self._list_coarser(walk), walk.level), walk.of, empty=True)
         if isinstance(walk, Closing):
             parts = (each for each in built_on([walk.of], self._known) if isinstance(each, CalculatedMeasure))
-            alone, empty = all(isinstance(each.calculation, Filtered) for each in parts), self._looks_along(walk.of)
+            alone, empty = (
+                all(isinstance(each.calculation, Filtered | Signed) for each in parts),
+                self._looks_along(walk.of),
+            )
             last = replace(last, carried=True, before=walk.before, alone=alone, own=walk.own, empty=empty)
         last = self._last(view, last)
         end = AtEnd(f"#each {name}", self._over_own_cells(cuboid, walk).of if carried else name, last)

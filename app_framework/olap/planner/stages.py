@@ -43,6 +43,7 @@ from app_framework.olap.model.calculation import (
     Rank,
     Shift,
     Siblings,
+    Signed,
     Unfiltered,
 )
 from app_framework.olap.model.calendar import TIMES
@@ -655,7 +656,7 @@ class StageWriter:
         calculation, cuboid, groupings = measure.calculation, view.cuboid, self._groupings(view)
         if isinstance(calculation, Lookup):
             return lookup_join(calculation, measure.type, self._read(self._lookup(calculation)), alias, cuboid)
-        assert not isinstance(calculation, FunctionCall)
+        assert not isinstance(calculation, FunctionCall | Signed)
         inner = view.of(calculation)
         table = self._read(own if inner == view else self._end(inner))
         if isinstance(calculation, Per | ExtremeMember):

@@ -1,0 +1,114 @@
+"""Checks the trees that a query to a query cube reads: all data cubes must agree on them, and have the named nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from itertools import combinations
+from typing import TYPE_CHECKING
+
+from app_framework._internal.recent import RecentValues
+from app_framework.distribution.scatter_gather import requested_versions
+from app_framework.distribution.trees.shape_reader import LONG_NODES, TreeReader
+from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.execution.tree_nodes import list_node_filters, list_signed, refuse_missing, with_depths
+from app_framework.olap.long_queries import run_aside
+from app_framework.olap.model.dimension import Condition, levels_of, place_of
+from app_framework.olap.partial.tree_shapes import TreeNode, TreeShape
+
+if TYPE_CHECKING:
+    from app_framework.distribution.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.view import View
+    from app_framework.olap.planner.plan import QueryPlan
+    from app_framework.olap.query import CubeQuery
+
+SHAPES_KEPT = 256
+
+
+class TreeCheck:
+    """Checks the trees of one query cube. It keeps their shapes, which are sent again only when they change."""
+
+    def __init__(self) -> None:
+        self._shapes = RecentValues[object, tuple[int, TreeShape]](SHAPES_KEPT)
+        self._equal = RecentValues[tuple[TreeShape, ...], bool](SHAPES_KEPT // 16)
+
+    async def resolve(
+        self,
+        registry: DataCubeRegistry,
+        view: View,
+        plan: QueryPlan,
+        query: CubeQuery,
+        ids: Iterable[str],
+        until_s: float,
+    ) -> QueryPlan:
+        """Return a plan with the depths of the nodes that it names.
+
+        Args:
+            registry: the data cubes as the user sees them.
+            view: their state for this query.
+            plan: the plan.
+            query: the query.
+            ids: the data cubes that answer it.
+            until_s: the deadline.
+
+        Raises:
+            QueryError: two of the data cubes have different trees, or a filter names a node that none has.
+        """
+        rule: Condition | None = getattr(registry, "rule", None)
+        reader, filters = TreeReader(self._shapes, registry, view, query, until_s), list_node_filters(plan)
+        depths = {}
+        for tree in sorted(_list_trees(plan, rule)):
+            having = [id_ for id_, each in view.published.items() if tree in each.contribution.outline.trees]
+            asked, own = sorted({*ids} & {*having}), [each for each in filters if each.hierarchy == tree]
+            if len(asked) < 2 and not own:
+                continue
+            shapes = await reader.read_all(asked, tree)
+            await self._compare(tree, shapes, names_node=not registry.is_restricted)
+            for each in own:
+                depths[each] = {n: one.nodes[n].depth for one in shapes.values() for n in each.nodes if n in one.nodes}
+                # A data cube that does not answer may have the node.
+                if (
+                    (rule or len(depths[each]) < len(each.nodes))
+                    and {*having} <= registry.usable
+                    and not view.undiscovered
+                ):
+                    nodes = await (reader.list_readable(asked, each) if rule else reader.list_all(having, tree))
+                    refuse_missing(each, filters[each], nodes, nodes, is_part=rule is not None)
+        return with_depths(plan, depths)
+
+    async def list_nodes(
+        self, registry: DataCubeRegistry, view: View, tree: str, query: CubeQuery, until_s: float
+    ) -> Mapping[object, TreeNode]:
+        """Return the nodes of a tree in the data cubes whose versions a query requests."""
+        known = {id_: each.contribution for id_, each in view.published.items()}
+        ids = [
+            id_
+            for id_, each in known.items()
+            if tree in each.outline.trees and each.id.node in requested_versions(query)
+        ]
+        return await TreeReader(self._shapes, registry, view, query, until_s).list_all(ids, tree)
+
+    async def _compare(self, tree: str, shapes: Mapping[str, TreeShape], *, names_node: bool) -> None:
+        if self._equal.get(key := tuple(shapes.values())):
+            return
+
+        def find() -> tuple[str, str, str] | None:
+            pairs = ((a, b, shapes[a].find_difference(a, shapes[b], b)) for a, b in combinations(shapes, 2))
+            return next((each for each in pairs if each[2]), None)
+
+        found = await run_aside(find, if_long=sum(len(each.nodes) for each in key) * len(key) > LONG_NODES)
+        if found is not None:
+            one, other, difference = found
+            detail = f": {difference}" if names_node else ""  # the node may belong to other users
+            text = (
+                f"tree {tree.partition('.')[2]!r} differs between data cubes '{one}' and '{other}'{detail}. It can be"
+                " queried when its table is the same on both."
+            )
+            raise QueryError.of([QueryProblem(INVALID_QUERY, "levels", text)])
+        self._equal.keep(key, True)
+
+
+def _list_trees(plan: QueryPlan, rule: Condition | None) -> set[str]:
+    """Return the full names of the hierarchies that decide the cells of a plan. Some of them may be trees."""
+    levels = [each for cuboid in plan.frames for level in plan.levels_read(cuboid) for each in level.of_rows]
+    levels += levels_of(rule) if rule else ()
+    return {".".join(place_of(level)) for level in levels} | {own.hierarchy.full_name for _, own in list_signed(plan)}

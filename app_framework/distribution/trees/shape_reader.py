@@ -1,0 +1,78 @@
+"""Asks data cubes for the shapes of their trees, in the branch and the versions of a query."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import TYPE_CHECKING
+
+from app_framework._internal.recent import RecentValues
+from app_framework.database.model.datatype import DataType
+from app_framework.database.versions.branches import MASTER
+from app_framework.distribution.scatter_gather import all_of, requested_versions
+from app_framework.olap.long_queries import run_aside
+from app_framework.olap.model.dimension import Subtrees
+from app_framework.olap.partial.query import PartialAnswer, PartialCuboid, PartialQuery
+from app_framework.olap.partial.tree_shapes import UNCHANGED, TreeNode, TreeShape, read_members, request_shape
+
+if TYPE_CHECKING:
+    from app_framework.distribution.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.view import View
+    from app_framework.olap.query import CubeQuery
+
+LONG_NODES = 5_000
+"""The number of nodes from which trees are read and compared outside the event loop."""
+
+
+class TreeReader:
+    """Reads trees for one query. `kept` has the last shape of each tree, with the version in which it was seen."""
+
+    def __init__(
+        self,
+        kept: RecentValues[object, tuple[int, TreeShape]],
+        registry: DataCubeRegistry,
+        view: View,
+        query: CubeQuery,
+        until_s: float,
+    ) -> None:
+        self._kept, self._client, self._view, self._query, self._until_s = kept, registry.client, view, query, until_s
+
+    async def read_all(self, ids: Collection[str], tree: str) -> dict[str, TreeShape]:
+        """Return the shapes of a tree in some data cubes."""
+        return dict(zip(ids, await all_of(self._read(id_, tree) for id_ in ids), strict=True))
+
+    async def list_all(self, ids: Collection[str], tree: str) -> Mapping[object, TreeNode]:
+        """Return the nodes of a tree that any of some data cubes has."""
+        shapes = await self.read_all(ids, tree)
+        return {member: node for shape in shapes.values() for member, node in shape.nodes.items()}
+
+    async def list_readable(self, ids: Collection[str], filter_: Subtrees) -> Collection[object]:
+        """Return the nodes of a tree with rows that the user may read."""
+        names = tuple(level.full_name for level in filter_.levels)
+        answers = await all_of(self._ask(id_, PartialCuboid(names)) for id_ in ids)
+        columns = (answer.tables[0].column(name) for name in names for answer in answers)
+        kind = filter_.levels[0].type
+        return dict.fromkeys(member for column in columns for member in read_members(column.unique(), kind))
+
+    async def _read(self, id_: str, tree: str) -> TreeShape:
+        contribution, (branch, version) = self._view.published[id_].contribution, self._find_state(id_)
+        key = id_, contribution.incarnation, tree, branch
+        known = self._kept.get(key)
+        if known is not None and known[0] == version:
+            return known[1]
+        (table,) = (await self._ask(id_, request_shape(tree, known[0] if known and branch == MASTER else None))).tables
+        if known is not None and UNCHANGED in table.column_names:
+            return self._kept.keep(key, (version, known[1]))[1]
+        kind = DataType.parse(contribution.outline.hierarchy[tree].levels[0].type)
+        shape = await run_aside(lambda: TreeShape.read(table, kind), if_long=table.num_rows > LONG_NODES)
+        return self._kept.keep(key, (version, shape))[1]
+
+    async def _ask(self, id_: str, cuboid: PartialCuboid) -> PartialAnswer:
+        query = PartialQuery((cuboid,), *self._find_state(id_))
+        return await self._client.query(self._view.published[id_].contribution, query, self._until_s)
+
+    def _find_state(self, id_: str) -> tuple[str, int]:
+        view, query = self._view, self._query
+        node = view.published[id_].contribution.id.node
+        return view.branch_of(id_, query.branch), requested_versions(query).get(
+            node, view.version_of(id_, query.branch)
+        )

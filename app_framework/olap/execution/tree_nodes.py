@@ -1,0 +1,162 @@
+"""The nodes that the filters of a plan name. They are looked up in the version that the plan reads.
+
+A name that is no node is refused, because it would silently select nothing: names change when nodes are renamed, and
+when another node gets the same one. Signed sums also need the depth of a node.
+"""
+
+# ruff: noqa: S608 - names are quoted, values are bound
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import islice
+from typing import TYPE_CHECKING, cast
+
+from app_framework._internal.recent import RecentValues
+from app_framework.errors import NEAR_KNOWN_MAX, near_matches
+from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.model.calculation import Signed
+from app_framework.olap.model.cube_model import CalculatedMeasure
+from app_framework.olap.model.dimension import AnyOf, Condition, JoinTree, Predicate, Subtrees
+from app_framework.olap.model.tree import find_owner
+from app_framework.olap.planner.cells import BaseRows, ConditionWriter
+from app_framework.olap.query import In, member_text
+
+if TYPE_CHECKING:
+    from app_framework.database import Database
+    from app_framework.database.model.rows import Row
+    from app_framework.database.versions.history import DataView
+    from app_framework.olap.planner.plan import QueryPlan
+
+Depths = Mapping[object, int]
+"""The depth of each node of a tree, by its member."""
+Run = Callable[[str, Sequence[object]], "list[Row]"]
+
+REPORTED_MAX = 3
+"""The most missing nodes that an error names for one filter."""
+COMPARED_MAX = 20_000
+"""The most nodes among which similar names are looked for."""
+LOOKUPS_KEPT = 256
+KEPT_NODES_MAX = 100
+
+
+def list_node_filters(plan: QueryPlan) -> dict[Subtrees, str]:
+    """Return the filters of a plan that name nodes, each with its place in the query."""
+    found = {each: each.place for each in _list_subtrees(plan.conditions)}
+    for context in plan.calculations.contexts if plan.calculations else ():
+        found |= {each: "measures" for each in _list_subtrees(context) if each not in found}
+    for _, members in plan.measured:
+        found = list_node_filters(members) | found
+    return found
+
+
+def _list_subtrees(conditions: Iterable[Condition]) -> Iterator[Subtrees]:
+    for condition in conditions:
+        if isinstance(condition, Subtrees):
+            yield from [condition] if condition.nodes else ()
+        elif isinstance(condition, AnyOf):
+            yield from _list_subtrees(condition.parts)
+
+
+def list_signed(plan: QueryPlan) -> list[tuple[CalculatedMeasure, Signed]]:
+    """Return the signed sums that a plan computes, each with its calculation."""
+    owners = dict.fromkeys(owner for each in plan.aggregates if (owner := find_owner(each.name)) != each.name)
+    found = [cast("CalculatedMeasure", plan.calculations.measure(name)) for name in owners if plan.calculations]
+    return [(measure, cast("Signed", measure.calculation)) for measure in found]
+
+
+def with_depths(plan: QueryPlan, depths: Mapping[Subtrees, Depths]) -> QueryPlan:
+    """Return a plan whose signed sums know the depths of the nodes that filters select alone."""
+    alone = [(each, *each.nodes) for each in depths if len(each.nodes) == 1]
+    known = tuple(((each.hierarchy, node), depths[each].get(node, 0)) for each, node in alone)
+    if not known:
+        return plan
+    signed = {each.name: replace(each, calculation=replace(own, depths=known)) for each, own in list_signed(plan)}
+    measured = tuple((level, with_depths(members, depths)) for level, members in plan.measured)
+    return replace(plan.measuring(signed) if signed else plan, measured=measured)
+
+
+def refuse_missing(
+    filter_: Subtrees, field: str, found: Collection[object], names: Iterable[object], *, is_part: bool
+) -> None:
+    """Refuse a filter that names other nodes than those that were found.
+
+    Args:
+        filter_: the filter.
+        field: its place in the query.
+        found: the nodes that exist.
+        names: the nodes that may have been meant. They are read only if one is missing.
+        is_part: whether rules limit the rows. A node without readable rows is then as unknown as a wrong name, and
+            measures that name one have no value.
+
+    Raises:
+        QueryError: a node is missing.
+    """
+    missing = [*islice((node for node in filter_.nodes if node not in found), REPORTED_MAX)]
+    if not missing or (is_part and field == "measures"):
+        return
+    known = [member_text(name) for name in islice(names, COMPARED_MAX) if name is not None]
+    tree, whose = filter_.levels[0].hierarchy, " with rows that you may read" if is_part else ""
+    problems = []
+    for node in missing:
+        text = f"tree {tree!r} has no node {repr(node) if isinstance(node, str) else member_text(node)}{whose}."
+        problems.append(QueryProblem(INVALID_QUERY, field, text, _suggest(member_text(node), known)))
+    raise QueryError.of(problems)
+
+
+def _suggest(name: str, known: Sequence[str]) -> tuple[str, ...]:
+    """Return the nodes that have a name with their key appended, or else those with a similar name."""
+    if shared := sorted(each for each in known if each.startswith(f"{name} (")):
+        return tuple(shared[:REPORTED_MAX])
+    chunks = (known[start : start + NEAR_KNOWN_MAX] for start in range(0, len(known), NEAR_KNOWN_MAX))
+    return near_matches(name, [each for chunk in chunks for each in near_matches(name, chunk)])
+
+
+class NodeFinder:
+    """Looks up nodes in the tables of one cube, and remembers them until these tables change."""
+
+    def __init__(self, database: Database) -> None:
+        self._database = database
+        self._found = RecentValues[object, Depths](LOOKUPS_KEPT)
+
+    def resolve(self, plan: QueryPlan, view: DataView, run: Run) -> QueryPlan:
+        """Return a plan with the depths of its nodes in a version.
+
+        Raises:
+            QueryError: a filter names a node that does not exist.
+        """
+        depths = {}
+        for filter_, field in list_node_filters(plan).items():
+            tree = plan.tree.at(view.sources)
+            depths[filter_] = self._find(filter_, tree, view, run)
+            names = _list_names(filter_, tree, run)
+            refuse_missing(filter_, field, depths[filter_], names, is_part=tree.rule is not None)
+        return with_depths(plan, depths)
+
+    def _find(self, filter_: Subtrees, tree: JoinTree, view: DataView, run: Run) -> Depths:
+        tables = {join.table.name for join in tree.needed(filter_.levels[0].joins) if join.flat}
+        if tree.rule is not None:
+            tables |= tree.base_tables | {join.table.name for join in tree.needed(filter_.levels[0].joins)}
+        changed = max(self._database.changes(table).last for table in tables)
+        is_kept = changed <= view.version and not view.sources and len(filter_.nodes) <= KEPT_NODES_MAX
+        if is_kept and (known := self._found.get((filter_, changed))) is not None:
+            return known
+        where = ConditionWriter(BaseRows(tree))
+        wanted = where.write(Predicate(replace(filter_.levels[0], sql="m"), In(filter_.nodes)))
+        sql = f"SELECT m, min(depth) FROM {_write_members(filter_, tree)} WHERE {wanted} GROUP BY m"
+        found = cast("Depths", dict(cast("list[tuple[object, int]]", run(sql, where.parameters))))
+        return self._found.keep((filter_, changed), found) if is_kept else found
+
+
+def _list_names(filter_: Subtrees, tree: JoinTree, run: Run) -> Iterator[object]:
+    """Yield the nodes of a tree, those near the roots first."""
+    sql = f"SELECT m FROM {_write_members(filter_, tree)} GROUP BY m ORDER BY min(depth), m LIMIT {COMPARED_MAX}"
+    yield from (row[0] for row in run(sql, ()))
+
+
+def _write_members(filter_: Subtrees, tree: JoinTree) -> str:
+    """Return a table with the members of all levels, `m`, and the `depth` of their level."""
+    levels, (path,) = ", ".join(level.sql for level in filter_.levels), filter_.levels[0].joins
+    paths = f"SELECT DISTINCT [{levels}] AS path FROM {tree.from_referenced(path, tree.needed([path]))}"
+    return f"(SELECT unnest(path) AS m, unnest(range(1, len(path) + 1)) AS depth FROM ({paths}))"
