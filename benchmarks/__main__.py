@@ -48,6 +48,7 @@ from benchmarks.start import help_page, lone_node, node_start, relational_start,
 from benchmarks.suite import each_question, engine_suite
 from benchmarks.tables import table_recovery, tables
 from benchmarks.totals import subtotals_and_distinct
+from benchmarks.trees import compare_with_columns
 from benchmarks.trials import Figure, Tell, Trials
 from benchmarks.wiring import many_components
 
@@ -89,6 +90,7 @@ ENGINE: Mapping[str, Callable[[Ground], AbstractContextManager[Sequence[Case]]]]
     "covered": covered_queries,
     "along-time": along_time,
     "calendar-table": lambda ground: compare_with_sums(ground.rows),
+    "trees": lambda ground: compare_with_columns(ground.rows),
     "answers": large_answers,
     "ingest": ingestion,
     "suite": engine_suite,
