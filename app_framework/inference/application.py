@@ -10,6 +10,7 @@ from app_framework.database.model.schema import Table
 from app_framework.inference.model import InferredCube, TableRoles, infer_cube
 from app_framework.inference.profile import Reader, TableProfile, profile_table
 from app_framework.inference.references import FoundReference, base_table, find_references, referred_tables
+from app_framework.inference.trees import add_trees
 
 INFERENCE_S_MAX = 600.0
 """The time in which a cube must be found."""
@@ -33,7 +34,9 @@ async def infer_application(database: Database, tables: Sequence[Table]) -> Infe
         references = find_references(reader, roles)
         base = base_table(roles, references)
         profiles = {each.profile.name: each.profile for each in roles}
-        cube = infer_cube(reader, base, referred_tables(base, roles, references))
+        referred = referred_tables(base, roles, references)
+        cube = infer_cube(reader, base, referred)
+        add_trees(reader, cube, referred)
         return InferredApplication(tables, profiles, references, cube)
 
     application = await database.submit_job(infer, INFERENCE_S_MAX).wait()
