@@ -140,6 +140,16 @@ def combined(filters: str, before: Any, sign: str, members: Sequence[Any]) -> An
     raise CommandError(f"{filters} cannot be combined.", "Use =, or !=, or a lower with an upper bound.")
 
 
+def list_filter_types(cube: Mapping[str, Any]) -> dict[str, str]:
+    """Return the types of the levels and trees in the description of a cube, by their full names."""
+    found: dict[str, str] = {}
+    for dimension in cube["dimensions"]:
+        for each in dimension["hierarchies"]:
+            found |= {level["full_name"]: level["type"] for level in each["levels"]}
+            found |= {f"{dimension['name']}.{each['name']}": each["levels"][0]["type"]} if each.get("tree") else {}
+    return found
+
+
 def _type(level: str, types: Mapping[str, str], unknown: str) -> str:
     """Return the type of a level by any of its names. For an unclear name, the node will report the mistake."""
     found = {kind for name, kind in types.items() if name == level or name.endswith(f".{level}")}

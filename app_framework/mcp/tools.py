@@ -29,6 +29,10 @@ NAMES_AT_ONCE = 60
 EXAMPLES = 3
 EXAMPLES_S = 2.0
 """The time for reading examples of members. Later levels have none."""
+TREES = (
+    "A filter on the name of a tree selects a node at any depth with everything below it, and find_members searches all"
+    " its depths. On the levels, a node repeats below itself if it has no children, or for its own rows."
+)
 SEARCHED_MAX = 10_000
 FOUND_MAX = 20
 
@@ -157,15 +161,20 @@ class CubeTools:
             **_explained(described),
             "measures": [{"name": each["name"], **_explained(each)} for each in _shown(described["measures"])],
             "levels": levels,
+            **({"trees": trees, "hint": TREES} if (trees := _list_trees(described)) else {}),
             "dataVersion": target.versions(),
         }
 
     async def find_members(self, cube: str, level: str, text: str) -> Mapping[str, Any]:
         """Return the members that contain a text, those that begin with it first."""
-        target, _ = self._cube(cube)
-        read = self._access.check_members(cube, level)
-        members = [each for each in await target.members(level, limit=SEARCHED_MAX) if each is not None]
-        read.note(len(members))
+        target, described = self._cube(cube)
+        known: dict[object, None] = {}
+        for name in _list_trees(described).get(level, [level]):
+            read = self._access.check_members(cube, name)
+            own = [each for each in await target.members(name, limit=SEARCHED_MAX) if each is not None]
+            read.note(len(own))
+            known |= dict.fromkeys(own)
+        members = [*known]
         found = find_containing(text, members)
         near = [] if found else await asyncio.to_thread(find_similar, text, members)
         return {
@@ -273,6 +282,15 @@ def _levels(cube: Mapping[str, Any]) -> Iterator[tuple[str, str, Mapping[str, An
     for name, hierarchy, level in named_levels(cube):
         if hierarchy["visible"] and level["visible"]:
             yield name, hierarchy["name"], level
+
+
+def _list_trees(cube: Mapping[str, Any]) -> dict[str, list[str]]:
+    """Return the visible trees, each with its levels from the roots down."""
+    found: dict[str, list[str]] = {}
+    for name, hierarchy, _ in named_levels(cube):
+        if hierarchy["visible"] and hierarchy.get("tree"):
+            found.setdefault(hierarchy["name"], []).append(name)
+    return found
 
 
 def _summary(cube: Mapping[str, Any]) -> Mapping[str, Any]:

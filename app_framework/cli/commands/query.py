@@ -21,7 +21,7 @@ from app_framework.cli.completion import complete_cube, completes
 from app_framework.cli.connection import Connection, connecting, use_configured_node
 from app_framework.cli.failures import CommandError
 from app_framework.cli.output import DEBUG, say
-from app_framework.cli.query_words import alternatives, definitions, names, orders, where
+from app_framework.cli.query_words import alternatives, definitions, list_filter_types, names, orders, where
 
 if TYPE_CHECKING:
     from app_framework.client import Answer, Cube, Rows
@@ -200,7 +200,7 @@ def command(
         if not query["measures"]:
             raise _without_measures(target)
         if filters or others:
-            levels_of_cube = target.levels
+            levels_of_cube = list_filter_types(target.discovery())
             query |= {"where": where(filters, levels_of_cube)} if filters else {}
             query |= {"any": alternatives(others, levels_of_cube)} if others else {}
         if having:
