@@ -98,7 +98,9 @@ _DECLARED = {
         GET /studio/cubes
         GET /studio/cubes/{cube}
         POST /studio/cubes/{cube}/export
+        GET /studio/cubes/{cube}/overview
         POST /studio/cubes/{cube}/queries
+        GET /studio/dashboards
         GET /studio/views
     """,
     DataUse.READS_NAMES: """

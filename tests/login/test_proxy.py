@@ -180,7 +180,7 @@ def use_cubes(page: Page, url: str) -> None:
     with page.expect_download():
         choose(page, "Export", "Table for Excel")
     save(pivot, "Lines")
-    choose(page, "Views", "Dashboard of views")
+    choose(page, "Views", "Dashboards")
     choose(page, "Add a view", "Lines")
     page.get_by_role("article").get_by_role("link").first.click()
     pivot.shows(("Total", "7"), ("cup", "3"), ("pot", "2"), ("tea", "2"))

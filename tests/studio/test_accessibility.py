@@ -5,8 +5,10 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Mapping
 from pathlib import Path
+from urllib.parse import quote
 
 import httpx
 import pytest
@@ -25,12 +27,15 @@ RULES = {
     "resultTypes": ["violations"],  # the others take time to describe
 }
 PIVOT = address_of(rows=["version", "item"], columns=["month"], values=["lines", "revenue"], where={"city": "Oslo"})
+CARDS = [{"cube": "sales", "view": "Lines", "as": each} for each in ("figure", "chart", "table")]
 PAGES = {
     "start": "/studio",
     "pivot": f"/studio/cubes/sales{PIVOT}",
     "chart": f"/studio/cubes/sales{PIVOT}&chart=bar",
     "refused": "/studio/cubes/sales#rows=nothing&values=lines",
-    "views": "/studio/views#show=sales/Lines",
+    "overview": '/studio/cubes/sales/overview#where={"city":["Oslo"]}',
+    "dashboards": "/studio/dashboards",
+    "dashboard": f"/studio/dashboards#cards={quote(json.dumps(CARDS))}",
     "databases": "/studio/databases",
     "documents": "/studio/databases/Shop",
     "document": "/studio/databases/Shop/docs/users/1",
@@ -41,7 +46,7 @@ PAGES = {
     "cluster": "/studio/cluster",
     "error": "/studio/nothing",
 }
-READY = "[data-pivot][data-ready], [data-board][data-ready], main:not(:has([data-pivot], [data-board]))"
+READY = "main:not(:has(:is([data-pivot], [data-board], [data-overview]):not([data-ready]), [aria-busy=true]))"
 
 
 @pytest.fixture(scope="module")

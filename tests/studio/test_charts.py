@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import json
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
 import pytest
 from playwright.sync_api import Browser, Page, Route, expect
 
+from app_framework.client import Client
+from app_framework.client.charts import ChartKind
+from app_framework.client.topology import TopologyCache
 from tests.chromium import needs_chromium, window
 from tests.studio.pivot_page import Pivot
 from tests.studio.store import MARKUP, SALES, run_store
@@ -121,6 +126,37 @@ def test_a_chart_has_a_mark_for_each_cell_and_none_for_a_total(page: Page, url: 
         chart=chart,
     )
     expect(page.get_by_test_id("chart").locator(".point")).to_have_count(marks)
+
+
+@pytest.mark.parametrize(
+    ("chart", "rows", "columns", "values"),
+    [
+        ("line", ["year", "month"], ["item"], ["amount"]),
+        ("area", ["day"], [], ["amount", "cost", "margin"]),
+        ("stacked", ["year"], ["channel"], ["amount", "customers"]),
+        ("horizontal", ["item"], [], ["profit"]),
+        ("scatter", ["customer"], ["channel"], ["amount", "profit"]),
+        ("heat", ["item"], ["year"], ["profit"]),
+    ],
+)
+def test_a_notebook_has_the_same_chart(
+    page: Page, url: str, tmp_path: Path, chart: ChartKind, rows: list[str], columns: list[str], values: list[str]
+) -> None:
+    def essence(traces: Sequence[Mapping[str, Any]]) -> list[object]:
+        keys = ("type", "name", "x", "y", "z", "yaxis", "offsetgroup")
+        return [[trace.get("marker", {}).get("color"), *map(trace.get, keys)] for trace in traces]
+
+    drawn = draw(page, url, rows=rows, columns=columns, values=values, chart=chart)["data"]
+    with Client(url, cache=TopologyCache(tmp_path)) as client:
+        figure = client.cubes["sales"].query(values, [*rows, *columns]).plot(chart, columns=columns)
+    assert essence(json.loads(figure.to_json())["data"]) == essence(drawn)
+
+
+def test_an_earlier_period_is_dotted_in_the_panel_of_its_measure(page: Page, url: str) -> None:
+    period = {"range": {"from": "2025-02-01", "to": "2025-02-03"}, "compare": "year"}
+    now, before = draw(page, url, rows=["day"], values=["amount"], chart="line", period=period)["data"]
+    assert (before["x"], before["yaxis"], before["line"]["dash"]) == (now["x"], now["yaxis"], "dot")
+    assert sum(before["y"]) == sum(sale.amount for sale in SALES if "2024-02-01" <= str(sale.day) <= "2024-02-03")
 
 
 def test_a_histogram_has_the_value_of_each_row(page: Page, url: str) -> None:

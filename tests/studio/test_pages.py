@@ -37,8 +37,8 @@ def client(node: ApplicationContext) -> Iterator[Client]:
 
 def test_the_start_page_leads_to_the_pivot_of_each_cube(client: Client) -> None:
     """And `/studio/cubes` to the first one."""
-    assert 'href="/studio/cubes/sales"' in client.get("/studio").text
-    assert client.get("/studio/cubes").url.path == "/studio/cubes/sales"
+    assert 'href="/studio/cubes/sales/overview"' in client.get("/studio").text
+    assert client.get("/studio/cubes").url.path == "/studio/cubes/sales/overview"
     assert client.get("/studio/cubes?format=json").json()["cubes"] == [
         {"name": "sales", "caption": "sales", "url": "/studio/cubes/sales"}
     ]

@@ -65,7 +65,8 @@ def test_the_cube_that_people_see_first_is_that_of_all_nodes(node: ApplicationCo
     with Client(node) as client:
         listed = client.get("/studio/cubes", params={"format": "json"}).json()["cubes"]
         assert [cube["name"] for cube in listed] == ["world", "sales"]
-        assert client.get("/studio/cubes", follow_redirects=False).headers["location"] == "/studio/cubes/world"
+        first = client.get("/studio/cubes", follow_redirects=False)
+        assert first.headers["location"] == "/studio/cubes/world/overview"
 
 
 def test_a_page_is_there_while_nobody_answers(node: ApplicationContext) -> None:

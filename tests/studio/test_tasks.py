@@ -281,7 +281,7 @@ def test_several_views_with_one_filter(person: Person) -> None:
     for name in names:
         person.pivot.open(rows=[name.split()[0]], values=["flights"])
         person.save(name)
-    person.choose("Views", "Dashboard of views")
+    person.choose("Views", "Dashboards")
     for name in names:
         person.choose("Add a view", f"{name} (flights)")
     person.choose("Add a filter", "month")

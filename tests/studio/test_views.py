@@ -61,7 +61,7 @@ def test_views_of_a_node_are_on_one_page_with_shared_filters(tmp_path: Path, chr
             queries: list[Route] = []
             page.route(QUERY, lambda route: queries.append(route))
             with page.expect_request(QUERY):
-                page.get_by_role("menuitem", name="Dashboard of views").click()
+                page.get_by_role("menuitem", name="Dashboards").click()
             page.get_by_role("button", name="Add a view").click()
             queries[0].continue_()  # the page receives the list of views after the click
             page.unroute(QUERY)
@@ -71,6 +71,7 @@ def test_views_of_a_node_are_on_one_page_with_shared_filters(tmp_path: Path, chr
             page.get_by_role("checkbox", name="February", exact=True).check()
             page.get_by_role("button", name="Apply").click()
             amounts, lines = page.get_by_role("article").all()
+            choose(page, "Options of Lines", "Show as chart and table")
             expect(lines.locator("tbody tr").first).to_have_text("\u25beTotal4")
             expect(amounts.locator("tbody tr").first).to_have_text("\u25beTotal14104")
             expect(lines.get_by_role("img")).to_be_visible()
@@ -101,7 +102,7 @@ def test_without_document_databases_the_browser_keeps_views(tmp_path: Path, chro
         expect(page.get_by_test_id("told")).to_contain_text("is back")
         page.get_by_role("button", name="Views").click()
         expect(page.get_by_role("menuitem")).to_have_text(
-            ["Lines (this browser)", "Save this view\u2026", "Delete a view\u2026", "Dashboard of views"]
+            ["Lines (this browser)", "Save this view\u2026", "Delete a view\u2026", "Dashboards"]
         )
 
 

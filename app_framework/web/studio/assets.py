@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gzip
+import re
 from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
@@ -21,6 +22,8 @@ HEADERS = {"Cache-Control": "private, max-age=86400", "Vary": "Accept-Encoding"}
 MEDIA_TYPE = "text/javascript"
 LOOPBACK = ("127.0.0.1", "::1", "localhost")
 
+_IMPORT = re.compile(r'^import .* from "(\.[^"]+)";', re.MULTILINE)
+
 
 class Assets(StaticFiles):
     """Serves the scripts, styles and pictures of the pages."""
@@ -33,6 +36,16 @@ class Assets(StaticFiles):
         if path == CHART_LIBRARY and scope["method"] in ("GET", "HEAD"):
             return await _send_chart_library(Request(scope))
         return await super().get_response(path, scope)
+
+
+@cache
+def list_modules(script: str) -> list[str]:
+    """Return the scripts that a script imports, directly or not. A page asks for all at once, not layer by layer."""
+    files = [STATIC.resolve() / script]
+    for file in files:
+        imported = ((file.parent / name).resolve() for name in _IMPORT.findall(file.read_text("utf-8")))
+        files.extend([each for each in imported if each not in files])
+    return [file.relative_to(STATIC.resolve()).as_posix() for file in files[1:]]
 
 
 async def _send_chart_library(request: Request) -> Response:

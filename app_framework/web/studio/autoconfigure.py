@@ -17,7 +17,7 @@ from app_framework.boot import (
 from app_framework.documents.properties import DocumentsProperties
 from app_framework.web.app import Later, Routes
 from app_framework.web.studio.properties import StudioProperties
-from app_framework.web.studio.section import CUBES_PAGE, VIEWS_PAGE, CubePages, cube_url
+from app_framework.web.studio.section import CUBES_PAGE, DASHBOARDS_PAGE, VIEWS_PAGE, CubePages, overview_url
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
@@ -44,8 +44,8 @@ class StudioAutoConfiguration:
 
     @bean(on_missing_component(CubePages))
     def cube_pages(self) -> CubePages:
-        """The addresses of pivots, to which the Studio's start page links."""
-        return CubePages(cube_url)
+        """The addresses of overviews, to which the Studio's start page links."""
+        return CubePages(overview_url)
 
     @bean
     def cubes_pages(self, context: ApplicationContext, properties: StudioProperties) -> Routes:
@@ -61,7 +61,7 @@ class StudioAutoConfiguration:
             return cubes_router(context, properties)
 
         context.events.listen(AddressBound, remember)
-        return Routes(Later(make, (CUBES_PAGE, VIEWS_PAGE)))
+        return Routes(Later(make, (CUBES_PAGE, DASHBOARDS_PAGE, VIEWS_PAGE)))
 
     @bean(on_component(DOCUMENTS), on_component(CLUSTER))
     def shared_views(self, context: ApplicationContext, documents: DocumentsProperties) -> SharedViews:

@@ -23,11 +23,20 @@ from app_framework.web.disconnect import while_connected
 from app_framework.web.encoding import dumps
 from app_framework.web.pages import json_page, redirect, render
 from app_framework.web.request_body import JsonBody
+from app_framework.web.studio.assets import list_modules
 from app_framework.web.studio.field_traits import FieldTraits, find_traits
+from app_framework.web.studio.overview import choose_fields, find_spans
 from app_framework.web.studio.perspective_layout import describe_columns, level_names, read_queries
 from app_framework.web.studio.properties import StudioProperties
 from app_framework.web.studio.routes import Format, describe_node
-from app_framework.web.studio.section import CUBES_PAGE, VIEWS_PAGE, cube_url, widest_first
+from app_framework.web.studio.section import (
+    CUBES_PAGE,
+    DASHBOARDS_PAGE,
+    VIEWS_PAGE,
+    cube_url,
+    overview_url,
+    widest_first,
+)
 from app_framework.web.studio.shown_table import ShownTable
 from app_framework.web.studio.views import create_views
 from app_framework.web.workbook import XLSX
@@ -69,7 +78,7 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
         if form == "json":
             return json_page({**describe_node(context), "cubes": [_link(manager, name) for name in names]})
         if names:
-            return redirect(request, cube_url(names[0]), 307)
+            return redirect(request, overview_url(names[0]), 307)
         return render("no_cubes.html", node=describe_node(context))
 
     @router.get(CUBES_PAGE + "/{cube}")
@@ -96,13 +105,38 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
             document=dumps(document).decode(),
         )
 
+    @router.get(CUBES_PAGE + "/{cube}/overview")
+    async def show_overview(
+        cube: str, request: Request, manager: Autowired[Manager], form: Format = "html"
+    ) -> Response:
+        """Return the overview of a cube, or as JSON its fields with the days on which it has data."""
+        access = access_of(request)
+        fields = describe_fields(manager.describe(cube), find_traits(manager, cube)) | _settings(context, properties)
+        chosen = choose_fields(manager, fields)
+        if form != "json" and not chosen["measures"]:
+            return redirect(request, cube_url(cube), 307)
+        spans = await while_connected(request, find_spans(manager, fields, access))
+        document = {**fields, "overview": chosen, "spans": spans}
+        if form == "json":
+            return json_page({**describe_node(context), **document})
+        return render(
+            "overview.html",
+            node=describe_node(context),
+            cube=document,
+            cubes=[_link(manager, name) for name in widest_first(manager, access)],
+            document=dumps(document).decode(),
+            modules=list_modules("overview/page.js"),
+        )
+
+    @router.get(DASHBOARDS_PAGE)
     @router.get(VIEWS_PAGE)
-    async def show_views(request: Request, manager: Autowired[Manager], form: Format = "html") -> Response:
-        """Return the page that shows several named views."""
+    async def show_dashboards(request: Request, manager: Autowired[Manager], form: Format = "html") -> Response:
+        """Return the page of the dashboards."""
         document = {**_settings(context, properties), "cubes": widest_first(manager, access_of(request))}
         if form == "json":
             return json_page({**describe_node(context), **document})
-        return render("views.html", node=describe_node(context), document=dumps(document).decode())
+        page = {"document": dumps(document).decode(), "modules": list_modules("dashboards/page.js")}
+        return render("dashboards.html", node=describe_node(context), **page)
 
     @router.post(VIEWS_PAGE)
     async def keep_views(request: Request) -> Response:

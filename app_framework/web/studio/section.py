@@ -20,7 +20,9 @@ if TYPE_CHECKING:
     from app_framework.web.access import AccessCheck
 
 CUBES_PAGE = "/studio/cubes"
+DASHBOARDS_PAGE = "/studio/dashboards"
 VIEWS_PAGE = "/studio/views"
+"""The address of the dashboards in earlier releases. A POST to it prepares the database of views and dashboards."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +70,11 @@ class CubePages:
 def cube_url(cube: str) -> str:
     """Return the path of a cube's pivot table."""
     return f"{CUBES_PAGE}/{quote(cube, safe='')}"
+
+
+def overview_url(cube: str) -> str:
+    """Return the path of a cube's overview, which is its first page."""
+    return f"{cube_url(cube)}/overview"
 
 
 class StudioSection(ABC):
@@ -127,7 +134,7 @@ class CubesSection(StudioSection):
     def __init__(self, manager: Callable[[], Manager], pages: CubePages | None = None) -> None:
         self._manager = manager
         self._pages = pages or CubePages(_discovery_url)
-        self.pages = (StudioPage("Cubes", CUBES_PAGE), StudioPage("Views", VIEWS_PAGE)) if pages else ()
+        self.pages = (StudioPage("Cubes", CUBES_PAGE), StudioPage("Dashboards", DASHBOARDS_PAGE)) if pages else ()
 
     def seen_by(self, principal: Principal | None) -> CubesSection:
         """Return the section with the cubes that a user may read."""

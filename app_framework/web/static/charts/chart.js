@@ -1,8 +1,8 @@
 // Draws the chart of a shown table, with its title, legend and notes, and exports it as a picture.
 import { el } from "../pivot/dom.js";
-import { describeFilter } from "../pivot/model/filter.js";
 import { CHARTS } from "../pivot/model/layout.js";
 import { describeLeftOut, describeMissing, describePeriods } from "../pivot/query/answer.js";
+import { describeFilters, describeTitle } from "./caption.js";
 import { loadColors } from "./colors.js";
 import { UndrawableError, buildFigure } from "./figure.js";
 import { CONFIG, escapeText, loadPlotly, plot } from "./library.js";
@@ -10,8 +10,6 @@ import { readSeries } from "./series.js";
 
 const PICTURE = { width: 1200, height: 675, letters: 150 };
 const charts = new WeakMap(); // by their places
-
-const describeFilters = ({ layout: { where, having }, fields }) => Object.entries({ ...where, ...having }).map(([name, filter]) => `${fields.get(name)?.caption ?? name}: ${describeFilter(filter, fields.get(name) ?? {})}`).join(" \u00b7 ");
 
 class Chart {
   constructor(place) {
@@ -26,9 +24,11 @@ class Chart {
     place.replaceChildren(this.heading, this.legend, this.picture, this.notes);
   }
 
-  async draw(kind, table, { cube, answer, hasTitle = true }) {
-    const remarks = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, describeLeftOut(answer), describePeriods(answer).join(" \u00b7 ")].filter(Boolean);
-    const content = { kind, series: readSeries(kind, table), title: table.caption, about: describeFilters(table), remarks };
+  async draw(kind, table, { cube, shown, hasTitle = true }) {
+    const [{ layout, fields }, [answer]] = [table, shown.answers];
+    const remarks = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, describeLeftOut(answer)].filter(Boolean);
+    const about = [...describeFilters(layout, fields), ...describePeriods(shown)].join(" \u00b7 ");
+    const content = { kind, series: readSeries(kind, table), title: describeTitle(layout, fields), about, remarks };
     this.content = content;
     this.place.setAttribute("aria-busy", "true");
     [this.title.textContent, this.about.textContent, this.heading.hidden] = [content.title, content.about, !hasTitle];
@@ -84,7 +84,7 @@ class Chart {
   }
 }
 
-// Draws a chart of a shown table into a place. `options` has the `cube`, the table's first `answer`, and whether the chart `hasTitle`.
+// Draws a chart of a shown table into a place. `options` has the `cube`, what `answerOf` has returned as `shown`, and whether the chart `hasTitle`.
 export const drawChart = (place, kind, table, options) => {
   if (!charts.has(place)) charts.set(place, new Chart(place));
   return charts.get(place).draw(kind, table, options);

@@ -30,10 +30,10 @@ const positionOf = (level, member) => positions.get(level).get(String(member)) ?
 
 // Returns the function that gives the colour for a member of each of some levels.
 export const loadColors = async (cube, levels) => {
-  await Promise.all(levels.map(({ name, isOwn }) => {
+  await Promise.all(levels.map(({ name, definition }) => {
     const key = JSON.stringify([cube.name, name]);
     if (!positions.has(name)) positions.set(name, new Map());
-    if (!asked.has(key) && !isOwn) asked.set(key, learn(cube.name, name));
+    if (!asked.has(key) && !definition) asked.set(key, learn(cube.name, name));
     return asked.get(key);
   }));
   return (path) => {

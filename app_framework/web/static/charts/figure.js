@@ -27,6 +27,7 @@ export const baseLayout = (width, height) => ({
 });
 
 const shorten = (text, letters) => (text.length > letters ? `${[...text].slice(0, letters - 1).join("")}\u2026` : text);
+const isEarlier = ({ field, base }) => field !== base;
 const largest = ({ values }) => values.reduce((most, value) => Math.max(most, Math.abs(value)), 0);
 const unitOf = ({ format }) => (format ?? "").replace(/[#0.,]+/, "#").replace(/^#$/, "");
 const titleOf = (text) => ({ text: escapeText(text), standoff: 8, font: { size: 12 } });
@@ -71,7 +72,7 @@ const splitIntoPanels = (kind, { series, levels }) => {
   const panels = [];
   for (const each of series) {
     const isAlike = (other) => unitOf(other.field) === unitOf(each.field) && Math.max(largest(other), largest(each)) <= SCALE_RATIO_MAX * Math.min(largest(other), largest(each));
-    const panel = panels.find((found) => (levels.length || kind === "histogram" ? found[0].field.name === each.field.name : found.every(isAlike)));
+    const panel = panels.find((found) => found.some(({ base }) => base.name === each.base.name) || (!levels.length && kind !== "histogram" && !isEarlier(each) && found.filter((other) => !isEarlier(other)).every(isAlike)));
     if (panel) panel.push(each);
     else panels.push([each]);
   }
@@ -83,18 +84,21 @@ const hoverTexts = ({ names, levels }, { name, field, exact }) => {
   return exact.map((value, at) => (value === null ? "" : [names[at], levels.length ? name : "", `${field.caption}: ${write(value)}`].filter(Boolean).map(escapeText).join("<br>")));
 };
 
-const lineTrace = (kind, { values, color }, isStacked) => {
+const lineTrace = (kind, series, isStacked) => {
+  const { values, color } = series;
+  if (isEarlier(series)) return { type: "scatter", mode: values.length > 1 ? "lines" : "markers", line: { color, width: 1.5, dash: "dot" }, opacity: 0.7 };
   const isAlone = (value, at) => value !== null && (values[at - 1] ?? null) === null && (values[at + 1] ?? null) === null;
   const mode = (values.length <= MARKERS_MAX || values.some(isAlone)) && !isStacked ? "lines+markers" : "lines";
   const area = isStacked ? { stackgroup: "all", fillcolor: withAlpha(color, 0.55) } : { fill: "tozeroy", fillcolor: withAlpha(color, 0.18) };
   return { type: "scatter", mode, line: { color, width: values.length > 200 ? 1.5 : 2 }, marker: { color, size: values.length > MARKERS_MAX ? 4 : 6 }, cliponaxis: false, ...(kind === "area" ? area : {}) };
 };
 
-const barTrace = ({ values, exact, field, color, path }, panel, isStacked, room) => {
+const barTrace = (series, panel, isStacked, room) => {
+  const { values, exact, field, color, path } = series;
   const texts = !isStacked && values.length * panel.length <= LABELS_MAX ? exact.map(writerOf(field)) : [];
   const fits = texts.length && texts.every(({ length }) => length * LETTER_PX <= room);
   const colors = panel.length === 1 && !path.length && values.some((value) => value < 0) ? values.map((value) => (value < 0 ? LOSS : color)) : color;
-  return { type: "bar", marker: { color: colors }, ...(fits ? { text: texts.map(escapeText), textposition: "outside", textfont: { size: 11 }, constraintext: "none", cliponaxis: false } : {}) };
+  return { type: "bar", marker: { color: colors, opacity: isEarlier(series) ? 0.35 : 1 }, ...(fits ? { text: texts.map(escapeText), textposition: "outside", textfont: { size: 11 }, constraintext: "none", cliponaxis: false } : {}) };
 };
 
 // The numbers at the ends of bars need a share of the axis.
@@ -108,11 +112,13 @@ const rangeWithLabels = (values, share) => {
 const drawPanels = (kind, chart, width, least) => {
   const panels = splitIntoPanels(kind, chart);
   const isHorizontal = kind === "horizontal";
-  const isShared = !chart.levels.length && panels.some(({ length }) => length > 1);
-  const series = panels.flat();
-  if (!chart.levels.length) series.forEach((each, at) => (each.color = isShared ? colorAt(at) : GAIN));
-  const isStacked = (panel) => chart.levels.length > 0 && panel[0].addsUp && (kind === "stacked" || (kind === "area" && panel.every(({ values }) => values.every((value) => value >= 0))));
+  const isShared = !chart.levels.length && panels.some((panel) => panel.some(({ base }) => base.name !== panel[0].base.name));
+  const series = panels.flat().filter((each) => !isEarlier(each));
+  const earlier = panels.flat().filter(isEarlier);
+  if (!chart.levels.length) for (const each of panels.flat()) each.color = isShared ? colorAt(Math.max(0, series.findIndex(({ base }) => base.name === each.base.name))) : GAIN;
+  const isStacked = (panel) => chart.levels.length > 0 && panel[0].addsUp && (kind === "stacked" || (kind === "area" && !earlier.length && panel.every(({ values }) => values.every((value) => value >= 0))));
   const notes = kind === "stacked" && chart.levels.length ? panels.filter((panel) => !isStacked(panel)).map(([{ field }]) => `${field.caption} does not add up, so it is not stacked.`) : [];
+  if (earlier.length) notes.push(`${/line|area/.test(kind) ? "Dotted lines" : "Pale bars"} show the ${earlier[0].field.derived}.`);
   const hasTitles = panels.length > 1;
   const widest = Math.max(...panels.map(({ length }) => length));
   const height = Math.max(least, isHorizontal ? chart.names.length * Math.max(BAR_PX, widest * 9) + 60 : panels.length * (PANEL_PX + GAP_PX) + 40);
@@ -128,7 +134,7 @@ const drawPanels = (kind, chart, width, least) => {
     const id = at ? at + 1 : "";
     const start = (isHorizontal ? at : panels.length - 1 - at) * (size + gap);
     const domain = [start, Math.min(1, start + size)];
-    const caption = [...new Set(panel.map(({ field }) => field.caption))].join(", ");
+    const caption = [...new Set(panel.map(({ base }) => base.caption))].join(", ");
     const letters = Math.floor((isHorizontal ? size * width * 0.7 : width - 60) / LETTER_PX);
     if (hasTitles) layout.annotations.push({ text: escapeText(shorten(caption, letters)), xref: "paper", yref: "paper", x: isHorizontal ? start : 0, y: isHorizontal ? 1 : domain[1], xanchor: "left", yanchor: "bottom", yshift: 4, showarrow: false, font: { weight: 600 } });
     const all = panel.flatMap(({ values }) => values);
@@ -140,7 +146,7 @@ const drawPanels = (kind, chart, width, least) => {
     }
     const room = isHorizontal ? (size * width) / 5 : (0.8 * (width - 70)) / chart.names.length / panel.length;
     const traces = panel.map((each, index) => ({
-      ...(kind === "line" || kind === "area" ? lineTrace(kind, each, isStacked(panel)) : { ...barTrace(each, panel, isStacked(panel), room), offsetgroup: isStacked(panel) ? "all" : String(index), alignmentgroup: String(at) }),
+      ...(kind === "line" || kind === "area" ? lineTrace(kind, each, isStacked(panel)) : { ...barTrace(each, panel, isStacked(panel), room), offsetgroup: isStacked(panel) ? (isEarlier(each) ? "earlier" : "all") : String(index), alignmentgroup: String(at) }),
       ...(isHorizontal ? { orientation: "h" } : {}),
       name: escapeText(each.name), [point]: places, [value]: each.values, [`${value}axis`]: `${value}${id}`, hovertext: hoverTexts(chart, each), hoverinfo: "text",
     }));

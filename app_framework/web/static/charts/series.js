@@ -55,15 +55,6 @@ const collect = ({ grid }, rows, columns, places, others) => {
   return [[...points.values()], [...groups.values()].filter(({ cells }) => cells.size)];
 };
 
-// A formula adds up if the cube's totals show it.
-const addsUp = ({ grid }, field, measure, rows, columns) => {
-  if (field.additive && !field.derived) return true;
-  const own = columns.filter((column) => column.measure === measure);
-  const total = grid.value(grid.rows, { member: grid.columns, measure });
-  const sum = rows.reduce((all, row) => own.reduce((each, column) => each + Number(grid.value(row, column) ?? 0), all), 0);
-  return field.kind === "formula" && Math.abs(sum - total) <= Math.abs(total) * 1e-9;
-};
-
 const describeTop = ({ rows, layout, fields, grid }, measure) => {
   const cut = rows.filter(({ isMore }) => isMore);
   if (!cut.length) return [];
@@ -99,11 +90,15 @@ const keepGroups = (groups, kind, levels, notes) => {
 };
 
 // Returns {axis, names, dates, numbers, levels, series, notes}. `axis` is the caption of the axis, `names` has the name of each point,
-// and `dates` or `numbers` its place on a continuous axis. `levels` tell the series apart: {name, path, field, exact, values, addsUp}.
+// and `dates` or `numbers` its place on a continuous axis. `levels` tell the series apart: {name, path, field, base, exact, values, addsUp}.
+// `base` is the measure whose earlier numbers a series has, or its own field.
 export const readSeries = (kind, table) => {
   const { layout, fields } = table;
   const rows = table.rows.filter(({ row, isMore, isOpen }) => !isMore && !isOpen && (row.depth || !layout.rows.length)).map(({ row }) => row);
-  const measures = [...layout.values.keys()].filter((at) => table.numeric[at]).slice(0, { heat: 1, scatter: 2 }[kind] ?? PANELS_MAX);
+  const comparisons = layout.values.map((name) => fields.get(name).comparison);
+  const own = [...layout.values.keys()].filter((at) => table.numeric[at] && !comparisons[at]).slice(0, { heat: 1, scatter: 2 }[kind] ?? PANELS_MAX);
+  // The numbers of an earlier period follow their measure. Its changes would only repeat the two.
+  const measures = own.flatMap((at) => (comparisons[at + 1] === "before" && !["heat", "scatter", "histogram"].includes(kind) ? [at, at + 1] : [at]));
   const columns = table.columns.filter(({ member, measure }) => member.depth === layout.columns.length && measures.includes(measure));
   const depth = rows.reduce((most, row) => Math.max(most, row.depth), 0);
   const [rowLevels, columnLevels] = [layout.rows.slice(0, depth), layout.columns].map((names) => names.map((name) => fields.get(name)));
@@ -113,17 +108,17 @@ export const readSeries = (kind, table) => {
   const [along, levels] = [axis.places, others].map((places) => places.map((at) => all[at]));
 
   const notes = measures.length ? describeTop(table, measures[0]) : [];
-  const left = layout.values.filter((_, at) => !measures.includes(at)).map((name) => fields.get(name).caption);
+  const left = layout.values.filter((_, at) => !measures.includes(at) && (!comparisons[at] || comparisons[at] === "before")).map((name) => fields.get(name).caption);
   if (left.length) notes.push(`Not shown: ${left.join("; ")}.`);
   const [found, groups] = collect(table, rows, columns, axis.places, others);
   const points = keepPoints(found, kind, axis, along, notes);
   const [nameOfGroup, kept] = [namerOf(levels), keepGroups(groups, kind, levels, notes)];
   const series = measures.flatMap((measure) => {
     const field = fields.get(layout.values[measure]);
-    const isAdditive = addsUp(table, field, measure, rows, columns);
+    const base = comparisons[measure] ? fields.get(layout.values[measure - 1]) : field;
     return kept.filter(({ cells }) => cells.has(measure)).map(({ path, cells }) => {
       const exact = points.map((point) => cells.get(measure).get(point) ?? null);
-      return { name: nameOfGroup(path) || field.caption, path, field, exact, values: exact.map((value) => (value === null ? null : Number(value))), addsUp: isAdditive };
+      return { name: nameOfGroup(path) || field.caption, path, field, base, exact, values: exact.map((value) => (value === null ? null : Number(value))), addsUp: Boolean(base.additive && !base.derived) };
     });
   });
   const nameOfPoint = namerOf(along);

@@ -3,12 +3,16 @@
 const DAY_MS = 86_400_000;
 const MONTH_NAMES = ["January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December"];
 // The parts that may follow each other in a date.
-const NEXT = { "": ["year", "week_year"], year: ["quarter", "month", "month_name"], quarter: ["month", "month_name"], month: ["day"], month_name: ["day"], week_year: ["week"], week: [], day: ["hour"], hour: ["minute"], minute: [] };
+const NEXT = { "": ["year", "isoyear"], year: ["quarter", "month", "monthname", "dayofyear"], quarter: ["month", "monthname"], month: ["day"], monthname: ["day"], isoyear: ["week"], week: [], dayofyear: [], day: ["hour"], hour: ["minute"], minute: [] };
+const COARSE = ["year", "isoyear", "quarter", "month", "monthname", "week", "day"]; // the parts that a date after them repeats
 
 const isDate = ({ type }) => /^(date|timestamp)/.test(type) && !type.endsWith("[]");
 
-const dateOfParts = ({ year, quarter = 1, month_name: name, month = name ? MONTH_NAMES.indexOf(name) + 1 : quarter * 3 - 2, day = 1, hour = 0, minute = 0, week_year: weekYear, week = 1 }) => {
+const isSameDate = (one, other) => (one.date && other.date ? one.date === other.date : one.dimension === other.dimension);
+
+const dateOfParts = ({ year, quarter = 1, monthname: name, month = name ? MONTH_NAMES.indexOf(name) + 1 : quarter * 3 - 2, day = 1, hour = 0, minute = 0, isoyear: weekYear, week = 1, dayofyear }) => {
   if (weekYear !== undefined) return Date.UTC(weekYear, 0, 4 - ((new Date(Date.UTC(weekYear, 0, 4)).getUTCDay() + 6) % 7) + (week - 1) * 7);
+  if (dayofyear !== undefined) return Date.UTC(year, 0, dayofyear);
   const found = Date.UTC(year, month - 1, day, hour, minute);
   return year >= 100 && new Date(found).getUTCMonth() === month - 1 ? found : NaN;
 };
@@ -21,12 +25,12 @@ export const readDate = (text) => Date.parse(text.includes("T") ? `${text.replac
 export const findTime = (levels) => {
   const finest = levels.findLastIndex(isDate);
   if (finest >= 0) {
-    const places = [...levels.keys()].filter((at) => at === finest || (at < finest && levels[at].id === levels[finest].id && (levels[at].part || isDate(levels[at]))));
+    const places = [...levels.keys()].filter((at) => at === finest || (at < finest && isSameDate(levels[at], levels[finest]) && (COARSE.includes(levels[at].part) || isDate(levels[at]))));
     return { places, dateOf: (members) => (members.at(-1) === null ? NaN : readDate(members.at(-1))) };
   }
   const places = [];
   for (let last = ""; ;) {
-    const follows = (part) => levels.findIndex((level) => level.part === part && (!places.length || level.dimension === levels[places[0]].dimension));
+    const follows = (part) => levels.findIndex((level) => level.part === part && (!places.length || isSameDate(level, levels[places[0]])));
     const at = NEXT[last].map(follows).find((each) => each >= 0);
     if (at === undefined) break;
     places.push(at);

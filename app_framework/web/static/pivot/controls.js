@@ -2,7 +2,7 @@
 import { request } from "../request.js";
 import { copyText, one, openMenu, rove, select } from "./dom.js";
 import { Questions } from "./drill/questions.js";
-import { CHARTS, fromHash, toHash, withFilter } from "./model/layout.js";
+import { CHARTS, EMPTY, fromHash, toHash, withFilter } from "./model/layout.js";
 import { FieldPanel } from "./panel/fields.js";
 import { PeriodControl } from "./period/control.js";
 import { periodOf, withPeriod } from "./period/in_layout.js";
@@ -41,6 +41,7 @@ export class Controls {
     this.panel.update(layout);
     this.period.update(periodOf(layout, this.page.cube), layout);
     this.openView.update(layout);
+    one("to-overview").hash = toHash({ ...EMPTY, where: layout.where, period: layout.period && { compare: "previous", ...layout.period } });
     select(one("top"), layout.top ?? "", `Top ${layout.top}`);
     one("charts").value = layout.chart ?? "";
   }

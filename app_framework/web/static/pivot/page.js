@@ -128,7 +128,7 @@ const showChart = async () => {
     const { drawChart } = await import("../charts/chart.js"); // only for those who look at charts
     const isNew = place.hidden;
     place.hidden = !isWanted();
-    if (isWanted() && !isNew) drawChart(place, layout.chart, table, { cube, answer: shown.answers[0] }); // what appears is drawn once it has a size
+    if (isWanted() && !isNew) drawChart(place, layout.chart, table, { cube, shown }); // what appears is drawn once it has a size
   } else place.hidden = true;
 };
 new ResizeObserver(() => shown && showChart()).observe(one("chart"));

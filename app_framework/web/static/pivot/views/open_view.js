@@ -2,15 +2,15 @@
 import { addressOfPath } from "../../request.js";
 import { el, one, openForm, openMenu } from "../dom.js";
 import { fromHash, toHash } from "../model/layout.js";
-import { TakenError, deleteView, listViews, saveView } from "./views.js";
+import { TakenError, deleteView, listViews, nounOf, saveView } from "./views.js";
 
-const textOf = (layout) => toHash({ ...layout, view: null });
+const LAYOUTS = { read: fromHash, write: (layout) => toHash({ ...layout, view: null }) };
 
 export class OpenView {
   // `act.show(view)` opens a view, `act.name(name)` puts the name of the open one into the layout, and
-  // `act.say(text, buttons)` tells the reader something.
-  constructor(cube, act) {
-    Object.assign(this, { cube, act, view: null });
+  // `act.say(text, buttons)` tells the reader something. A dashboard brings its own way to `read` and `write` what is stored.
+  constructor(cube, act, { read, write } = LAYOUTS) {
+    Object.assign(this, { cube, act, read, write, noun: nounOf(cube.name), view: null });
     this.place = one("view");
   }
 
@@ -25,7 +25,7 @@ export class OpenView {
     if (layout.view === null) this.view = null;
     this.place.hidden = !this.view;
     if (!this.view) return;
-    const isSaved = !this.view.old && textOf(fromHash(this.view.layout) ?? this.layout) === textOf(this.layout);
+    const isSaved = !this.view.old && this.write(this.read(this.view.layout) ?? this.layout) === this.write(this.layout);
     const save = el("button", { type: "button", disabled: isSaved, title: isSaved ? "Nothing has changed" : null, onclick: () => this.save() }, "Save");
     this.place.replaceChildren(el("strong", { title: this.view.name }, this.view.name), save, el("button", { type: "button", onclick: () => this.saveAs() }, "Save as\u2026"));
   }
@@ -35,7 +35,7 @@ export class OpenView {
   }
 
   async #keep(name, known) {
-    this.view = await saveView(this.cube, { name, cube: this.cube.name, layout: textOf(this.layout) }, known);
+    this.view = await saveView(this.cube, { name, cube: this.cube.name, layout: this.write(this.layout) }, known);
     this.act.name(name);
     this.act.say(`Saved \u201c${name}\u201d. ${this.view.about}`);
   }
@@ -54,9 +54,9 @@ export class OpenView {
     const name = el("input", { type: "text", maxlength: 80, required: true, autocomplete: "off", id: "view-name" });
     let taken = null; // the name for which the reader was asked
     name.addEventListener("input", () => (taken = null));
-    openForm("Save this view", [el("label", { for: "view-name" }, "Enter its name"), name], "Save", async (button) => {
+    openForm(`Save this ${this.noun}`, [el("label", { for: "view-name" }, "Enter its name"), name], "Save", async (button) => {
       const text = name.value.trim();
-      if (!text) throw new Error("A view needs a name.");
+      if (!text) throw new Error(`A ${this.noun} needs a name.`);
       try {
         await this.#keep(text, taken === text ? undefined : null);
       } catch (error) {
@@ -72,9 +72,9 @@ export class OpenView {
     const undo = async () => {
       if (view.old) return;
       await saveView(this.cube, view, null);
-      this.act.say(`The view \u201c${view.name}\u201d is back.`);
+      this.act.say(`The ${this.noun} \u201c${view.name}\u201d is back.`);
     };
-    this.act.say(`The view \u201c${view.name}\u201d is deleted.`, view.old ? [] : [["Undo", () => undo().catch(({ message }) => this.act.say(message))]]);
+    this.act.say(`The ${this.noun} \u201c${view.name}\u201d is deleted.`, view.old ? [] : [["Undo", () => undo().catch(({ message }) => this.act.say(message))]]);
   }
 
   async openMenu(button) {
@@ -86,7 +86,7 @@ export class OpenView {
       ...(views.length ? [null] : []),
       ["Save this view\u2026", () => this.saveAs()],
       ...(views.length ? [["Delete a view\u2026", remove]] : []),
-      ["Dashboard of views", () => location.assign(addressOfPath("/studio/views"))],
+      ["Dashboards", () => location.assign(addressOfPath("/studio/dashboards"))],
     ]);
   }
 }

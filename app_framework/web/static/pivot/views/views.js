@@ -3,6 +3,8 @@ import { request } from "../../request.js";
 
 const DATABASE = "Studio";
 const COLLECTION = "Views";
+export const DASHBOARDS = "*"; // they are stored as the views of a cube with this name
+export const nounOf = (cube) => (cube === DASHBOARDS ? "dashboard" : "view");
 const json = { "Content-Type": "application/json", Accept: "application/json" };
 const idOf = (...names) => ["views", ...names.map((name) => name.replace(/[%/]/g, encodeURIComponent))].join("/");
 const addressOf = (cube, name) => `/databases/${DATABASE}/docs/${encodeURIComponent(idOf(cube, name)).replaceAll("%2F", "/")}`;
@@ -48,14 +50,15 @@ export const listViews = async ({ application, has_views: hasViews }, cubes, tol
 // Saves a view, and returns it with a sentence about where it is. `known` is the view that it replaces: null if it is a new
 // one, undefined if it may replace any.
 export const saveView = async (node, { name, cube, layout }, known) => {
+  const noun = nounOf(cube);
   const inBrowser = (about) => {
     const key = keyOf(node.application, cube);
     const isTaken = name in read(key) || name in read(oldKeyOf(node.application, cube));
-    if (known === null && isTaken) throw new TakenError(`This browser has a view \u201c${name}\u201d already.`);
+    if (known === null && isTaken) throw new TakenError(`This browser has a ${noun} \u201c${name}\u201d already.`);
     write(key, { ...read(key), [name]: layout });
     return { name, cube, layout, isShared: false, about };
   };
-  if (!node.keeps_views || known?.isShared === false) return inBrowser("Only you can see this view, in this browser.");
+  if (!node.keeps_views || known?.isShared === false) return inBrowser(`Only you can see this ${noun}, in this browser.`);
   const send = (method, address, body, headers = {}) => request(address, { method, headers: { ...json, ...headers }, body: JSON.stringify(body) });
   const condition = known === null ? { "If-None-Match": "*" } : known ? { "If-Match": `"${known.version}"` } : {};
   let answer = node.has_views ? null : await send("POST", "/studio/views", {});
@@ -63,11 +66,11 @@ export const saveView = async (node, { name, cube, layout }, known) => {
   const document = await answer.json().catch(() => ({ detail: `it answers ${answer.status}` }));
   if (answer.ok) {
     node.has_views = true;
-    return { name, cube, layout, version: document["@change-vector"], isShared: true, about: "Everyone who sees this cube can open this view." };
+    return { name, cube, layout, version: document["@change-vector"], isShared: true, about: cube === DASHBOARDS ? "Others can open it too." : "Everyone who sees this cube can open this view." };
   }
-  if (answer.status === 409) throw new TakenError(known ? `Someone else has changed the view \u201c${name}\u201d meanwhile.` : `There is a view \u201c${name}\u201d already.`);
+  if (answer.status === 409) throw new TakenError(known ? `Someone else has changed the ${noun} \u201c${name}\u201d meanwhile.` : `There is a ${noun} \u201c${name}\u201d already.`);
   if (answer.status >= 500) throw new Error(document.detail); // soon it will work
-  return inBrowser(`Only you can see this view, in this browser: ${document.detail}`);
+  return inBrowser(`Only you can see this ${noun}, in this browser: ${document.detail}`);
 };
 
 export const deleteView = async ({ application }, { cube, name, isShared }) => {

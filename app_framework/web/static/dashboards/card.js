@@ -1,0 +1,140 @@
+// A card of a dashboard: a key figure, a chart or a table, with the dashboard's filters in place of its own.
+import { describeFilters } from "../charts/caption.js";
+import { drawChart } from "../charts/chart.js";
+import { addressOfPivot } from "../overview/address.js";
+import { askAll } from "../overview/batch.js";
+import { refreshSpans } from "../overview/cubes.js";
+import { planFigures } from "../overview/figures.js";
+import { KeyFigure } from "../overview/key_figure.js";
+import { LiveLoader } from "../overview/live.js";
+import { el } from "../pivot/dom.js";
+import { baseOf } from "../pivot/model/derived.js";
+import { cubeFor } from "../pivot/model/fields.js";
+import { isNumeric } from "../pivot/model/format.js";
+import { CHARTS, fromHash } from "../pivot/model/layout.js";
+import { dateOf } from "../pivot/period/period.js";
+import { answerOf, describeAway, describeLeftOut, describeMissing, describePeriods } from "../pivot/query/answer.js";
+import { Table } from "../pivot/table/table.js";
+
+export class Card {
+  // `source` is the promise of {cube, view}, and `openMenu(button)` shows what can be done with the card.
+  constructor(title, source, { openMenu, tellAway }) {
+    this.link = el("a", { title }, title);
+    this.about = el("p", { class: "small" });
+    this.note = el("p", { class: "small problem", role: "status" });
+    this.figure = new KeyFigure();
+    this.chart = el("div", { class: "chart", tabindex: 0, role: "group", "aria-label": `Chart of ${title}`, hidden: true });
+    this.sheet = el("div", { class: "sheet" });
+    this.stage = el("div", { class: "card-stage", hidden: true }, this.chart, this.sheet);
+    this.button = el("button", { type: "button", class: "card-menu", "aria-haspopup": "menu", "aria-label": `Options of ${title}`, onclick: () => openMenu(this.button) }, "\u22ef");
+    this.element = el("article", { class: "tile", "aria-label": title, "aria-busy": true }, el("header", {}, el("h2", {}, this.link), this.button), this.about, this.note, this.figure.element, this.stage);
+    const open = () => location.assign(this.link.href);
+    this.table = new Table(this.sheet, { sort: open, toggle: open, more: open, cell: open, member: open });
+    new ResizeObserver(() => this.#drawChart()).observe(this.chart);
+    this.started = this.#start(source, tellAway).catch((error) => {
+      this.#fail(error);
+      this.element.setAttribute("aria-busy", "false");
+    });
+  }
+
+  async #start(source, tellAway) {
+    const { cube, view } = await source;
+    this.own = view.old ? await (await import("../pivot/model/perspective.js")).converted(cube, view.old) : fromHash(view.layout);
+    if (!this.own?.values.length) throw new Error("This view has no values.");
+    Object.assign(this, { cube, name: view.name ?? null });
+    if (!this.isClosed) this.loader = new LiveLoader(cube, this.element, { load: (...given) => this.#load(...given), fail: (error) => this.#fail(error), tellAway });
+  }
+
+  // Shows the card in one of DISPLAYS, with the filters and the period of the dashboard.
+  async show({ as, wide }, shared) {
+    Object.assign(this.element.dataset, { as: as ?? "table", wide: Boolean(wide) });
+    await this.started;
+    if (!this.loader) return;
+    this.display = as ?? (this.own.chart in CHARTS ? "both" : "table");
+    this.element.dataset.as = this.display;
+    const key = JSON.stringify([this.display, shared.where, shared.period]);
+    if (key === this.key) return;
+    Object.assign(this, { key, shared });
+    this.figure.element.hidden = this.display !== "figure";
+    this.stage.hidden = this.display === "figure";
+    this.loader.run();
+  }
+
+  // Returns the layout with what applies of the dashboard's filters, the card's own part of it, and a sentence about the rest.
+  #merge() {
+    const { cube, own, shared: { where, period } } = this;
+    const applying = Object.entries(where).filter(([level]) => cube.fields.get(level)?.role === "level");
+    const date = dateOf(cube, period) && period.date ? period.date : own.period?.date;
+    const hasRange = Boolean(period.range) && cube.dates.length > 0;
+    const layout = { ...own, where: { ...own.where, ...Object.fromEntries(applying) }, period: hasRange ? { ...own.period, ...(date ? { date } : {}), range: period.range } : own.period };
+    const ignored = [...Object.keys(where).filter((level) => cube.fields.get(level)?.role !== "level"), ...(period.range && !hasRange ? ["the period"] : [])];
+    const rest = { ...own, where: Object.fromEntries(Object.entries(own.where).filter(([level]) => !(level in where))) };
+    return { layout, rest, hasOwnPeriod: !hasRange, lacking: ignored.length ? `Not filtered by ${ignored.join(" or ")}, which this cube does not have.` : "" };
+  }
+
+  async #load(signal, hasNewData) {
+    const { layout, rest, hasOwnPeriod, lacking } = this.#merge();
+    this.link.href = addressOfPivot(this.cube.name, { ...layout, view: this.name });
+    const shown = await (this.display === "figure" ? this.#loadFigure(layout, signal, hasNewData) : this.#loadTable(layout, signal));
+    const [answer] = shown.answers;
+    const filters = describeFilters(this.display === "figure" ? { ...rest, having: {} } : rest, cubeFor(this.cube, layout).fields);
+    this.about.textContent = [shown.caption, ...filters, ...(hasOwnPeriod ? describePeriods(shown) : [])].filter(Boolean).join(" \u00b7 ");
+    this.note.textContent = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, describeLeftOut(answer), lacking].filter(Boolean).join(" ");
+    this.days = hasOwnPeriod ? null : shown.days;
+    this.earlierDays = this.days && this.display === "figure" ? shown.earlierDays : null;
+    this.element.dispatchEvent(new Event("loaded", { bubbles: true }));
+    return { layout: shown.layout, versions: answer.versions };
+  }
+
+  async #loadFigure(layout, signal, hasNewData) {
+    const { fields } = cubeFor(this.cube, layout);
+    const measure = layout.values.map(baseOf).find((name) => isNumeric(fields.get(name)?.type ?? "int"));
+    if (!measure) throw new Error("A key figure needs a number among the values.");
+    if (hasNewData) await refreshSpans(this.cube, signal);
+    const compare = layout.period?.compare ?? this.shared.period.compare;
+    const period = this.cube.dates.length ? { ...layout.period, ...(compare ? { compare } : {}) } : {};
+    const { queries, read } = planFigures(this.cube, { ...layout, values: [measure] }, period);
+    const answers = await askAll(queries, signal);
+    signal.throwIfAborted();
+    const { figures: [figure], days, earlierDays } = read(answers);
+    this.shown = null;
+    this.figure.show(figure);
+    const { caption } = figure.field;
+    return { answers, days, earlierDays, layout: { ...layout, period: period.range ? period : null }, caption: caption === this.link.textContent ? "" : caption };
+  }
+
+  async #loadTable(layout, signal) {
+    const shown = await answerOf(this.cube, layout, signal);
+    signal.throwIfAborted();
+    this.shown = shown;
+    const wasHidden = this.chart.hidden;
+    [this.chart.hidden, this.sheet.hidden] = [this.display === "table", this.display === "chart"];
+    this.table.show(shown.grid, layout);
+    if (!wasHidden) this.#drawChart(); // what appears is drawn once it has a size
+    else if (!this.chart.hidden) this.chart.setAttribute("aria-busy", "true");
+    return shown;
+  }
+
+  // A view without a chart gets lines over dates, and bars otherwise.
+  #drawChart() {
+    if (!this.shown || this.chart.hidden || !this.chart.clientWidth) return;
+    const { layout, fields } = this.table;
+    const isOverTime = layout.rows.some((name) => fields.get(name).span || fields.get(name).part === "year");
+    drawChart(this.chart, layout.chart in CHARTS ? layout.chart : isOverTime ? "line" : "bar", this.table, { cube: this.cube, shown: this.shown, hasTitle: false });
+  }
+
+  #fail(error) {
+    Object.assign(this, { shown: null, days: null, earlierDays: null });
+    this.table.clear();
+    this.figure.clear();
+    this.chart.hidden = true;
+    this.about.textContent = "";
+    this.note.textContent = `${describeAway(error)}${error.isPassing ? " Retrying automatically." : ""}`;
+  }
+
+  close() {
+    this.isClosed = true;
+    this.loader?.close();
+    this.element.remove();
+  }
+}

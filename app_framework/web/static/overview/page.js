@@ -1,0 +1,176 @@
+// The overview of a cube: key figures with their trends, and the top members of its main levels. One request has all its numbers.
+import { loadPlotly } from "../charts/library.js";
+import { copyText, el, one, openForm, openMenu } from "../pivot/dom.js";
+import { isNumeric, writeDays } from "../pivot/model/format.js";
+import { EMPTY, toHash } from "../pivot/model/layout.js";
+import { PeriodControl } from "../pivot/period/control.js";
+import { PeriodError, dateOf } from "../pivot/period/period.js";
+import { describeAway, describeLeftOut } from "../pivot/query/answer.js";
+import { addressOfPath } from "../request.js";
+import { COMPARED, addressOfPivot, pageOf, readState, writeState } from "./address.js";
+import { askAll } from "./batch.js";
+import { isHistoric, refreshSpans, withFields } from "./cubes.js";
+import { planFigures, withTrend } from "./figures.js";
+import { FilterBar } from "./filter_bar.js";
+import { KeyFigure } from "./key_figure.js";
+import { LiveLoader } from "./live.js";
+import { Ranking, toggleMember } from "./ranking.js";
+
+const [MEASURES_MAX, LEVELS_MAX] = [8, 12];
+
+const root = document.querySelector("[data-overview]");
+const cube = withFields(JSON.parse(root.dataset.overview));
+const DEFAULTS = { where: {}, period: cube.dates.length ? COMPARED : {}, ...cube.overview, by: null };
+const measures = cube.measures.filter(({ visible, type }) => visible && isNumeric(type));
+const levels = [...cube.fields.values()].filter(({ role, visible, slicing, measured }) => role === "level" && visible && !slicing && !measured);
+const [figures, rankings] = [new Map(), new Map()];
+let state = DEFAULTS;
+
+const say = (name, text, ...more) => {
+  one(name).replaceChildren(text, ...more);
+  one(name).hidden = !text;
+};
+const rankedBy = () => (state.measures.includes(state.by) ? state.by : state.measures[0]);
+
+// The layout of a pivot table with the page's filters and period.
+const layoutOf = (values, more = {}) => {
+  const { compare, grain, ...period } = state.period;
+  return { ...EMPTY, values, where: state.where, period: Object.keys(period).length ? period : null, ...more };
+};
+const overTime = (values) => {
+  const layout = withTrend(cube, layoutOf(values), state.period);
+  return layout.rows.length ? { ...layout, chart: "line" } : { ...layout, rows: state.levels.slice(0, 1) };
+};
+const byLevel = (level) => layoutOf([rankedBy()], { rows: [level], sort: { by: rankedBy(), at: [], descending: true } });
+
+const describeDates = ({ days, earlierDays }) => {
+  const span = cube.spans[dateOf(cube, state.period)?.name];
+  const fixed = [...cube.fields.values()].filter(({ slicing, id }, _, all) => slicing && !all.some((each) => each.id === id && each.name in state.where));
+  const end = span && days && days.to > span.to ? `Data ends on ${writeDays({ from: span.to, to: span.to })}` : "";
+  return [[days ?? span, earlierDays].filter(Boolean).map(writeDays).join(" vs. "), end, ...new Set(fixed.map(({ hierarchy }) => `${hierarchy}: default member`))].filter(Boolean).join(" \u00b7 ");
+};
+
+const load = async (signal, hasNewData) => {
+  if (hasNewData) await refreshSpans(cube, signal);
+  const [layout, ranked, lists] = [layoutOf(state.measures), layoutOf([rankedBy()]), [...rankings.values()]];
+  const { queries, read } = planFigures(cube, layout, state.period);
+  const asking = askAll([...queries, ...lists.map((each) => ({ cube, query: each.queryFor(ranked) }))], signal);
+  if (cube.dates.length) loadPlotly().catch(() => {}); // while the node works; a trend reports the error
+  const answers = await asking;
+  signal.throwIfAborted();
+  const found = read(answers.slice(0, queries.length));
+  for (const each of found.figures) figures.get(each.field.name).figure.show(each);
+  const { total } = found.figures.find(({ field }) => field.name === rankedBy());
+  lists.forEach((each, at) => each.show(answers[queries.length + at], ranked, total));
+  one("dates").textContent = describeDates(found);
+  say("problem", describeLeftOut(answers[0]));
+  root.dataset.ready = "";
+  return { layout: withTrend(cube, layout, state.period), versions: answers[0].versions };
+};
+
+const fail = (error) => {
+  if (error.status === undefined && !(error instanceof PeriodError)) console.error(error);
+  for (const { figure } of figures.values()) figure.clear();
+  for (const each of rankings.values()) each.show({ message: "" }, layoutOf([rankedBy()]));
+  const reset = !error.isPassing && location.hash.length > 1 ? [" ", el("button", { type: "button", onclick: () => change(DEFAULTS) }, "Reset")] : [];
+  say("problem", `${describeAway(error)}${error.isPassing ? " Retrying automatically." : ""}`, ...reset);
+  root.dataset.ready = "";
+};
+
+const loader = new LiveLoader(cube, one("numbers"), { load, fail, tellAway: (isAway) => say("away", isAway ? "Live updates are paused. Retrying automatically." : "") });
+const filters = new FilterBar(one("filters"), () => [cube], (where) => change({ ...state, where }));
+const control = new PeriodControl(cube, (period) => change({ ...state, period }), { withoutGrain: "Automatic grain" });
+control.latest.checked = isHistoric(cube);
+one("filters").before(control.element);
+
+// Makes a place have one part for each name, and keeps those that it has.
+const arrange = (place, parts, names, create) => {
+  if (names.join("\n") === [...parts.keys()].join("\n")) return;
+  const next = names.map((name) => [name, parts.get(name) ?? create(name)]);
+  parts.clear();
+  for (const [name, part] of next) parts.set(name, part);
+  place.replaceChildren(...next.map(([, { element }]) => element));
+  place.dataset.count = names.length;
+};
+const createFigure = (name) => {
+  const { caption, description } = cube.fields.get(name);
+  const [figure, link] = [new KeyFigure(), el("a", { title: description ?? caption }, caption)];
+  return { figure, link, element: el("section", { class: "tile", "aria-label": caption }, el("header", {}, el("h3", {}, link)), figure.element) };
+};
+const createRanking = (level) => new Ranking(cube, level, (member) => filters.set(level, toggleMember(state.where[level], member)));
+
+const change = (next, { keepAddress = false } = {}) => {
+  state = next;
+  if (!keepAddress) history.pushState(null, "", writeState(state, DEFAULTS));
+  say("told", "");
+  filters.update(state.where);
+  control.update(state.period);
+  arrange(one("figures"), figures, state.measures, createFigure);
+  arrange(one("rankings"), rankings, state.levels, createRanking);
+  one("ranked").hidden = !state.levels.length;
+  one("by").replaceChildren(...state.measures.map((name) => new Option(cube.fields.get(name).caption, name, false, name === rankedBy())));
+  loader.run();
+  try {
+    for (const [name, { link }] of figures) link.href = addressOfPivot(cube.name, overTime([name]));
+    for (const [level, each] of rankings) each.linkTo(addressOfPivot(cube.name, byLevel(level)));
+    one("to-pivot").href = addressOfPivot(cube.name, overTime(state.measures));
+  } catch {
+    one("to-pivot").href = pageOf(cube.name); // the period is wrong, which the load reports
+  }
+};
+
+const customize = () => {
+  const choices = (legend, fields, chosen) => el("fieldset", {}, el("legend", {}, legend), el("div", { class: "choices" }, fields.map(({ name, caption }) => el("label", {}, el("input", { type: "checkbox", value: name, checked: chosen.includes(name) }), ` ${caption}`))));
+  const parts = [choices("Key figures", measures, state.measures), choices("Top members of", levels, state.levels)];
+  openForm("Customize the overview", parts, "Apply", () => {
+    const [ownMeasures, ownLevels] = parts.map((part) => [...part.querySelectorAll(":checked")].map(({ value }) => value));
+    if (!ownMeasures.length || ownMeasures.length > MEASURES_MAX) throw new Error(`Select 1 to ${MEASURES_MAX} key figures.`);
+    if (ownLevels.length > LEVELS_MAX) throw new Error(`Select at most ${LEVELS_MAX} levels.`);
+    change({ ...state, measures: ownMeasures, levels: ownLevels });
+  }).classList.add("customize");
+};
+
+// The dashboard has the filters and the period, so its cards have none of their own.
+const toDashboard = () => {
+  const card = (title, as, layout) => ({ cube: cube.name, title, as, layout: toHash({ ...layout, where: {}, period: null }) });
+  const cards = [
+    ...state.measures.map((name) => card(cube.fields.get(name).caption, "figure", layoutOf([name]))),
+    ...state.levels.map((level) => card(`${cube.fields.get(rankedBy()).caption} by ${cube.fields.get(level).caption}`, "chart", { ...byLevel(level), top: 10, chart: "horizontal" })),
+  ];
+  location.assign(addressOfPath("/studio/dashboards") + writeState({ ...state, cards }, { cards: [], where: {}, period: COMPARED }));
+};
+
+const copyLink = async () => {
+  await copyText(location.href);
+  say("told", "Link copied.");
+};
+const acts = {
+  customize,
+  more: (button) => openMenu(button, "More", [["Copy link", copyLink], ["Turn into a dashboard", toDashboard], ["Print", () => print()], null, ["Reset", () => change(DEFAULTS)]]),
+  save: async () => (await import("../pivot/views/application.js")).saveAsApplication(cube, (text) => say("told", text)),
+};
+document.addEventListener("click", ({ target }) => {
+  const button = target.closest?.("[data-act]");
+  if (button) acts[button.dataset.act](button);
+});
+one("by").addEventListener("change", ({ target }) => change({ ...state, by: target.value }));
+document.querySelector("[data-cubes]")?.addEventListener("change", ({ target }) => location.assign(target.value));
+
+const open = () => {
+  // `/studio/cubes` leads here, and its links may have the layout of a pivot table.
+  if (/[#&](rows|columns|values|layout)=/.test(location.hash)) return location.replace(pageOf(cube.name) + location.hash);
+  let [found, problem] = [DEFAULTS, ""];
+  try {
+    const read = readState(location.hash, DEFAULTS);
+    const known = (names, fields, most) => [...new Set(names)].filter((name) => fields.some((field) => field.name === name)).slice(0, most);
+    found = { ...read, measures: known(read.measures, measures, MEASURES_MAX), levels: known(read.levels, levels, LEVELS_MAX) };
+    if (found.measures.length < read.measures.length || found.levels.length < read.levels.length) problem = "Some fields in this link are not in this cube, or there are too many.";
+    if (!found.measures.length) found.measures = DEFAULTS.measures;
+  } catch {
+    problem = "The settings in this link cannot be read; showing the default overview.";
+  }
+  change(found, { keepAddress: true });
+  return say("link-problem", problem);
+};
+addEventListener("popstate", open);
+open();

@@ -1,0 +1,72 @@
+// The top members of a level as bars. A click on one filters the rest of the page, so the list itself ignores its level's filter.
+import { el } from "../pivot/dom.js";
+import { membersOf } from "../pivot/model/filter.js";
+import { writerOf } from "../pivot/model/format.js";
+import { sharedBy } from "../pivot/query/scope.js";
+
+const TOP = 7;
+const SHARE = new Intl.NumberFormat(undefined, { style: "percent", maximumFractionDigits: 0 });
+
+const chosenIn = (filter) => {
+  const { members, isExcluded } = filter === undefined ? { members: [] } : membersOf(filter);
+  return isExcluded ? [] : members;
+};
+
+export class Ranking {
+  // `filter(member)` gets the member that the reader has clicked.
+  constructor(cube, level, filter) {
+    Object.assign(this, { cube, filter, field: cube.fields.get(level) });
+    this.link = el("a", { title: "Open in the pivot table" }, this.field.caption);
+    this.list = el("ul", { class: "bars" });
+    this.note = el("p", { class: "small" });
+    this.more = el("a", { class: "small", hidden: true, "aria-label": `Show all of ${this.field.caption}` }, "Show all");
+    this.element = el("section", { class: "tile ranking", "aria-label": this.field.caption }, el("header", {}, el("h3", {}, this.link), this.more), this.list, this.note);
+  }
+
+  // Returns the query for the first value of a layout. One more row tells that there are more.
+  queryFor(layout) {
+    const { [this.field.name]: own, ...where } = layout.where;
+    const [measure] = layout.values;
+    // Without a filter of its own, the total of the list is the key figure.
+    const totals = own !== undefined && this.cube.fields.get(measure).additive ? { totals: "grand" } : {};
+    return { measures: [measure], levels: [this.field.name], order: [{ by: measure, descending: true }], limit: TOP + 1, ...totals, ...sharedBy({ ...layout, where }, this.cube) };
+  }
+
+  // Shows an answer or an error. `total` is the measure with the filters of the page, if the page knows it.
+  show(answer, layout, total) {
+    const focused = [...this.list.querySelectorAll("button")].find((each) => each === document.activeElement)?.value;
+    const measure = this.cube.fields.get(layout.values[0]);
+    const rows = answer.rows?.filter((_, at) => !answer.grouping?.[at]) ?? [];
+    const whole = Number(answer.rows?.find((_, at) => answer.grouping?.[at])?.[1] ?? total);
+    const values = rows.slice(0, TOP).map(([, value]) => Number(value));
+    const [least, most] = [Math.min(0, ...values), Math.max(0, ...values)];
+    // With losses among the members, shares would not add up to the whole.
+    const hasShares = measure.additive && whole > 0 && least === 0 && values.reduce((sum, value) => sum + value, 0) <= whole * (1 + 1e-9);
+    const chosen = chosenIn(layout.where[this.field.name]);
+    const [name, write] = [this.field, measure].map(writerOf);
+    this.list.replaceChildren(...rows.slice(0, TOP).map(([member, value], at) => {
+      const bar = el("span", { class: values[at] < 0 ? "bar loss" : "bar" });
+      Object.assign(bar.style, { left: `${(100 * (Math.min(0, values[at]) - least)) / (most - least || 1)}%`, width: `${(100 * Math.abs(values[at])) / (most - least || 1)}%` });
+      const label = el("span", { class: member === null ? "member missing" : "member" }, bar, el("span", {}, name(member) || "(empty)"));
+      const share = hasShares && el("span", { class: "share" }, values[at] > 0 && values[at] < whole * 0.005 ? `<${SHARE.format(0.01)}` : SHARE.format(values[at] / whole));
+      const attributes = { type: "button", value: JSON.stringify(member), title: name(member), "aria-pressed": chosen.includes(member), onclick: () => this.filter(member) };
+      return el("li", {}, el("button", attributes, label, " ", el("span", { class: "value" }, write(value) || "\u2013"), " ", share));
+    }));
+    this.list.classList.toggle("has-choice", chosen.length > 0);
+    this.note.textContent = answer.message ?? (rows.length ? "" : "No rows match the filters.");
+    this.more.hidden = rows.length <= TOP;
+    [...this.list.querySelectorAll("button")].find(({ value }) => value === focused)?.focus();
+  }
+
+  linkTo(address) {
+    this.link.href = address;
+    this.more.href = address;
+  }
+}
+
+// Returns a filter with a member added or removed; undefined if none is left.
+export const toggleMember = (filter, member) => {
+  const chosen = chosenIn(filter);
+  const next = chosen.includes(member) ? chosen.filter((each) => each !== member) : [...chosen, member];
+  return next.length ? next : undefined;
+};

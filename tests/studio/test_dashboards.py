@@ -1,0 +1,121 @@
+"""Dashboards in Chromium. `test_views.py` has those that are made of saved views."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from urllib.parse import urlencode
+
+import httpx
+import pytest
+from playwright.sync_api import Browser, Locator, Page, expect
+
+from tests.chromium import needs_chromium, window
+from tests.studio.store import SALES, run_store
+
+pytestmark = [pytest.mark.browser, needs_chromium]
+
+
+@pytest.fixture(scope="module")
+def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with run_store(tmp_path_factory.mktemp("store")) as url:
+        view = {"Name": "By item, 2025/I", "Cube": "sales", "Layout": '#rows=item&values=amount&where={"year":2025}'}
+        httpx.post(f"{url}/studio/views", timeout=60).raise_for_status()
+        document = {**view, "@metadata": {"@collection": "Views"}}
+        httpx.put(f"{url}/databases/Studio/docs/views/sales/old", json=document, timeout=60).raise_for_status()
+        yield url
+
+
+@pytest.fixture(scope="module")
+def page(chromium: Browser, url: str) -> Iterator[Page]:
+    with window(chromium) as page:
+        yield page
+
+
+def open_dashboard(page: Page, url: str, **state: object) -> None:
+    page.goto(f"{url}/studio/dashboards#" + urlencode({key: json.dumps(each) for key, each in state.items()}))
+
+
+def card(page: Page, name: str) -> Locator:
+    return page.get_by_role("article", name=name, exact=True)
+
+
+def choose(page: Page, button: str, choice: str) -> None:
+    page.get_by_role("button", name=button).click()
+    page.get_by_role("menuitem", name=choice, exact=True).click()
+
+
+def test_a_dashboard_is_built_named_found_again_and_deleted(page: Page, url: str) -> None:
+    name = "Monday <b>& more/less"
+    page.goto(f"{url}/studio/dashboards")
+    choose(page, "Add a view", "By item, 2025/I (sales)")
+    page.get_by_role("button", name="Add a key figure").click()
+    page.get_by_label("Measure").select_option("profit")
+    page.get_by_role("button", name="Add", exact=True).click()
+    choose(page, "Options of By item", "Show as chart")
+    choose(page, "Add a filter", "channel")
+    page.get_by_role("checkbox", name="web").check()
+    page.get_by_role("button", name="Apply").click()
+    page.get_by_role("button", name="Save", exact=True).click()
+    page.get_by_role("dialog").get_by_role("textbox").fill(name)
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("heading", level=1)).to_have_text(name)
+
+    page.goto("about:blank")
+    page.goto(f"{url}/studio/dashboards")
+    page.get_by_role("link", name=name).click()
+    profit = sum(sale.profit for sale in SALES if sale.channel == "web")
+    expect(card(page, "profit").get_by_test_id("number")).to_have_text(f"{profit:,}")
+    expect(page.get_by_role("article").get_by_role("heading")).to_have_text(["profit", "By item, 2025/I"])
+    expect(card(page, "By item, 2025/I").locator(".point")).to_have_count(4)
+    expect(card(page, "By item, 2025/I")).to_contain_text("year: 2025")
+    expect(page.get_by_role("button", name="Save", exact=True)).to_be_disabled()
+    choose(page, "Options of profit", "Move right")
+    expect(page.get_by_role("button", name="Save", exact=True)).to_be_enabled()
+    choose(page, "More", "Delete this dashboard")
+    expect(page.get_by_test_id("told")).to_contain_text("deleted")
+    expect(page.get_by_role("link", name=name)).to_have_count(0)
+
+
+def test_a_link_of_an_earlier_release_shows_its_views(page: Page, url: str) -> None:
+    page.goto(f"{url}/studio/views#show=sales/By%20item%2C%202025%2FI,sales/Gone&where=%7B%22year%22%3A2024%7D")
+    total = sum(sale.amount for sale in SALES if sale.day.year == 2024)
+    expect(card(page, "By item, 2025/I").locator("tbody tr").first).to_contain_text(f"Total{total:,}")
+    expect(card(page, "Gone")).to_contain_text("has been deleted")
+
+
+def test_a_card_says_which_shared_filters_its_cube_lacks(page: Page, url: str) -> None:
+    cards = [
+        {"cube": cube, "title": measure, "layout": f"#values={measure}", "as": "figure"}
+        for cube, measure in (("sales", "amount"), ("timeless", "lines"))
+    ]
+    period = {"range": "last month as of latest data"}
+    open_dashboard(page, url, cards=cards, where={"item": "cup", "channel": "web"}, period=period)
+    cups = [sale for sale in SALES if sale.item == "cup"]
+    total = sum(sale.amount for sale in cups if sale.channel == "web" and f"{sale.day:%Y-%m}" == "2025-12")
+    expect(page.get_by_test_id("number")).to_have_text([f"{total:,}", f"{len(cups):,}"])
+    expect(card(page, "lines")).to_contain_text("Not filtered by channel or the period")
+
+
+def test_an_overview_becomes_a_dashboard(page: Page, url: str) -> None:
+    page.goto(f"{url}/studio/cubes/sales/overview")
+    page.get_by_role("button", name="pot").click()
+    choose(page, "More", "Turn into a dashboard")
+    total = sum(sale.amount for sale in SALES if sale.item == "pot")
+    expect(card(page, "amount").get_by_test_id("number")).to_have_text(f"{total:,}")
+    expect(page.get_by_role("article")).to_have_count(7)
+
+
+def test_a_printed_dashboard_has_every_row_and_no_buttons(page: Page, url: str) -> None:
+    cards = [{"cube": "sales", "title": "Customers", "layout": "#rows=customer&values=amount", "as": "both"}]
+    open_dashboard(page, url, cards=cards)
+    expect(card(page, "Customers").locator(".point")).to_have_count(40)
+    expect(card(page, "Customers").locator("tbody tr[data-line]")).to_have_count(41)
+    page.emulate_media(media="print")
+    try:
+        expect(page.get_by_role("button")).to_have_count(0)
+        hidden = "place => place.scrollHeight - place.clientHeight"
+        assert card(page, "Customers").evaluate(hidden) <= 1
+        assert card(page, "Customers").locator(".sheet").evaluate(hidden) <= 1
+    finally:
+        page.emulate_media(media="screen")

@@ -1,0 +1,135 @@
+"""The overview of a cube in Chromium. Every number is compared with a sum over the rows."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator
+from datetime import date
+from urllib.parse import urlencode
+
+import pytest
+from playwright.sync_api import Browser, Locator, Page, expect
+
+from tests.chromium import needs_chromium, window
+from tests.studio.pivot_page import Pivot
+from tests.studio.store import MARKUP, SALES, Sale, run_store
+
+pytestmark = [pytest.mark.browser, needs_chromium]
+
+
+@pytest.fixture(scope="module")
+def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with run_store(tmp_path_factory.mktemp("store")) as url:
+        yield url
+
+
+@pytest.fixture(scope="module")
+def page(chromium: Browser, url: str) -> Iterator[Page]:
+    with window(chromium) as page:
+        yield page
+
+
+def open_overview(page: Page, url: str, **state: object) -> None:
+    page.goto(f"{url}/studio/cubes/sales/overview#" + urlencode({key: json.dumps(each) for key, each in state.items()}))
+
+
+def tile(page: Page, name: str) -> Locator:
+    return page.get_by_role("region", name=name, exact=True)
+
+
+def amount(kept: Callable[[Sale], bool]) -> int:
+    return sum(sale.amount for sale in SALES if kept(sale))
+
+
+def in_month(year: int, month: int) -> Callable[[Sale], bool]:
+    return lambda sale: (sale.day.year, sale.day.month) == (year, month)
+
+
+def test_a_cube_begins_with_an_overview_from_one_request(page: Page, url: str) -> None:
+    """January 2026 has only eight days, so the change is that of December."""
+    sent: list[str] = []
+    page.route("**/cubes/**query", lambda route: (sent.append(route.request.url), route.continue_()))
+    page.goto(f"{url}/studio")
+    page.get_by_role("link", name="sales", exact=True).click()
+    expect(tile(page, "amount").get_by_test_id("number")).to_have_text(f"{amount(bool):,}")
+    change = amount(in_month(2025, 12)) / amount(in_month(2025, 11)) - 1
+    expect(tile(page, "amount")).to_contain_text(f"{change:+.1%} Dec 2025 vs. Nov 2025")
+    expect(tile(page, "customers").get_by_test_id("number")).to_have_text("40")
+    expect(page.locator(".trend[aria-busy=false] .js-plotly-plot")).to_have_count(4)
+    trend = tile(page, "amount").locator(".js-plotly-plot").evaluate("plot => plot.data[0].y")
+    assert trend == [amount(in_month(2024 + at // 12, at % 12 + 1)) for at in range(25)]
+    items: Counter[str] = Counter()
+    for sale in SALES:
+        items[sale.item] += sale.amount
+    bars = [f"{item} {value:,} {value / items.total():.0%}" for item, value in items.most_common()]
+    expect(tile(page, "item").get_by_role("button")).to_have_text(bars)
+    page.unroute("**/cubes/**query")
+    assert sent == [f"{url}/cubes/query"]
+
+
+def test_a_click_filters_everything_else_and_the_pivot_table_has_the_same_numbers(page: Page, url: str) -> None:
+    open_overview(page, url)
+    tile(page, "item").get_by_role("button", name=MARKUP).click()
+    tile(page, "channel").get_by_role("button", name="N/A").click()
+    tile(page, "channel").get_by_role("button", name="web").click()
+    total = f"{amount(lambda sale: sale.item == MARKUP and sale.channel in (None, 'web')):,}"
+    expect(tile(page, "amount").get_by_test_id("number")).to_have_text(total)
+    shop = amount(lambda sale: sale.item == MARKUP and sale.channel == "shop")
+    share = shop / amount(lambda sale: sale.item == MARKUP)
+    expect(tile(page, "channel").get_by_role("button", pressed=False).filter(has_text="shop")).to_have_text(
+        f"shop {shop:,} {share:.0%}"
+    )
+    page.get_by_role("link", name="Pivot table").click()
+    expect(Pivot(page, url).table.locator("tbody tr").first).to_contain_text(f"Total{total}")
+    page.get_by_role("link", name="Overview").click()
+    expect(tile(page, "amount").get_by_test_id("number")).to_have_text(total)
+    page.get_by_role("button", name="Clear all").click()
+    expect(tile(page, "amount").get_by_test_id("number")).to_have_text(f"{amount(bool):,}")
+
+
+@pytest.mark.parametrize(("compare", "earlier"), [("previous", (2024, 12)), ("year", (2024, 1))])
+def test_a_period_is_compared_across_the_end_of_a_year(
+    page: Page, url: str, compare: str, earlier: tuple[int, int]
+) -> None:
+    open_overview(page, url, period={"range": {"from": "2025-01-01", "to": "2025-01-31"}, "compare": compare})
+    now, before = amount(in_month(2025, 1)), amount(in_month(*earlier))
+    expect(tile(page, "amount")).to_contain_text(f"{now:,}{now / before - 1:+.1%} vs. {before:,}")
+
+
+def test_a_loss_that_shrinks_is_a_rise(page: Page, url: str) -> None:
+    losses = Counter[date]()
+    for sale in SALES:
+        losses[sale.day] += sale.profit if sale.item == "tea" else 0
+    before, day = next(
+        pair for pair in zip(losses, [*losses][1:], strict=False) if losses[pair[0]] < losses[pair[1]] < 0
+    )
+    days = {"from": day.isoformat(), "to": day.isoformat()}
+    open_overview(page, url, where={"item": "tea"}, period={"range": days, "compare": "previous"})
+    expect(tile(page, "profit")).to_contain_text(f"+{1 - losses[day] / losses[before]:.1%} vs. {losses[before]:,}")
+
+
+def test_a_refused_query_leaves_no_old_numbers(page: Page, url: str) -> None:
+    open_overview(page, url)
+    expect(tile(page, "customers").get_by_test_id("number")).to_have_text("40")
+    open_overview(page, url, where={"gone": 1})
+    expect(page.get_by_role("alert")).to_contain_text("gone")
+    assert not re.search(r"\d", page.get_by_test_id("rankings").inner_text())
+    expect(page.get_by_test_id("number")).to_have_text(["\u2013"] * 4)
+    page.get_by_role("button", name="Remove the filter by gone").click()
+    expect(tile(page, "customers").get_by_test_id("number")).to_have_text("40")
+
+
+def test_an_old_link_with_a_layout_still_opens_the_pivot_table(page: Page, url: str) -> None:
+    page.goto(f"{url}/studio/cubes#values=customers")
+    Pivot(page, url).shows(("Total", "40"))
+
+
+def test_a_cube_without_dates_has_no_trends_and_follows_new_rows(page: Page, url: str) -> None:
+    page.goto(f"{url}/studio/cubes/timeless/overview")
+    expect(page.get_by_test_id("number")).to_have_text(f"{len(SALES):,}")
+    expect(page.get_by_role("img", name="lines")).to_have_count(0)
+    row = {**SALES[0]._asdict(), "day": "2024-01-10", "amount": 0, "profit": 0}  # it changes no sum of another test
+    assert page.request.post(f"{url}/database/tables/sales/rows", data=[row]).ok
+    expect(page.get_by_test_id("number")).to_have_text(f"{len(SALES) + 1:,}")
