@@ -6,15 +6,17 @@ Its members are kept as the texts that the engine writes for them. A statement g
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cached_property
 
+from app_framework._internal.recent import RecentValues
 from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.table import COUNTS, HAS_FACTS, NUMBER, TIME, Calendar
 
 DAYS_MAX = 40_000
 """The most days of a calendar that is kept, about 110 years. Each statement computes a longer one itself."""
+SHIFTS_MAX = 8
 TRUE = "true"
 _AS_TEXT = ("integer", "decimal", "float", "text", "boolean", "date", "time", "timestamp", "uuid")
 """The families of types whose values the engine reads back unchanged from its own texts."""
@@ -32,6 +34,8 @@ class DayTable:
     calendar: Calendar
     valued: tuple[str, ...]  # the measures for which a column says whether they have a value on a day
     columns: Mapping[str, Texts]  # by the SQL of their names
+    # the days that recent shifts read for each day
+    pairs: RecentValues[Hashable, Mapping[int, Sequence[int]]] = field(default_factory=lambda: RecentValues(SHIFTS_MAX))
 
     @cached_property
     def _packed(self) -> Mapping[str, str]:

@@ -8,7 +8,7 @@ list of runs. So the work grows with the number of days, and not with its square
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date
 from itertools import pairwise
@@ -24,6 +24,10 @@ LINKS_PER_DAY = 4
 
 Run = tuple[int, int]
 """Days that follow each other: the first one, and the one after the last."""
+Pairs = Mapping[int, Sequence[int]]
+"""The days that a shift reads for each day."""
+PairDays = Callable[[DateShift, bool], Pairs]
+"""Returns the pairs of a shift, given whether the cells are single days."""
 _Cell = tuple[tuple[Level, ...], int]
 _Readers = tuple[tuple[_Cell, int], ...]
 
@@ -32,7 +36,7 @@ _Readers = tuple[tuple[_Cell, int], ...]
 class Route:
     """The way from the days of a cell to those that a measure reads. Without any step, these are its own days."""
 
-    moves: tuple[DateShift, ...] = ()  # the shifts by periods, the outermost first
+    moves: tuple[DateShift, ...] = ()  # the shifts, the outermost first
     end: Cumulative | Closing | None = None  # the running measure inside them, over an aggregate
 
 
@@ -58,7 +62,11 @@ class DaySpans:
 
 
 def find_spans(
-    days: DayTable, chosen: Sequence[int], shown: Iterable[tuple[Level, ...]], routes: Sequence[Route]
+    days: DayTable,
+    chosen: Sequence[int],
+    shown: Iterable[tuple[Level, ...]],
+    routes: Sequence[Route],
+    pair_days: PairDays,
 ) -> DaySpans | None:
     """Return the spans of a query, None if they do not help or the calendar is not a plain list of dates.
 
@@ -67,9 +75,10 @@ def find_spans(
         chosen: the days that pass the filters.
         shown: the levels of time of each grouping.
         routes: the routes of the measures.
+        pair_days: returns the days that a shift reads.
     """
     try:
-        reader = _DayReader(days)
+        reader = _DayReader(days, pair_days)
         cells = {levels: reader.list_cells(levels, chosen) for levels in shown}
         runs = [
             ((levels, cell), 1 << bit, run)
@@ -121,7 +130,7 @@ def _pack_members(days: DayTable, levels: Sequence[Level], cells: Sequence[Seque
 class _DayReader:
     """Turns sets of days into others. The rows without a date are one day after all others."""
 
-    def __init__(self, days: DayTable) -> None:
+    def __init__(self, days: DayTable, pair_days: PairDays) -> None:
         self.has_facts = [text == TRUE for text in days.columns[HAS_FACTS]]
         self._days = days
         self.dates = [date.fromisoformat(text) for text in days.columns[TIME] if text is not None]
@@ -134,7 +143,7 @@ class _DayReader:
             for position, name in enumerate(days.valued)
         }
         self._has_value = {name: frozenset(found) for name, found in self._valued.items()}
-        self._pairs: dict[tuple[Period, bool], Mapping[int, Sequence[int]]] = {}
+        self._pair_days = pair_days
         self._partitions: dict[tuple[Level, ...], Sequence[Sequence[Run]]] = {}
 
     def list_cells(self, levels: Sequence[Level], chosen: Sequence[int]) -> list[list[int]]:
@@ -154,8 +163,7 @@ class _DayReader:
     def follow(self, route: Route, own: Sequence[int], *, is_single: bool) -> Iterable[Run]:
         """Return the days that a cell reads. `is_single` says that it shows the date."""
         for move in route.moves:
-            assert move.period is not None, "shifts by members have no route"
-            pairs = self._pair_days(move.period, is_single=is_single)
+            pairs = self._pair_days(move, is_single)
             own = sorted({read for day in own for read in pairs.get(day, ())})
         if route.end is None or not own:
             return _list_runs(own)
@@ -166,18 +174,6 @@ class _DayReader:
         has_value = self._has_value[route.end.of]
         last = next((day for day in reversed(dated) if day in has_value), (dated or own)[-1])
         return self._list_window(route.end, last)
-
-    def _pair_days(self, period: Period, *, is_single: bool) -> Mapping[int, Sequence[int]]:
-        """Return the days that each day reads, as `day_sets.write_pairs` does."""
-        if (period, is_single) not in self._pairs:
-            places, pairs = {time: day for day, time in enumerate(self.dates)}, dict[int, list[int]]()
-            move = period if is_single else period.reversed
-            for day, time in enumerate(self.dates):
-                if (other := places.get(_subtract(move, time))) is not None:
-                    cell, read = (day, other) if is_single else (other, day)
-                    pairs.setdefault(cell, []).append(read)
-            self._pairs[period, is_single] = pairs
-        return self._pairs[period, is_single]
 
     def _find_balance(self, closing: Closing, dated: Sequence[int]) -> Sequence[int]:
         """Return the last day with a value up to the end of a cell, or before its beginning; none if there is none."""

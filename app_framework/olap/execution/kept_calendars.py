@@ -4,18 +4,22 @@ A calendar depends on all rows, but on no filter except those on slicing hierarc
 than the rest of most queries.
 """
 
+# ruff: noqa: S608 - names are quoted, values are bound
+
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.recent import RecentValues
 from app_framework.database.model.quoting import quote
+from app_framework.olap.calendars.day_sets import READ, write_pairs, write_reach
 from app_framework.olap.calendars.days import DAYS_MAX, DayTable, can_keep, list_columns, valued_column
-from app_framework.olap.calendars.spans import DaySpans, find_spans
+from app_framework.olap.calendars.spans import DaySpans, Pairs, find_spans
 from app_framework.olap.calendars.table import HAS_FACTS, NUMBER, write_calendar
+from app_framework.olap.model.calculation import DateShift
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Condition, Slice, levels_of
 from app_framework.olap.planner.along_time import CalendarSource
@@ -37,7 +41,7 @@ if TYPE_CHECKING:
 
 CALENDARS_MAX = 16
 SPANS_MAX = 64
-_FACTS, _LISTED = quote("#facts"), quote("#listed")
+_FACTS, _LISTED, _DAYS = quote("#facts"), quote("#listed"), quote("#days")
 
 Choose = Callable[[QueryPlan], AbstractContextManager[QueryPlan]]
 """Returns a plan over the rows of the version that is read, or over aggregates that cover it."""
@@ -102,9 +106,30 @@ class CalendarReader:
         key = self._name_days(plan, steps.source, valued), steps.filters, shown, routes
         if (found := self.kept.spans.get(key)) is None:
             days = self._find_days(plan, steps.source, valued)
-            spans = find_spans(days, self._filter_days(days, steps.filters), shown, routes) if days else None
+            placed = {move: self._find_days(plan, source, ()) for move, source in steps.placed.items()}
+            spans = None
+            if days and all(placed.values()):
+                chosen = self._filter_days(days, steps.filters)
+                spans = find_spans(
+                    days, chosen, shown, routes, lambda move, single: self._pair(placed.get(move) or days, move, single)
+                )
             found = self._spans[key] = (spans,)
         return found[0]
+
+    def _pair(self, days: DayTable, move: DateShift, is_single: bool) -> Pairs:
+        """Return the days that a shift reads for each day. They are counted from the first one with facts."""
+        if (found := days.pairs.get((move, is_single))) is None:
+            where, calendar = ConditionWriter(CalendarRows(days.calendar, {})), days.calendar
+            reach = f"({write_reach(calendar, move, _DAYS, '', ())})"
+            pairs = write_pairs(calendar, move, (_DAYS, reach), (), is_single=is_single)
+            sql = (
+                f"WITH {_DAYS} AS MATERIALIZED ({days.write_table(where.bind)})\n"
+                f"SELECT {NUMBER} - first, list({READ} - first)"
+                f" FROM ({pairs}), (SELECT min({NUMBER}) AS first FROM {_DAYS} WHERE {HAS_FACTS}) GROUP BY ALL"
+            )
+            rows = cast("list[tuple[int, list[int]]]", self.cursor.rows(sql, where.parameters))
+            found = days.pairs.keep((move, is_single), dict(rows))
+        return found
 
     def _filter_days(self, days: DayTable, filters: Sequence[Condition]) -> Sequence[int]:
         """Return the positions of the days that pass some filters."""

@@ -58,6 +58,7 @@ class SpanPlan:
     measures: Mapping[str, RoutedMeasure]  # all aggregates of this cuboid
     source: CalendarSource
     filters: tuple[Condition, ...]  # the filters on time, which choose the days of the cells
+    placed: Mapping[DateShift, CalendarSource]  # for each shift by members, a calendar with all their days
 
     @property
     def cuboid(self) -> Cuboid:
@@ -89,8 +90,12 @@ def plan_spans(plan: CalculationPlan, names: Sequence[str]) -> SpanPlan | None:
     way = steps[0].level
     partitions = [level for step in steps if isinstance(step, Cumulative) for level in step.coarser]
     source = plan.time.find_calendar(top.plus(partitions), (way,))
+    by_members = (step for step in steps if isinstance(step, DateShift) and step.members)
+    placed = {move: plan.time.find_calendar(top.over(move), move.path) for move in by_members}
     filters = tuple(one for one in plan.filters if any(is_in_calendar(level, way) for level in read_by(one)))
     if any(step.level != way for step in steps) or not _has_plain_days(source.calendar, top.keys, plan.filters):
+        return None
+    if any(each.calendar.clock != (way,) for each in placed.values()):
         return None
     if not all(_has_plain_window(each.route, top.keys) for each in measures.values()):
         return None
@@ -100,7 +105,7 @@ def plan_spans(plan: CalculationPlan, names: Sequence[str]) -> SpanPlan | None:
     }
     calculations = plan.measuring(aggregates, names)
     is_alone = [*calculations.cuboids] == [top] and len(calculations.views) == 1
-    return SpanPlan(calculations, measures, source, filters) if is_alone else None
+    return SpanPlan(calculations, measures, source, filters, placed) if is_alone else None
 
 
 def _find_routes(plan: CalculationPlan, names: Sequence[str]) -> dict[str, RoutedMeasure] | None:
@@ -128,7 +133,7 @@ def _find_route(plan: CalculationPlan, name: str) -> RoutedMeasure | None:
         if route.end or not isinstance(step, DateShift | Cumulative | Closing) or step.ignored:
             return None
         measure = plan.measure(step.of)
-        if isinstance(step, DateShift) and step.period is not None:
+        if isinstance(step, DateShift):
             route = Route((*route.moves, replace(step, of="")))
         elif isinstance(step, Closing) and not step.per:
             route = Route(route.moves, step)

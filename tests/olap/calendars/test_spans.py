@@ -52,6 +52,7 @@ WORDS: list[tuple[str, dict[str, object]]] = [
     ("closing", {"level": "month"}),
     ("cumulative", {"level": "month", "partition": "year"}),
 ]
+SHIFTS = ("P1Y", "P1M", "-P1M", "P7D", {"year": 1}, {"month": 1})
 LEVELS = ("", "year", "year month", "month", "year month date", "date", "weekend", "year weekend", "month year")
 
 
@@ -79,12 +80,14 @@ def open_sales(spelling: str) -> CubeTester:
 
 def draw_queries(cube: CubeTester, seed: str, count: int) -> Iterator[CubeQuery]:
     chance, members = Random(seed), cube.query(["v"], ["year", "month"]).rows
+    # With this spelling, the last days are not in any member, so shifts by members are refused.
+    periods = SHIFTS[:4] if seed.startswith("a table by date") else SHIFTS
     for _ in range(count):
         define: dict[str, dict[str, object]] = {}
         for name in "ab":
             inner, shifts = chance.choice([*AGGREGATES]), chance.choice([0, 0, 1, 1, 2])
             steps = [chance.choice(WORDS)] if not shifts or chance.random() < 0.5 else []
-            steps += [("date_shift", {"by": chance.choice(["P1Y", "P1M", "-P1M", "P7D"])}) for _ in range(shifts)]
+            steps += [("date_shift", {"by": chance.choice(periods)}) for _ in range(shifts)]
             for number, (word, options) in enumerate(steps, 1 - len(steps)):
                 define[own := f"{name}{-number or ''}"] = {word: inner, "level": "date", **options}
                 inner = own
@@ -105,6 +108,7 @@ def draw_queries(cube: CubeTester, seed: str, count: int) -> Iterator[CubeQuery]
             yield parsed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spelling", sample(1, [*SPELLINGS]))
 def test_spans_and_kept_calendars_change_no_answer(spelling: str, monkeypatch: pytest.MonkeyPatch) -> None:
     with open_sales(spelling) as sales:
