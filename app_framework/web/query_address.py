@@ -73,10 +73,14 @@ def _add_filter(filters: dict[str, object], name: str, column: str, value: str, 
 
 
 def type_in(description: Mapping[str, Any], name: str) -> str:
-    """Return the type of a level or measure in the description of a cube; an empty text if there is none."""
+    """Return the type of a level, tree or measure in the description of a cube; an empty text if there is none."""
     for level in _levels(description):
         if f".{level['full_name']}".endswith(f".{name}"):
             return str(level["type"])
+    for dimension in description["dimensions"]:
+        for each in dimension["hierarchies"]:
+            if each.get("tree") and name in (each["name"], f"{dimension['name']}.{each['name']}"):
+                return str(each["levels"][0]["type"])
     return next((str(measure["type"]) for measure in description["measures"] if measure["name"] == name), "")
 
 

@@ -26,6 +26,7 @@ ROWS_MAX = 1_048_575
 COLUMNS_MAX = 16_384
 TEXT_MAX = 32_767
 DIGITS_MAX = 15
+OUTLINE_MAX = 7
 WIDTH_ROWS = 200
 """The number of rows whose values decide the width of the columns."""
 FIRST_DAY = date(1900, 3, 1)
@@ -98,6 +99,7 @@ def workbook_of_table(
     heads: Sequence[Sequence[str]],
     rows: Sequence[tuple[bool, Sequence[object]]],
     about: Sequence[tuple[str, str]],
+    depths: Sequence[int] = (),
 ) -> bytes:
     """Return a table that is laid out already as an xlsx file.
 
@@ -107,6 +109,7 @@ def workbook_of_table(
         heads: the lines above the rows.
         rows: the values, and whether they are totals.
         about: what the second worksheet says, as names and texts.
+        depths: the depth of each row in an outline, whose groups Excel can collapse.
 
     Raises:
         NotInWorkbookError: a worksheet cannot contain the table.
@@ -117,8 +120,8 @@ def workbook_of_table(
     levels = sum(column.role == "level" for column in columns)
     with _Book() as book:
         sheet = book.add_sheet(name, columns, [row for _, row in rows[:WIDTH_ROWS]], frozen=levels, heads=heads)
-        for is_total, row in rows:
-            sheet.write(row, bold=is_total)
+        for (is_total, row), depth in zip(rows, depths or [0] * len(rows), strict=True):
+            sheet.write(row, bold=is_total, depth=depth)
         book.add_texts("about", about)
     return book.content
 
@@ -198,8 +201,11 @@ class _Sheet:
             for at, text in enumerate(line):
                 self._sheet.write_string(self.line, at, text[:TEXT_MAX], self._format("", bold=True))
 
-    def write(self, row: Sequence[object], *, bold: bool = False) -> None:
+    def write(self, row: Sequence[object], *, bold: bool = False, depth: int = 0) -> None:
         self.line += 1
+        if depth:
+            self._sheet.outline_settings(symbols_below=False)  # a total stands above its rows
+            self._sheet.set_row(self.line, None, None, {"level": min(depth, OUTLINE_MAX)})
         for at, value in enumerate(row):
             self._write_value(self.line, at, value, self._patterns[at], bold=bold)
 

@@ -21,7 +21,7 @@ from app_framework.sql_endpoint.typing.calls import TRUNCATES
 from app_framework.sql_endpoint.typing.values import CopyBudget
 
 SAME_KINDS: Mapping[str, Collection[str]] = {
-    "sum": ("sum", "sum_product", "count"),
+    "sum": ("sum", "sum_product", "signed_sum", "count"),
     "count": ("count",),
     "count distinct": ("count_distinct",),
     "avg": ("avg",),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Body
@@ -26,7 +27,7 @@ from app_framework.web.request_body import JsonBody
 from app_framework.web.studio.assets import list_modules
 from app_framework.web.studio.field_traits import FieldTraits, find_traits
 from app_framework.web.studio.overview import choose_fields, find_spans
-from app_framework.web.studio.perspective_layout import describe_columns, level_names, read_queries
+from app_framework.web.studio.perspective_layout import describe_columns, level_names, named_levels, read_queries
 from app_framework.web.studio.properties import StudioProperties
 from app_framework.web.studio.routes import Format, describe_node
 from app_framework.web.studio.section import (
@@ -45,6 +46,7 @@ DATABASES: Any = "app_framework.documents.databases:DocumentDatabases"
 INFERRED: Any = "app_framework.inference.application:InferredApplication"
 """Named, so that the first page does not wait until the modules of components that it lacks are imported."""
 
+NODES_FIRST_MAX = 500
 MEASURES_FIRST = 4
 """The number of measures in the first layout."""
 
@@ -205,6 +207,13 @@ def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, A
         date = {"date": names[str(own["date"])]} if "date" in own else {}
         return {**{key: level[key] for key in shown}, "name": names[level["full_name"]], **own, **date}
 
+    def name_tree(dimension: Mapping[str, Any], hierarchy: Mapping[str, Any]) -> dict[str, object]:
+        """Return the name by which a tree is filtered, or nothing for other hierarchies."""
+        others = [part for each in cube["dimensions"] for part in each["hierarchies"] if part is not hierarchy]
+        taken = {*names.values(), *(each["name"] for each in (*others, *cube["measures"]))}
+        name = f"{dimension['name']}.{hierarchy['name']}" if hierarchy["name"] in taken else hierarchy["name"]
+        return {"tree": name} if hierarchy.get("tree") else {}
+
     def describe_measure(measure: Mapping[str, Any]) -> dict[str, object]:
         own = {key: measure[key] for key in (*shown, "folder", "kind")} | {"additive": measure["kind"] in ADDITIVE}
         formula = {"formula": measure["expression"]} if measure["kind"] == "formula" else {}
@@ -224,9 +233,11 @@ def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, A
                         "caption": hierarchy["caption"],
                         "visible": hierarchy["visible"],
                         "slicing": hierarchy["slicing"],
-                        "levels": [describe_level(level) for level in hierarchy["levels"]],
+                        "levels": [describe_level(level) | tree for level in hierarchy["levels"]],
+                        **tree,
                     }
                     for hierarchy in dimension["hierarchies"]
+                    for tree in [name_tree(dimension, hierarchy)]
                 ],
             }
             for dimension in cube["dimensions"]
@@ -272,7 +283,18 @@ def _why_empty(manager: Manager, cube: str) -> str:
 async def _first_layout(manager: Manager, cube: str, described: Mapping[str, Any]) -> dict[str, object]:
     """Return the layout before the user chooses one: a few measures, grouped by a level with few members."""
     measures = [measure["name"] for measure in described["measures"] if measure["visible"]]
-    return {"rows": await _first_rows(manager, cube, list(level_names(described))), "values": measures[:MEASURES_FIRST]}
+    rows = await _first_rows(manager, cube, list(level_names(described)))
+    return {"rows": await _with_whole_tree(manager, cube, described, rows), "values": measures[:MEASURES_FIRST]}
+
+
+async def _with_whole_tree(manager: Manager, cube: str, described: Mapping[str, Any], rows: list[str]) -> list[str]:
+    """Return all levels of a tree in the place of one of them, unless it has too many nodes for a first look."""
+    named = [(name, hierarchy) for name, hierarchy, _ in named_levels(described) if hierarchy.get("tree")]
+    levels = [name for name, each in named if any(each is own for first, own in named if first in rows)]
+    with suppress(ServiceUnavailableError):  # other nodes do not answer; the page reports that with its first query
+        if levels and len(await manager.members(cube, levels[-1], limit=NODES_FIRST_MAX + 1)) <= NODES_FIRST_MAX:
+            return levels
+    return rows
 
 
 async def _first_rows(manager: Manager, cube: str, levels: Sequence[str]) -> list[str]:

@@ -36,6 +36,7 @@ class ShownRow(RequestBody):
 
     values: list[str | int | float | bool | None]
     is_total: bool = False
+    depth: int = Field(0, ge=0)  # its depth in the outline of a tree
 
 
 class ShownTable(RequestBody):
@@ -65,6 +66,7 @@ class ShownTable(RequestBody):
             self.heads,
             [(row.is_total, [each(value) for each, value in zip(read, row.values, strict=True)]) for row in self.rows],
             [*self.about.items()],
+            [row.depth for row in self.rows],
         )
 
 

@@ -136,7 +136,8 @@ export const writeDays = ({ from, to }) => new Intl.DateTimeFormat(undefined, { 
 // Returns the function that writes the values of a field of the cube. A measure without a value is empty.
 export const writerOf = (field) => {
   const { type, format, role, part, span, ranges } = field;
-  const missing = role === "level" ? NOT_AVAILABLE : "";
+  const isMember = role === "level" || role === "tree";
+  const missing = isMember ? NOT_AVAILABLE : "";
   const over = (writer) => (value) => (value === null || value === undefined ? missing : writer(value));
   if (ranges) return over(writerOfRanges(ranges, field.isWhole));
   if (hasNames(field)) return over((value) => PARTS[part](value) || plain(value));
@@ -145,7 +146,7 @@ export const writerOf = (field) => {
   if (!isNumeric(type)) return over(plain);
   const options = format ? numberFormat(format) : null;
   if (options) return over((value) => (isNumber(value) ? write(value, options) : plain(value)));
-  if (role === "level") return over(plain);
+  if (isMember) return over(plain);
   if (/^(double|float)/.test(type)) return over((value) => (isNumber(value) ? writeDouble(value) : plain(value)));
   const scale = Number(/^decimal\(\d+, ?(\d+)\)/.exec(type)?.[1] ?? 0);
   const exact = { before: "", after: "", grouped: true, percent: false, whole: 1, least: scale, most: scale };

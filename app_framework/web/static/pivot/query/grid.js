@@ -2,6 +2,7 @@
 // or the difference of two.
 import { versusOf } from "../model/derived.js";
 import { compare, isNumeric, subtract } from "../model/format.js";
+import { markOutline, membersBelow } from "../tree/outline.js";
 import { RefusedError } from "./queries.js";
 
 class Member {
@@ -108,10 +109,12 @@ export class Grid {
       return level < 0 ? () => true : (path) => path.length > level && columns.some((name, at) => name in members && path[at] !== members[name]);
     });
     const found = [];
-    const add = (member) => {
+    markOutline(this.columns, columns, this.fields);
+    const add = (node) => {
+      const member = node.last ?? node;
       const isShown = member.isAnswered && (totals || !member.children.size);
       for (let measure = 0; isShown && measure < this.measures; measure += 1) if (compares[measure](member.path)) found.push({ member, measure });
-      for (const child of member.children.values()) add(child);
+      membersBelow(member, this.layout, this.queried).forEach(add);
     };
     add(this.columns);
     return found;
@@ -157,17 +160,19 @@ export class Grid {
     const [toggled, opened] = [layout.toggled, layout.opened].map((paths) => new Set(paths.map((path) => JSON.stringify(path))));
     const order = this.#order(layout);
     const found = [];
+    markOutline(this.rows, this.layout.rows, this.fields);
     const add = (row) => {
-      const hasMembers = row.children.size > 0;
+      const [group, below] = [row.last ?? row, membersBelow(row, layout, this.queried)];
+      const hasMembers = below.length > 0;
       const hasTotal = row.cells.length > 0 || row.partner?.cells.length > 0; // a slicing level has none
       const isOpen = hasMembers && (!hasTotal || (layout.depth === null || row.depth < layout.depth) !== toggled.has(JSON.stringify(row.path)));
       const isBlank = !layout.totals && isOpen;
       if (row.depth || (hasTotal && !isBlank)) found.push({ row, isOpen, isBlank, hasMembers: hasMembers && hasTotal });
       if (!isOpen) return;
-      const members = order([...row.children.values()]);
-      const kept = layout.top === null || opened.has(JSON.stringify(row.path)) ? members : members.slice(0, layout.top);
+      const members = order(below);
+      const kept = layout.top === null || opened.has(JSON.stringify(group.path)) ? members : members.slice(0, layout.top);
       kept.forEach(add);
-      if (kept.length < members.length) found.push({ row, isMore: true, others: row.others });
+      if (kept.length < members.length) found.push({ row: group, isMore: true, others: group.others });
     };
     add(this.rows);
     return found;

@@ -9,6 +9,7 @@ import { toHash } from "../model/layout.js";
 import { withoutComparison } from "../period/comparison.js";
 import { rowsQuery, wholeQuery } from "../query/flat_query.js";
 import { RefusedError, post, toJson } from "../query/queries.js";
+import { lineageOf, nameInOutline, namesOf } from "../tree/outline.js";
 import { putOnClipboard, textCell } from "./clipboard.js";
 
 export const XLSX = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
@@ -29,9 +30,10 @@ const exactWriterOf = (field) => (field.format ? writerOf(field) : exact);
 
 // Returns the rows of a shown table as [{isTotal, values}]. The names of the rows come first, one for each of their levels.
 const valuesOf = ({ rows, columns, grid, layout }) => rows.filter(({ isMore, isBlank, others }) => (!isMore || others) && !isBlank).map(({ row, others }) => {
-  const names = [...row.path.map((member) => member ?? NOT_AVAILABLE), ...(others ? ["Others"] : [])];
+  const names = [...lineageOf(row).map((each) => nameInOutline(each, each.member ?? NOT_AVAILABLE)), ...(others ? ["Others"] : [])];
   const above = layout.rows.slice(names.length).map((_, at) => (at === 0 && !others ? "Total" : ""));
-  return { isTotal: above.length > 0 && !others, values: [...names, ...above, ...columns.map((column) => grid.value(others ?? row, column) ?? null)] };
+  const outline = row.indent === undefined ? {} : { depth: row.indent + (others ? 1 : 0) };
+  return { isTotal: above.length > 0 && !others, ...outline, values: [...names, ...above, ...columns.map((column) => grid.value(others ?? row, column) ?? null)] };
 });
 
 // Returns the lines above the rows: one for each level of the columns, and one for the values if there are several. The name of
@@ -40,7 +42,7 @@ const headsOf = ({ columns, layout, fields }) => {
   const hasMeasures = layout.values.length > 1 || !layout.columns.length;
   const lines = layout.columns.map((name, level) => {
     const write = exactWriterOf(fields.get(name));
-    const texts = columns.map(({ member }) => (member.depth > level ? write(member.path[level]) : member.depth === level ? "Total" : ""));
+    const texts = columns.map(({ member }) => (member.depth > level ? nameInOutline(lineageOf(member)[level], write(member.path[level])) : member.depth === level ? "Total" : ""));
     const paths = columns.map(({ member }) => JSON.stringify(member.path.slice(0, level + 1)) + (member.depth <= level));
     return hasMeasures || level < layout.columns.length - 1 ? texts.map((text, at) => (at && paths[at] === paths[at - 1] ? "" : text)) : texts;
   });
@@ -86,7 +88,7 @@ export const workbookOf = async (table, shown) => {
 export const cellsOf = (table, answer) => {
   const { columns, layout, fields, numeric } = table;
   const heads = headsOf({ ...table, layout: { ...layout } });
-  const path = ({ member }) => [...member.path.map((each) => each ?? NOT_AVAILABLE), ...(member.depth < layout.columns.length ? ["Total"] : [])];
+  const path = ({ member }) => [...namesOf(member, (each) => each ?? NOT_AVAILABLE), ...(member.depth < layout.columns.length ? ["Total"] : [])];
   const isPlain = layout.values.length === 1 && layout.columns.length > 0;
   const names = columns.map((column) => [...(layout.columns.length ? path(column) : []), ...(isPlain ? [] : [fields.get(layout.values[column.measure]).caption])].join(" / "));
   const isNumber = [...layout.rows.map(() => false), ...columns.map(({ measure }) => numeric[measure])];
