@@ -8,7 +8,7 @@ from typing import cast
 from app_framework.database import Database
 from app_framework.database.model.datatype import BIGINT, DOUBLE, DataType
 from app_framework.errors import near_matches
-from app_framework.olap.calendars.levels import tells_time
+from app_framework.olap.calendars.levels import is_placed, tells_time
 from app_framework.olap.model.aggregation import ADDITIVE, Aggregation, Aggregations
 from app_framework.olap.model.calculation import (
     Ancestor,
@@ -194,7 +194,10 @@ class CalculationBuilder:
             return None
         window = TimeWindow.read(definition.options.get("window"))
         above = self._above(level) if window else ()
-        if window and self._refuses_times(definition, "window", level, window.periods, above):
+        dated, path = level, (*self._coarser(level), level)
+        if window and level.day is not None and not level.timed and is_placed(path) and not tells_time(path):
+            dated, above = level.day, path[:-1][:1]  # the calendar knows when such a period begins
+        if window and self._refuses_times(definition, "window", dated, window.periods, above):
             return None
         first, last = cast("Sequence[int | None]", (window is None and definition.options.get("window")) or (None, 0))
         ignored, coarser = self._ignored(definition), self._coarser(level)

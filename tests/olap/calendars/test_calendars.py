@@ -160,6 +160,38 @@ def test_time_runs_forward_when_the_newest_date_is_shown_first() -> None:
         ]
 
 
+def test_a_window_of_time_along_months_has_the_same_months_in_every_spelling(sales: CubeTester) -> None:
+    """April has the rows of February, although March has none."""
+    define = {"quarter": {"cumulative": "v", "level": "month", "window": "P3M"}}
+    answer = sales.query(["quarter"], ["year", "month"], define=define, totals="all")
+    assert answer.column("quarter") == [1, 11, 110, 1000, 11000, 110000, 110, 110000, 110000]
+
+
+FISCAL: dict[str, object] = {"year": "days.fiscal", "month": "days.name", "date": "days.d"}
+
+
+def test_a_window_of_time_runs_along_the_names_of_fiscal_months() -> None:
+    measures = {
+        **MEASURES,
+        "n": {"count_distinct": "v"},
+        "some": {"cumulative": "n", "level": "month", "window": "P3M"},
+    }
+    with CubeTester.of(TABLES, **model_of(FISCAL, measures), **BY_KEY) as cube:
+        assert cube.query(["some"], ["year", "month"], {"month": "April"}).rows == [
+            (2023, "April", 2),
+            (2024, "April", 2),
+        ]
+
+
+def test_a_window_of_months_is_refused_along_periods_of_four_weeks() -> None:
+    levels: dict[str, object] = {"period": "(day - DATE '2022-12-26') // 28", "date": "day"}
+    windows = {each: {"cumulative": "v", "level": "period", "window": each} for each in ("P2M", "P12W")}
+    with CubeTester.of(TABLES, **model_of(levels, {"v": MEASURES["v"], **windows}), **BY_KEY) as cube:
+        assert cube.query(["P12W"], ["period"]).column("P12W") == [11, 111, 1000, 11000, 110000]
+        with pytest.raises(QueryError, match="'period' are not whole months"):
+            cube.query(["P2M"], ["period"])
+
+
 def test_a_fiscal_year_that_is_moved_by_three_months_reads_the_calendar_year() -> None:
     measures = {"v": MEASURES["v"], "moved": {"date_shift": "v", "level": "year", "by": "P3M"}}
     levels: dict[str, object] = {"year": "year(day - INTERVAL 3 MONTH)", "date": "day"}
