@@ -56,6 +56,14 @@ def draw_questions(name: str, count: int, levels: list[str] | None = None) -> It
         yield {"measures": measures, "levels": shown, "where": where, "totals": chance.choice(["none", "grand"])}
 
 
+def draw_with_relative_dates(name: str, count: int) -> Iterator[Question]:
+    """Yield questions, and then some whose days are counted from the last sale."""
+    yield from draw_questions(name, count)
+    for words in ("last 3 months", *(["fiscal year to date"] if SPELLINGS[name].calendar != "civil" else [])):
+        where = {"date": {"relative": f"{words} as of latest data"}}
+        yield {"measures": ["units", "year_ago"], "levels": ["shop"], "where": where, "totals": "grand"}
+
+
 def read_numbers(answer: CellSet, question: Question, without: str = "") -> Numbers:
     """Return the numbers of an answer by the members of their cells."""
     levels = question["levels"]
@@ -113,7 +121,7 @@ def test_aggregates_change_no_number(cubes: Cubes, name: str) -> None:
     with SPELLINGS[name].open() as aggregated:
         store = aggregated.cube.aggregates
         store.build(store.shape(["year", "period", "date", "weekday", "shop"])).result()
-        for question in draw_questions(name, 5):
+        for question in draw_with_relative_dates(name, 5):
             assert ask(aggregated, question) == ask(cubes(name), question), question
 
 
@@ -126,7 +134,7 @@ def test_two_nodes_have_the_numbers_of_one_cube(cubes: Cubes, name: str, spare_e
             sales = [row for row in model["rows"]["sales"] if row["shop"] == shop]
             distribution.data_node(shop.lower(), **{**model, "rows": {**model["rows"], "sales": sales}})
         world = distribution.query_node("world", {"app": ["shop"]})
-        for question in draw_questions(name, 5):
+        for question in draw_with_relative_dates(name, 5):
             assert ask(world, question) == ask(cubes(name), question), question
 
 
@@ -138,7 +146,9 @@ def test_an_engine_has_the_numbers_of_one_cube(cubes: Cubes, name: str, tmp_path
     tables = {
         each: {"source": {"engine": f"warehouse/{each}"}, "key": model["keys"].get(each, [])} for each in model["rows"]
     }
-    cube = {"dimensions": model["dimensions"], "measures": model["measures"]}
+    distinct = ("buyers_so_far", "week_ago")  # engines refuse distinct counts over other days
+    measures = {each: body for each, body in model["measures"].items() if each not in distinct}
+    cube = {"dimensions": model["dimensions"], "measures": measures}
     application = {
         "engines": {"warehouse": {"url": address}},
         "database": {"tables": tables, "references": model["references"]},
@@ -151,7 +161,8 @@ def test_an_engine_has_the_numbers_of_one_cube(cubes: Cubes, name: str, tmp_path
                 f"CREATE OR REPLACE TABLE {table} ENGINE = MergeTree ORDER BY tuple() AS FROM file('{file}') SELECT *"
             )
         with ContextRunner(auto=AUTO).yaml(yaml.safe_dump(application, sort_keys=False)).run() as context:
-            for question in draw_questions(name, 5):
+            for question in draw_with_relative_dates(name, 5):
+                question["measures"] = [each for each in question["measures"] if each in measures] or ["to_date"]
                 answer = context[Manager].query_sync("sales", CubeQuery.parse(question))
                 assert read_numbers(answer, question) == ask(cubes(name), question), question
 

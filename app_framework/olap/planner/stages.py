@@ -331,8 +331,9 @@ class StageWriter:
             if (context, name) in needs.answered
         ]
         columns += self._parts(cuboid, needs, facts)
-        if not cuboid.keys and not needs.aggregates:
-            columns.append(f"count(*) AS {quote('#rows')}")  # without aggregates and keys there is still one row
+        # Without aggregates, there is still one row without keys. ClickHouse would leave out such a grand total, too.
+        if not needs.aggregates and (not cuboid.keys or (rolled_up and self._aggregated is not None)):
+            columns.append(f"count(*) AS {quote('#rows')}")
         bits = facts.grouping or ("0" if details else f"GROUPING({', '.join(reversed(keys))})")
         columns.append(f"{bits} AS {quote(GROUPING)}")
         group_by = _grouping_sets(keys, sets) if rolled_up else ", ".join([*keys, *filter(None, [facts.grouping])])

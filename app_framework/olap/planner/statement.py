@@ -181,8 +181,8 @@ class _Writer:
         if self.grouped:
             # GROUPING reads its arguments from the highest bit down. In answers, bit i stands for level i.
             columns.append(f"GROUPING({', '.join(reversed(keys))}) AS {quote(GROUPING)}")
-        if not plan.keys and not plan.aggregates:
-            columns.append(f"count(*) AS {quote(ROWS)}")  # a formula over constants still needs one row
+        if not plan.aggregates and (not plan.keys or (self.grouped and self._aggregate is not None)):
+            columns.append(f"count(*) AS {quote(ROWS)}")  # a formula over constants still needs its total
         source, conditions = self._source_of(cuboid)
         return select_cells(columns, source, conditions, self._grouping_sets(keys) if keys else "")
 
