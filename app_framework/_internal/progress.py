@@ -1,4 +1,6 @@
-"""A line on a terminal that shows that a long task goes on. It disappears when the task ends.
+"""A line on a terminal that shows that a long task goes on, with a bar if its share is known.
+
+It disappears when the task ends.
 
 >>> with progress("Reading data.csv"):       # prints nothing where standard error is not a terminal
 ...     pass
@@ -11,23 +13,57 @@ import shutil
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 FIRST_S = 1.0
 """Shorter tasks show nothing."""
 
 INTERVAL_S = 0.5
+BAR_CHARS = 20
 
 _CLEARED = "\r\x1b[K"
 _lines: list[str] = []
 """The line on the terminal, if there is one."""
 
 
+class ProgressBar:
+    """The share of a task that is done. No bar is shown until the first stage begins."""
+
+    def __init__(self) -> None:
+        self._stage: tuple[float, float, Callable[[], float]] | None = None
+        self._share = 0.0
+
+    def begin_stage(self, start: float, end: float, done: Callable[[], float] = lambda: 0.0) -> None:
+        """Begin a part of the task.
+
+        Args:
+            start: the share of the task that is done before it.
+            end: the share that is done after it.
+            done: returns the share of the part that is done. Another thread calls it.
+        """
+        self._stage = start, end, done
+
+    def bar(self) -> str:
+        """Return the bar, which never goes back, or an empty text if the share is not known."""
+        if self._stage is None:
+            return ""
+        start, end, done = self._stage
+        self._share = max(self._share, start + (end - start) * min(1.0, max(0.0, done())))
+        filled = int(self._share * BAR_CHARS)
+        return f"[{'#' * filled}{'-' * (BAR_CHARS - filled)}] {int(self._share * 100):3}% "
+
+
+def is_shown() -> bool:
+    """Return whether somebody can see the progress."""
+    return sys.stderr.isatty()
+
+
 @contextlib.contextmanager
-def progress(text: str) -> Iterator[None]:
+def progress(text: str) -> Iterator[ProgressBar]:
     """Show a text and the seconds since the beginning on standard error, if it is a terminal."""
-    if not sys.stderr.isatty():
-        yield
+    task = ProgressBar()
+    if not is_shown():
+        yield task
         return
     done, begin = threading.Event(), time.monotonic()
     text = "".join(each if each.isprintable() else "?" for each in text)
@@ -36,14 +72,14 @@ def progress(text: str) -> Iterator[None]:
         wait_s = FIRST_S
         while not done.wait(wait_s):
             wait_s = INTERVAL_S
-            line = f"{text}, {time.monotonic() - begin:.0f} s"
+            line = f"{task.bar()}{text}, {time.monotonic() - begin:.0f} s"
             _lines[:] = [line[: shutil.get_terminal_size().columns - 1]]
             _write(_lines[0])
 
     thread = threading.Thread(target=show, name="progress", daemon=True)
     thread.start()
     try:
-        yield
+        yield task
     finally:
         done.set()
         thread.join()

@@ -1,8 +1,10 @@
-"""The option `--set` of commands that read files."""
+"""The option `--set` of commands that read files, and the options that follow the advice of a message."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import re
+import shlex
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -10,30 +12,136 @@ import click
 from app_framework.cli.failures import CommandError
 
 if TYPE_CHECKING:
-    from app_framework.database.files.settings import FileSettings
+    from app_framework.inference.file_choices import FileChoice
 
 SET: Callable[[Callable[..., Any]], Callable[..., Any]] = click.option(
-    "--set", "settings", metavar="NAME=VALUE", multiple=True, help="A setting of the source, such as delimiter=;"
+    "--set",
+    "settings",
+    metavar="[FILE:]NAME=VALUE",
+    multiple=True,
+    help="A setting of the source, such as delimiter=; or columns.zip=text. With FILE, only for that file's table.",
 )
 
+_OPTION = re.compile(r"(?:(?P<files>.+?):)??\s*(?P<name>[\w-]+)(?:\.(?P<column>[^=]+))?\s*=(?P<value>.*)", re.DOTALL)
+_SETTING = r"`([a-z-]+): ([^`]+)`"
+_ADVICE = re.compile(rf"{_SETTING}(?: and {_SETTING})*")
+_LISTS = ("header", "null_values", "skip_totals")
+_FLAGS = ("true", "false", "yes", "no", "on", "off", "0", "1")
+_HARMLESS = ("encoding", "convert-texts")
+"""The settings that change nothing in the files that do not need them."""
 
-def read_settings(texts: Sequence[str]) -> FileSettings:
-    """Return the settings in texts such as ``decimal=,``.
+
+def read_settings(texts: Sequence[str]) -> list[FileChoice]:
+    """Return the settings in texts such as ``decimal=,`` and ``sales.csv:header=[a, b]``.
 
     Raises:
-        CommandError: a text is no setting.
+        CommandError: a text is not a setting.
     """
-    from app_framework.database.properties import FileProperties, file_settings
+    from app_framework.database.properties import file_settings
+    from app_framework.inference.file_choices import FileChoice
 
-    values: dict[str, object] = {}
+    choices = []
     for text in texts:
-        name, equals, value = text.partition("=")
-        if not equals:
+        found = next((each for each in _readings(text) if each["name"].replace("_", "-") in _names()), None)
+        found = found or _OPTION.fullmatch(text)
+        if found is None:
             raise CommandError(f"{text!r} is not a setting.", "Write NAME=VALUE, for example decimal=,")
-        name = name.strip().replace("-", "_")
-        values[name] = tuple(value.split(",")) if name == "null_values" else value
+        files, name, value = found["files"] or "", found["name"].replace("-", "_"), found["value"]
+        try:
+            if name == "columns":
+                choices.append(FileChoice(files, columns=_columns(found["column"], value)))
+            else:
+                word = f"{name}.{found['column']}" if found["column"] else name
+                choices.append(FileChoice(files, file_settings({word: _value(name, value)})))
+        except ValueError as error:
+            raise CommandError(f"{str(error).rstrip('.')}.", f"Settings are {', '.join(_names())}.") from None
+    return choices
+
+
+def options_in(message: str, file: str = "") -> list[str]:
+    """Return the alternatives that a message advises, as options.
+
+    Args:
+        message: the message.
+        file: the file to which the options are restricted; empty for all files.
+
+    >>> options_in('Set `header: [a, b]` and `skip-rows: 1`, or `delimiter: ";"`', "a.csv")
+    ["--set 'a.csv:header=[a, b]' --set a.csv:skip-rows=1", "--set 'a.csv:delimiter=;'"]
+    """
+    return [*dict.fromkeys(filter(None, (_options(found[0], file) for found in _ADVICE.finditer(message))))]
+
+
+def with_options(message: str, file: str = "") -> str:
+    """Return a message with options in the place of the settings that it advises.
+
+    >>> with_options("Set `convert-texts: true`, or keep the texts with `columns: {zip: text}`")
+    "Use --set convert-texts=true, or keep the texts with --set 'columns={zip: text}'"
+    """
+    text = _ADVICE.sub(lambda found: _options(found[0], file) or found[0], message)
+    return re.sub(r"\b([Ss])et --set ", lambda found: f"{'U' if found[1] == 'S' else 'u'}se --set ", text)
+
+
+def _options(advice: str, file: str) -> str:
+    options = []
+    for name, text in re.findall(_SETTING, advice):
+        if name not in _names():
+            return ""  # the text of a row
+        try:
+            value = _parsed(text)
+        except ValueError:
+            return ""
+        is_plain = isinstance(value, str) and value.isprintable() and _value(name.replace("-", "_"), value) == value
+        plain = value if is_plain else r"\t" if value == "\t" else text
+        options.append(f"--set {shlex.quote(f'{file}:' * bool(file and name not in _HARMLESS) + f'{name}={plain}')}")
+    return " ".join(options)
+
+
+def _readings(text: str) -> Iterator[re.Match[str]]:
+    """Yield the ways to split a text into file, name and value. Both a file and a value may have a colon."""
+    for name in re.finditer(r"(?:^|(?<=:))\s*([\w-]+)[\s.=]", text):
+        files = re.escape(text[: max(0, name.start() - 1)])
+        pattern = rf"(?P<files>{files}):?\s*(?P<name>[\w-]+)(?:\.(?P<column>[^=]+))?\s*=(?P<value>.*)"
+        if found := re.fullmatch(pattern, text, re.DOTALL):
+            yield found
+
+
+def _names() -> list[str]:
+    from app_framework.database.properties import FileProperties
+
+    return [*(name.replace("_", "-") for name in FileProperties.model_fields), "columns"]
+
+
+def _value(name: str, text: str) -> object:
+    """Return the value of a setting, which may be written as in YAML."""
+    if name in _LISTS and text.startswith("["):
+        return _parsed(text)
+    if name in _LISTS and (name == "null_values" or text.lower() not in _FLAGS):
+        return tuple(text.split(","))
+    if name == "delimiter" and text in (r"\t", "tab"):
+        return "\t"
+    return _parsed(text) if len(text) > 2 and text[0] == text[-1] and text[0] in "\"'" else text
+
+
+def _columns(column: str | None, text: str) -> dict[str, str]:
+    """Return the types in ``columns.zip=text`` or ``columns={zip: text}``."""
+    from app_framework.database.model.datatype import DataType, UnknownTypeError
+
+    columns = {column: text} if column else _parsed(text)
+    if not isinstance(columns, dict) or not all(isinstance(kind, str) for kind in columns.values()):
+        raise ValueError(f"columns: {text!r} has no types. Write columns.NAME=TYPE, such as columns.zip=text")
     try:
-        return file_settings(values)
-    except ValueError as error:
-        known = ", ".join(name.replace("_", "-") for name in FileProperties.model_fields)
-        raise CommandError(f"{error}.", f"Settings are {known}.") from None
+        for kind in columns.values():
+            DataType.parse(kind)
+    except UnknownTypeError as error:
+        raise ValueError(f"columns: {error}") from None
+    return columns
+
+
+def _parsed(text: str) -> Any:
+    """Return a value of YAML in which every scalar is a text."""
+    import yaml
+
+    try:
+        return yaml.load(text, yaml.BaseLoader)  # noqa: S506 - this loader makes only texts, lists and mappings
+    except yaml.YAMLError:
+        raise ValueError(f"{text!r} is not valid YAML") from None

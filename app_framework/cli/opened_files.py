@@ -2,44 +2,102 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 from app_framework.boot import FailureAnalysis, configuration, failure_analyzer
+from app_framework.cli.file_settings import options_in, with_options
 from app_framework.cli.output import description_list
 from app_framework.database.errors import ModelError
+from app_framework.database.files.settings import ALL_SHEETS
+from app_framework.database.loading.table_loader import WARNED_TABLE
 from app_framework.database.model.schema import Table
 from app_framework.inference.application import InferredApplication
+from app_framework.inference.data_files import OpenedTables
 from app_framework.inference.profile import TableProfile
+from app_framework.inference.roles import IN_DOUBT
 
-_SETTING = re.compile(r"`(?P<name>[a-z-]+): (?P<value>[^`]+)`")
 _LOADING = re.compile(r"table '[^']*' cannot be loaded: ")
+LISTED_MAX = 30
+"""The most levels, measures or columns that the summary names."""
+WARNINGS_MAX = 20
 
 
-@configuration
-class OpenedFiles:
-    """Explains files that cannot be read, for users who have no configuration."""
+def explaining_configuration(opened: OpenedTables) -> type:
+    """Return a configuration that explains files that cannot be read, for users who have none of their own."""
 
-    @failure_analyzer
-    def explain(self, error: ModelError) -> FailureAnalysis:
-        """Name the options that decide how the files are read."""
-        reasons = [_LOADING.sub("", problem.sentence) for problem in error.problems]
-        options = [
-            f"--set {found['name']}={found['value'].strip(chr(34))}"
-            for reason in reasons
-            for found in _SETTING.finditer(reason)
-        ]
-        action = f"Specify how to read them: {' or '.join(dict.fromkeys(options))}" if options else "Fix the files."
-        return FailureAnalysis("\n".join(reasons), action)
+    @configuration
+    class OpenedFiles:
+        """Explains files that cannot be read."""
+
+        @failure_analyzer
+        def explain(self, error: ModelError) -> FailureAnalysis:
+            """Name the options that decide how the files are read."""
+            reasons = [_LOADING.sub("", problem.sentence) for problem in error.problems]
+            tables = [str(problem.path[2]) if len(problem.path) > 2 else "" for problem in error.problems]
+            choices = (options_in(reason, _scope(opened, table)) for reason, table in zip(reasons, tables, strict=True))
+            actions = dict.fromkeys(f"Specify how to read them: {' or '.join(each)}" for each in choices if each)
+            return FailureAnalysis("\n".join(reasons), "\n".join(actions) or "Fix the files.")
+
+    return OpenedFiles
 
 
-def summary(application: InferredApplication) -> str:
+@contextmanager
+def collected_warnings(opened: OpenedTables) -> Iterator[list[str]]:
+    """Yield a list that receives the doubts about rows and columns instead of the log, with options as their advice."""
+    warnings = [*opened.remarks]
+
+    def take(record: logging.LogRecord) -> bool:
+        table = getattr(record, WARNED_TABLE, None)
+        if table is not None:
+            text = record.getMessage().removeprefix(f"table {table}: " * (len(opened.tables) == 1))
+            warnings.append(with_options(text, _scope(opened, table)))
+        return table is None
+
+    logger = logging.getLogger("app_framework.database.table_loader")
+    logger.addFilter(take)
+    try:
+        yield warnings
+    finally:
+        logger.removeFilter(take)
+
+
+def _scope(opened: OpenedTables, table: str) -> str:
+    """Return the file to which settings for a table have to be restricted, so that they change no other table."""
+    return opened.first_files.get(table, "") if len(opened.tables) > 1 else ""
+
+
+def summary(application: InferredApplication, warnings: Iterable[str] = ()) -> str:
     """Return a line for each decision worth knowing."""
     tables = sorted(application.tables, key=lambda table: table.name != application.cube.name)
     lines = [_size(table, application.profiles[table.name]) for table in tables]
-    return "\n".join([*lines, description_list([(head, ", ".join(items)) for head, items in _decisions(application)])])
+    lines.append(description_list([(head, _listed(items)) for head, items in _decisions(application)]))
+    if told := [*_unused_tables(application), *warnings]:
+        # Not wrapped, so that options can be copied.
+        lines += ["", *(f"warning: {text.rstrip('.')}." for text in told[:WARNINGS_MAX])]
+        lines += [f"and {len(told) - WARNINGS_MAX:,} more warnings"] * (len(told) > WARNINGS_MAX)
+    return "\n".join(lines)
+
+
+def _listed(items: list[str]) -> str:
+    return ", ".join(items[:LISTED_MAX]) + f" and {len(items) - LISTED_MAX:,} more" * (len(items) > LISTED_MAX)
+
+
+def _unused_tables(application: InferredApplication) -> Iterator[str]:
+    """Yield a warning about the tables that the cube does not reach."""
+    reached = {application.cube.name}
+    known = [each.reference for each in application.references]
+    while new := {each.target for each in known if each.source in reached} - reached:
+        reached |= new
+    if unused := [table.name for table in application.tables if table.name not in reached]:
+        yield (
+            f"the rows of {_listed(unused)} are not in the cube, because {application.cube.name} has other columns and"
+            " does not refer to them. Open their files separately to see them"
+        )
 
 
 def _size(table: Table, profile: TableProfile) -> str:
@@ -53,10 +111,14 @@ def _decisions(application: InferredApplication) -> Iterator[tuple[str, list[str
     if cube.dimensions:
         yield "levels", [_levels(name, dimension) for name, dimension in cube.dimensions.items()]
     yield "measures", [measure["caption"] for measure in cube.measures.values()]
+    if unclear := [cube.measures[path[1]]["caption"] for path, why in cube.reasons.items() if why == IN_DOUBT]:
+        yield "in doubt", [f"{_listed(unclear)}: not summed, because nothing shows that the values are amounts"]
+    base = next(table for table in application.tables if table.name == cube.name)
+    is_checked = base.source is not None and base.source.format != "parquet"  # when its texts were read
     if odd := [
         f"{' '.join(column.name.split())} is text because of {column.odd_text[:40]!r}, most other values are numbers"
         for column in application.profiles[cube.name].columns.values()
-        if column.odd_text
+        if column.odd_text and not is_checked
     ]:
         yield "check", odd
     for file, (chosen, *others) in _sheets(application.tables):
@@ -71,7 +133,7 @@ def _sheets(tables: Iterable[Table]) -> Iterator[tuple[str, list[str]]]:
     for source in (table.source for table in tables if table.source and table.source.format == "xlsx"):
         from app_framework.database.parsing.spreadsheet import sheet_names
 
-        for path in map(Path, source.files):
+        for path in map(Path, source.files[:1] if source.settings.sheet != ALL_SHEETS else ()):
             names = sheet_names(path) if path.is_file() else [""]
             read = source.settings.sheet or names[0]
             yield path.name, [read, *(name for name in names if name != read)]

@@ -5,6 +5,7 @@ A new command needs a module in `commands/` with a click command called ``comman
 
 from __future__ import annotations
 
+import io
 import sys
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -100,6 +101,8 @@ class Program(LazyGroup):
         """Run a command, and exit with 0, with 1 if it fails, or with 2 for wrong usage."""
         given = list(sys.argv[1:] if args is None else args)
         extra.setdefault("color", colour())
+        if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.errors == "strict":
+            sys.stdout.reconfigure(errors="backslashreplace")  # for characters that the locale does not have
         try:
             code = super().main(given, prog_name, complete_var, standalone_mode=False, **extra)
         except Exception as error:  # every error becomes a message with a solution

@@ -63,9 +63,46 @@ class FileProperties(ConfigProperties):
         "and spreadsheets. Default: `true`.",
     )
     path: str = Field(default="", description="Path to the list of rows in JSON, with dots between the names.")
-    sheet: str = Field(default="", description="Name of the sheet in a spreadsheet. Default: the first one.")
+    sheet: str = Field(
+        default="",
+        description="Name of the sheet in a spreadsheet, or `*` for all. Default: the only one with a table.",
+    )
     range: str = Field(
-        default="", pattern="^([A-Za-z]+[0-9]+:[A-Za-z]+[0-9]+)?$", description="Cells of the sheet: `B3:F200`."
+        default="",
+        pattern="^([A-Za-z]+[0-9]*:[A-Za-z]+[0-9]*)?$",
+        description="Cells of the table in a sheet or in CSV: `B3:F200`, `B3:F` or `B:F`.",
+    )
+    skip_totals: bool | tuple[str, ...] | None = Field(
+        default=None,
+        description="Whether rows with totals and subtotals are left out, or the labels of further rows to leave out. "
+        "Default: files with totals are refused.",
+    )
+    skip_footers: bool | None = Field(
+        default=None,
+        description="Whether totals, notes and further tables below the table are left out, however many rows they "
+        "have. Default: such files are refused.",
+    )
+    skip_repeated_headers: bool | None = Field(
+        default=None, description="Whether rows that repeat the header are left out. Default: such files are refused."
+    )
+    fill_short_rows: bool | None = Field(
+        default=None, description="Whether rows of CSV may lack their last values. Default: `false`."
+    )
+    allow_missing_columns: bool | None = Field(
+        default=None, description="Whether some files of a table may lack columns that others have. Default: `false`."
+    )
+    century_start: int | None = Field(
+        default=None, ge=1000, le=9000, description="Earliest year that two digits stand for. Default: 1969."
+    )
+    convert_texts: bool | None = Field(
+        default=None,
+        description="Whether texts in JSON and spreadsheets are read as numbers and dates, as in CSV, and whether "
+        "notations such as `1.0E10` and `Dec 31, 2024` are recognised. Default: `false`.",
+    )
+    flatten: bool | None = Field(
+        default=None,
+        description="Whether the values of nested JSON objects become columns, such as `customer_city`. "
+        "Default: `false`.",
     )
 
     def settings(self) -> FileSettings:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 CAPTION_CHARS_MAX = 80
 SHORT_ENDINGS = frozenset({"qty", "amt", "pct", "bal", "cost"})
@@ -16,8 +16,30 @@ def _words(text: str) -> frozenset[str]:
 
 CODES = _words(
     "id key code no nr num number nbr zip postcode postal plz phone sku ean isbn uuid guid fips ssn kundennummer"
+    " cd ref identifier serial upc gtin iban naics sic geoid npi codigo código numero numéro nummer"
 )
 """Words of numbers that identify something."""
+CLEAR_CODES = _words("id code zip postcode plz sku ean isbn fips ssn naics geoid codigo código")
+"""Those of them that also count before other words."""
+NUMBERED = _words(
+    "account agency block branch category class cluster community company country county customer department dept"
+    " district division employee firm group hospital invoice item line municipality order patient plant plot precinct"
+    " product province region route school sector site state station status store subject supplier team tract type user"
+    " vendor ward zone bezirk filiale konto kreis kunde"
+)
+"""Things that are often numbered."""
+ROW_NUMBERS = frozenset({(), ("column", "0"), ("unnamed", "0"), ("index",), ("row",), ("rownames",), ("x",), ("obs",)})
+"""The names that programs give to a first column with the numbers of rows."""
+STATISTICS = _words(
+    "average avg mean median min max minimum maximum std stdev sd variance pct percent percentage perc per rate ratio"
+    " share proportion prop fraction index rank percentile cumulative cum running ytd mtd growth margin log ln unit"
+    " durchschnitt mittelwert anteil quote prozent pro moyenne moyen taux pourcentage promedio tasa porcentaje"
+)
+"""Words of numbers that cannot be added up, whatever the other words are."""
+STATISTIC_STARTS = ("avg", "average", "mean", "median", "pct", "percent", "perc", "durchschnitt", "cumul")
+NOT_COUNTED = _words("years months weeks days hours minutes seconds degrees stars series species points")
+"""Plurals that are no counts of things."""
+PERIODS = _words("date day dt month period yyyymm yyyymmdd datum tag monat fecha data")
 PLACES = _words("lat lon lng latitude longitude")
 PROSE = _words("comment comments description note notes address street phone email url link text remarks bemerkung")
 COUNTS = _words("total sum amount amt qty quantity count")
@@ -33,6 +55,9 @@ TOTALS = (
         "cnt units volume costs spend budget tip fee fees payment visits clicks views seats distance miles"
         " precipitation precip rain rainfall snow generation production consumption invest investment balance bal"
         " votes deaths births passengers menge betrag anzahl kosten gewinn"
+        " paid sold spent expense expenses expenditure subtotal debit credit refund freight charge charges"
+        " population pop cases freq frequency steps orders summe gesamt erlös montant quantité ventes"
+        " importe cantidad ventas importo bedrag aantal omzet"
     )
 )
 """Words of numbers that can be added up."""
@@ -41,7 +66,7 @@ RATES = _words(
     " temperature lat latitude lon lng long longitude alt altitude elevation age speed pressure humidity humid height"
     " width length depth weight size thickness angle dir direction degrees bearing log ln open high low close income"
     " salary wage interest yield growth change probability delay latency wait discount tax margin per density preis"
-    " anteil alter rabatt"
+    " anteil alter rabatt level limit"
 )
 """Words of numbers whose sum means nothing."""
 
@@ -78,6 +103,33 @@ def has_word(words: Collection[str], vocabulary: Collection[str]) -> bool:
     """
     endings = tuple(word for word in vocabulary if len(word) > 4 or word in SHORT_ENDINGS)
     return any(word in vocabulary or word.endswith(endings) for word in words)
+
+
+def is_statistic(name: str) -> bool:
+    """Return whether a name is that of an average, a rate or a percentage.
+
+    >>> [is_statistic(name) for name in ("Average Total Payments", "Beds: % of Last Year", "avgsales", "Total sales")]
+    [True, True, True, False]
+    """
+    words = split_name(name)
+    is_quotient = re.search(r"[%\u2030\u00d8\u2300]|\w ?/ ?\w", name) is not None
+    return is_quotient or any(
+        word in STATISTICS or word.startswith(STATISTIC_STARTS) or word.endswith(("pct", "rate", "ratio", "anteil"))
+        for word in words
+        if word not in ("corporate", "separate")
+    )
+
+
+def is_count(words: Sequence[str]) -> bool:
+    """Return whether a name is that of a number of things.
+
+    >>> is_count(["n", "clicks"]), is_count(["accidents"]), is_count(["years"]), is_count(["status"])
+    (True, True, False, False)
+    """
+    if not words or set(words) & NOT_COUNTED:
+        return False
+    is_plural = len(words[-1]) > 4 and words[-1].endswith("s") and not words[-1].endswith(("ss", "us", "is", "as"))
+    return is_plural or words[0] in ("n", "num", "number")
 
 
 def caption(name: str) -> str:

@@ -4,27 +4,40 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from itertools import islice
 from os.path import commonprefix
 from pathlib import Path, PurePath
 
 from app_framework.database.files.compression import SUFFIXES as COMPRESSED
-from app_framework.database.files.encoding import text_form
+from app_framework.database.files.encoding import is_utf_8
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FORMATS, SOURCES, FileFormat, format_of
 from app_framework.database.files.settings import RECOGNISED, FileSettings
-from app_framework.database.files.source_file import is_remote
+from app_framework.database.files.source_file import LOCK, is_remote
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError, Source, shown
-from app_framework.database.parsing.csv_layout import csv_layout
-from app_framework.database.parsing.text_file import literal_path
+from app_framework.database.parsing.csv_layout import column_name
+from app_framework.inference.file_choices import FileChoice, choice_for, settings_for
+from app_framework.inference.file_groups import DataFile, columns_of, group_files, has_other_columns, remarks_on
+from app_framework.inference.file_heads import read_head
 
 NAME_CHARS_MAX = 60
 TABLES_MAX = 50
 """The most tables that are opened at once."""
+REMARKS_MAX = 10
 
 _READABLE = f"Give files such as {', '.join(FORMATS[name].suffixes[0] for name in SOURCES.values())}"
 _SPECIAL = re.compile(r"[*?[]")
+
+
+@dataclass(frozen=True, slots=True)
+class OpenedTables:
+    """The tables of some files."""
+
+    tables: list[Table]
+    first_files: dict[str, str]  # a name by which a user can refer to the files of each table
+    remarks: list[str]  # the reasons why the tables may have too many or too few rows
 
 
 def tables_of_files(names: Sequence[str], settings: FileSettings = RECOGNISED) -> list[Table]:
@@ -37,17 +50,47 @@ def tables_of_files(names: Sequence[str], settings: FileSettings = RECOGNISED) -
     Raises:
         FileRefusedError: there is no such file, or none that can be read.
     """
-    files = list(dict.fromkeys(file for name in names for file in _files(name)))
-    tables: dict[str, Table] = {}
-    for written, parts in _grouped(files, settings):
-        name = _unique(_table_name(parts), tables)
-        own = RECOGNISED if FORMATS[written].is_columnar else settings
-        if written == "csv" and own.null_words is None:
-            own = replace(own, null_words=True)  # also NaN, which is a number in other tables
-        tables[name] = Table(name, Source(written, tuple(map(_pattern, parts)), settings=own))
-    if len(tables) > TABLES_MAX:
-        raise FileRefusedError(f"these are {len(tables)} tables, at most {TABLES_MAX} can be opened together")
-    return list(tables.values())
+    return open_tables(names, [FileChoice(settings=settings)]).tables
+
+
+def open_tables(names: Sequence[str], choices: Sequence[FileChoice]) -> OpenedTables:
+    """Return the tables of files with settings for some of them, as `tables_of_files` does."""
+    paths = {file if is_remote(file) else Path(file).resolve(): file for name in names for file in _files(name)}
+    formats = {file: _format(file) for file in paths.values()}
+    if unused := next((each for each in choices if not any(map(each.concerns, formats))), None):
+        raise FileRefusedError(f"a setting is for {unused.files!r}, which is not among the files")
+
+    def described(file: str, written: FileFormat) -> DataFile:
+        settings = settings_for(written, choice_for([file], choices).settings)
+        return DataFile(file, written, read_head(file, written, settings) if len(formats) > 1 else None)
+
+    groups = group_files([described(file, written) for file, written in formats.items()])
+    if len(groups) > TABLES_MAX:
+        raise FileRefusedError(f"these are {len(groups)} tables, at most {TABLES_MAX} can be opened together")
+    opened = OpenedTables([], {}, [*islice(remarks_on(groups), REMARKS_MAX), *_closed_folders(names)])
+    short = [Path(file).name for file in formats]
+    for group in groups:
+        name = _unique(_table_name([file.name for file in group]), opened.first_files)
+        opened.tables.append(_table(name, group, choices, [each for each in groups if each is not group]))
+        first = group[0].name
+        opened.first_files[name] = Path(first).name if short.count(Path(first).name) == 1 else first
+    return opened
+
+
+def _table(
+    name: str, group: Sequence[DataFile], choices: Sequence[FileChoice], others: Sequence[Sequence[DataFile]]
+) -> Table:
+    """Return a table without the settings that can only be meant for other tables."""
+    files, written = [file.name for file in group], group[0].format
+    choice = choice_for(files, choices)
+    settings = settings_for(written, choice.settings, [other[0].format for other in others])
+    if others and settings.encoding and all(not is_remote(file) and is_utf_8(Path(file)) for file in files):
+        settings = replace(settings, encoding="")
+    if has_other_columns(group) and "allow_missing_columns" in FORMATS[written].settings:
+        settings = settings.over(FileSettings(allow_missing_columns=True))
+    foreign = frozenset[str]().union(*map(columns_of, others)) - columns_of(group) if columns_of(group) else ()
+    columns = {column: kind for column, kind in choice.columns.items() if column_name(column).casefold() not in foreign}
+    return Table(name, Source(written, tuple(map(_pattern, files)), settings=settings), columns=columns)
 
 
 def table_name(file: str) -> str:
@@ -69,7 +112,7 @@ def _files(name: str) -> Iterator[str]:
         yield name
         return
     if path.is_dir():
-        found = sorted(str(each) for each in path.iterdir() if each.is_file() and format_of(each.name))
+        found = _files_in(path) or [file for folder in _folders_in(path) for file in _files_in(folder)]
         if not found:
             raise FileRefusedError("the folder has no files that can be read", file=shown(path), advice=_READABLE)
         yield from found
@@ -81,14 +124,30 @@ def _files(name: str) -> Iterator[str]:
         raise FileRefusedError(str(error).rstrip("."), advice=advice) from None
 
 
-def _grouped(files: Sequence[str], settings: FileSettings) -> Iterable[tuple[FileFormat, list[str]]]:
-    """Return the files by table, each with their format."""
-    groups: dict[object, tuple[FileFormat, list[str]]] = {}
-    for file in files:
-        written = _format(file)
-        key: object = file if len(files) == 1 else (written, _columns(file, written, settings) or _without_digits(file))
-        groups.setdefault(key, (written, []))[1].append(file)
-    return groups.values()
+def _files_in(folder: Path) -> list[str]:
+    return sorted(str(each) for each in _entries(folder) if each.is_file() and format_of(each.name))
+
+
+def _folders_in(folder: Path) -> list[Path]:
+    """Return the folders in a folder that have files that can be read."""
+    return sorted(each for each in _entries(folder) if each.is_dir() and _files_in(each))
+
+
+def _entries(folder: Path) -> list[Path]:
+    """Return the entries of a folder without hidden ones and the lock files of office programs."""
+    try:
+        return [each for each in folder.iterdir() if not each.name.startswith((LOCK, "."))]
+    except PermissionError:
+        return []
+
+
+def _closed_folders(names: Sequence[str]) -> Iterator[str]:
+    """Yield a remark for each named folder whose own folders have files that are not opened."""
+    for folder in (Path(name) for name in names if not is_remote(name)):
+        if folder.is_dir() and _files_in(folder):
+            inner = [str(each) for each in _folders_in(folder) if str(each) not in map(str, map(Path, names))]
+            if inner:
+                yield f"the files in {', '.join(inner[:5])} are not opened. Name such folders, too, to include them"
 
 
 def _format(file: str) -> FileFormat:
@@ -99,29 +158,6 @@ def _format(file: str) -> FileFormat:
             f"{FORMATS[found].title} files cannot be used as table sources", file=file, advice=_READABLE
         )
     return SOURCES[FORMATS[found].source]
-
-
-def _columns(file: str, written: FileFormat, settings: FileSettings) -> frozenset[str]:
-    """Return the columns of a file, or nothing if finding them takes as long as reading the file."""
-    path = Path(file)
-    if is_remote(file) or path.suffix.lower() in COMPRESSED:
-        return frozenset()
-    if written == "parquet":
-        from app_framework.database.engine.duckdb import MEMORY, Engine  # importing DuckDB takes a tenth of a second
-
-        engine = Engine(MEMORY)
-        try:
-            return frozenset(c.name for c in engine.cursor().describe(f"FROM read_parquet({literal_path(path)})"))
-        finally:
-            engine.close()
-    if written == "csv":
-        return frozenset(csv_layout(path, text_form(path, settings.encoding, file=file), settings, file=file).names)
-    return frozenset()
-
-
-def _without_digits(file: str) -> str:
-    """Return the place and name of a file without its digits, which number the parts of a table."""
-    return re.sub(r"\d+", "", file)
 
 
 def _table_name(files: Sequence[str]) -> str:

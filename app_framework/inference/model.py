@@ -210,7 +210,10 @@ class _Builder:
         """
         column, text = role.column, text or column_text(role.column.name)
         if column.date_format:
-            text = f"strptime({_operand(text)}, '{column.date_format}')"
+            digits = (
+                _operand(text) if column.type.family == "text" else f"CAST(CAST({_operand(text)} AS BIGINT) AS VARCHAR)"
+            )
+            text = f"strptime({digits}, '{column.date_format}')"
         span = _Span.of(column)
         parts = ["year", "quarter", "month", "day"][: {"year": 1, "month": 3}.get(column.grain, 4)]
         if span.years == 1 and "quarter" in parts:
@@ -288,7 +291,7 @@ class _Builder:
             else:
                 document = {
                     "avg": column_text(column.name),
-                    "caption": f"Average {_inside(column)}",
+                    "caption": f"Average {'of ' * _is_average(column)}{_inside(column)}",
                     "format": _format(each),
                 }
                 self._measure(self._name(f"avg_{column.name}"), document, each.reason)
@@ -325,6 +328,10 @@ class _Builder:
 
 def _caption(column: ColumnProfile) -> str:
     return caption(column.label)
+
+
+def _is_average(column: ColumnProfile) -> bool:
+    return column.words[:1] in (("average",), ("avg",), ("mean",))
 
 
 def _operand(text: str) -> str:

@@ -14,7 +14,7 @@ from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import literal, quote
 from app_framework.database.model.rows import Row
 from app_framework.database.model.schema import TableSchema
-from app_framework.inference.column_words import split_name
+from app_framework.inference.column_words import CODES, PERIODS, TOTALS, has_word, split_name
 
 Kind = Literal["integer", "decimal", "text", "flag", "date", "time", "other"]
 Grain = Literal["year", "month", "day", "hour"]
@@ -23,6 +23,8 @@ SAMPLE_ROWS = 20_000
 """The number of rows for everything that needs no exact answer."""
 COUNTED_ROWS_MAX = 50_000
 """The most rows whose different values are counted exactly. Beyond it, they are estimated."""
+COLUMNS_AT_ONCE = 25
+"""The most columns in one query. Its memory grows faster than their number."""
 NUMBERS_MIN = 0.8
 """The share of numbers from which another text in a column may be a mistake."""
 DATE_FORMATS = ("%Y-%m-%d", "%b %d %Y", "%d.%m.%Y", "%Y/%m/%d", "%m/%d/%Y", "%d/%m/%Y", "%d %b %Y", "%Y-%m")
@@ -114,8 +116,9 @@ def profile_table(reader: Reader, schema: TableSchema) -> TableProfile:
     }
     plain = [column for column in columns.values() if column.kind != "other"]
     if rows and plain:
-        counted = _with_counts(reader, schema.name, plain)
-        columns |= {each.name: each for each in _with_details(reader, schema.name, counted)}
+        for first in range(0, len(plain), COLUMNS_AT_ONCE):
+            counted = _with_counts(reader, schema.name, plain[first : first + COLUMNS_AT_ONCE])
+            columns |= {each.name: each for each in _with_details(reader, schema.name, counted)}
     return TableProfile(schema.name, rows, columns)
 
 
@@ -168,7 +171,7 @@ def _with_details(reader: Reader, table: str, columns: Sequence[ColumnProfile]) 
         if not answers:
             yield column
         elif column.is_number:
-            yield _number(column, answers)
+            yield _number_date(reader, table, _number(column, answers))
         elif column.kind == "date":
             grains: tuple[Grain, ...] = ("year", "month", "day")
             yield replace(column, grain=next((g for g, fits in zip(grains, answers, strict=True) if fits), "hour"))
@@ -185,8 +188,9 @@ def _details(column: ColumnProfile) -> list[str]:
         number = f"CAST({name} AS DOUBLE)"
         digits = " ".join(f"WHEN bool_and(abs(round({number}, {d}) - {number}) < 1e-9) THEN {d}" for d in range(4))
         is_whole = column.type.family == "integer"
+        finite = number if is_whole else f"CASE WHEN isfinite({number}) THEN {number} END"
         return [
-            f"quantile_disc({number}, [0.05, 0.5, 0.95]){'' if is_whole else f' FILTER (isfinite({number}))'}",
+            f"quantile_disc({finite}, [0.05, 0.5, 0.95])",
             f"avg(CAST({name} = 0 AS INTEGER))",
             "0" if is_whole else f"CASE {digits} ELSE 4 END",
             f"bool_and({number} % 100 < 60)" if "time" in column.words else "false",
@@ -224,9 +228,26 @@ def _number(column: ColumnProfile, answers: Sequence[object]) -> ColumnProfile:
 def _text_date(reader: Reader, table: str, column: ColumnProfile) -> ColumnProfile:
     """Return a column of texts as one of dates if all of its values are dates in one format only."""
     formats = [form for form in DATE_FORMATS if _is_date(column.low, form) and _is_date(column.high, form)]
+    return _as_date(reader, table, column, f"CAST({quote(column.name)} AS VARCHAR)", formats)
+
+
+def _number_date(reader: Reader, table: str, column: ColumnProfile) -> ColumnProfile:
+    """Return a column of numbers such as 20240105 as one of dates. Months such as 202401 need a name that says so."""
+    low, high = column.range
+    is_named = has_word(column.words, PERIODS)
+    if column.kind != "integer" or not (
+        is_named or (column.distinct > 4 and not has_word(column.words, CODES | TOTALS))
+    ):
+        return column
+    is_day, is_month = 1900_01_01 <= low <= high <= 2100_12_31, is_named and 1900_01 <= low <= high <= 2100_12
+    text = f"CAST(TRY_CAST({quote(column.name)} AS BIGINT) AS VARCHAR)"
+    return _as_date(reader, table, column, text, ["%Y%m%d"] * is_day + ["%Y%m"] * is_month)
+
+
+def _as_date(reader: Reader, table: str, column: ColumnProfile, text: str, formats: Sequence[str]) -> ColumnProfile:
+    """Return a column as one of dates if exactly one of the formats fits all of its texts."""
     if not formats:
         return column
-    text = f"CAST({quote(column.name)} AS VARCHAR)"
     dates = [f"CAST(try_strptime({text}, {literal(form)}) AS DATE)" for form in formats]
     asked = (f"count({date}), CAST(min({date}) AS VARCHAR), CAST(max({date}) AS VARCHAR)" for date in dates)
     found = reader.rows(f"SELECT {', '.join(asked)} FROM {quote(table)}")[0]
@@ -234,7 +255,7 @@ def _text_date(reader: Reader, table: str, column: ColumnProfile) -> ColumnProfi
     if len(fitting) != 1:
         return column  # 01/02/2024 may be in January or in February
     form, (low, high) = formats[fitting[0]], found[3 * fitting[0] + 1 : 3 * fitting[0] + 3]
-    grain: Grain = "month" if form == "%Y-%m" else "day"
+    grain: Grain = "month" if "%d" not in form else "day"
     return replace(column, kind="date", date_format=form, grain=grain, low=_bound(low), high=_bound(high))
 
 

@@ -43,6 +43,7 @@ LEVEL_MEMBERS_MAX = 1_000
 """The most different texts of a level. More of them name single things."""
 NUMBERED_MEMBERS_MAX = 12
 """The most different whole numbers of a level."""
+IN_DOUBT = "nothing suggests that it can be summed"
 
 _PARTS: Mapping[str, tuple[str, int, int]] = MappingProxyType(
     {
@@ -61,7 +62,7 @@ _PARTS: Mapping[str, tuple[str, int, int]] = MappingProxyType(
 _YES_OR_NO = frozenset(
     {("0.0", "1.0"), ("0", "1"), ("n", "y"), ("no", "yes"), ("f", "t"), ("false", "true"), ("ja", "nein"), ("j", "n")}
 )
-_CODE = re.compile(r"\w{3,}(key|num|code)|\w{4,}id")
+_CODE = re.compile(r"\w{3,}(key|num|code|nummer)|\w{4,}id")
 """Joined words that identify something, such as `orderkey`."""
 
 
@@ -109,8 +110,11 @@ def _part(column: ColumnProfile) -> ColumnRole | None:
 
 
 def _text(column: ColumnProfile) -> ColumnRole:
-    is_long = column.length > 25 and column.spaces > 2
-    if has_word(column.words, w.PROSE) or (is_long and column.distinct > 0.5 * column.rows):
+    is_varied = column.distinct > 0.5 * column.rows
+    # The last word says what a text is: the state of an address is no address.
+    words = [word for word in column.words if not word.isdecimal() and word != "line"]
+    is_prose = has_word(words[-1:], w.PROSE) or (has_word(words, w.PROSE) and is_varied and column.distinct > 60)
+    if is_prose or (column.length > 25 and column.spaces > 2 and is_varied):
         return ColumnRole(column, Use.OMITTED, "free text")
     most = 0.7 * column.rows if "name" in column.words else max(60, 0.7 * column.rows)
     if column.distinct > min(most, LEVEL_MEMBERS_MAX):
@@ -124,38 +128,44 @@ def _number(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> Co
     if set(column.words) & w.PLACES:
         return ColumnRole(column, Use.OMITTED, "coordinates cannot be averaged")
     low, high = column.range
-    if set(column.words) & w.COUNTS or any(word.startswith("total") for word in column.words):
-        return ColumnRole(column, Use.SUM, "its name suggests that it can be summed")
-    if has_word(column.words, w.RATES):
+    is_total = set(column.words) & w.COUNTS or any(word.startswith("total") for word in column.words)
+    if w.is_statistic(column.label) or (has_word(column.words, w.RATES) and not is_total):
         return ColumnRole(column, Use.MEAN, "a rate, price or size, which cannot be summed")
-    if has_word(column.words, w.TOTALS):
-        return ColumnRole(column, Use.SUM, "its name suggests that it can be summed")
-    if column.kind == "decimal" and low >= 0 and high <= 1:
+    if column.kind == "decimal" and low >= -1 and high <= 1:
         return ColumnRole(column, Use.MEAN, "between 0 and 1, like a share")
-    # Amounts are whole or have cents, and differ by orders of magnitude or are often zero. A wrong sum misleads more
-    # than a wrong mean, so the mean is the default.
+    if is_total or has_word(column.words, w.TOTALS):
+        return ColumnRole(column, Use.SUM, "its name suggests that it can be summed")
+    # Values alone prove nothing: rates and codes differ by orders of magnitude, too. A wrong sum misleads more than a
+    # wrong mean, so the mean is the default.
     small, _, large = column.quantiles
-    is_amount = column.kind == "integer" or column.digits == 2
-    if low >= 0 and is_amount and (column.zeros > 0.3 or large > 12 * max(small, 1e-9)):
-        return ColumnRole(column, Use.SUM, "differs by orders of magnitude, like an amount")
-    return ColumnRole(column, Use.MEAN, "nothing suggests that it can be summed")
+    is_spread = column.zeros > 0.3 or large > 4 * max(small, 1e-9)
+    if column.kind == "integer" and low >= 0 and is_spread and w.is_count(column.words):
+        return ColumnRole(column, Use.SUM, "its name and its values suggest a number of things")
+    return ColumnRole(column, Use.MEAN, IN_DOUBT)
 
 
 def _code(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> ColumnRole | None:
     """Return the role of whole numbers that are no amounts."""
-    last = column.words[-1] if column.words else ""
-    is_count = len(column.words) > 1 and column.words[0] in ("n", "num", "number")
-    if not is_count and (last in w.CODES or _CODE.fullmatch(last)):
+    words = column.words
+    last = next((word for word in reversed(words) if not word.isdecimal()), "")
+    is_count = len(words) > 1 and (words[0] in ("n", "num", "number", "no") or last in w.COUNTS)
+    is_named = last in w.CODES or _CODE.fullmatch(last) or set(words) & w.CLEAR_CODES or column.label.endswith(" #")
+    is_amount = has_word(words, w.TOTALS) and last not in w.NUMBERED
+    if not is_count and is_named and (last in w.CODES or not is_amount) and "per" not in words:
         return ColumnRole(column, Use.ID, "its name suggests an identifier")
     low, high = column.range
-    if is_first and column.is_unique and high - low + 1 == column.rows:
+    is_unnamed = words in w.ROW_NUMBERS and low >= 0 and "column1" not in table.columns
+    is_index = is_unnamed and (column.is_unique if words == ("x",) else True)
+    if is_first and (is_index or (column.is_unique and high - low + 1 == column.rows)):
         return ColumnRole(column, Use.OMITTED, "numbers the rows")
-    if has_word(column.words, w.TOTALS) or has_word(column.words, w.RATES):
+    if is_amount or has_word(words, w.RATES) or w.is_statistic(column.label):
         return None
     if last and w.singular(last) == w.singular(table.name.lower()):
         return ColumnRole(column, Use.ID, f"named like the table, it identifies a {last}")
     if column.distinct <= NUMBERED_MEMBERS_MAX and column.rows >= 8 * column.distinct:
         return ColumnRole(column, Use.LEVEL, f"only {column.distinct} distinct integers")
+    if last in w.NUMBERED and len(words) == 1 and low >= 0:
+        return ColumnRole(column, Use.ID, f"its name suggests that it identifies a {last}")
     _, middle, large = column.quantiles
     is_complete = low in (0, 1) and column.distinct == high - low + 1 and column.rows >= 3 * column.distinct
     if is_complete and 0.35 < middle / high < 0.65 and large > 0.85 * high:
@@ -169,6 +179,7 @@ def _prices(reader: Reader, table: TableProfile, roles: Iterable[ColumnRole]) ->
     numbers = [each for each in roles if each.role in (Use.SUM, Use.MEAN)]
     counts = [each.column for each in numbers if each.role is Use.SUM and has_word(each.column.words, w.QUANTITIES)]
     prices = [each.column for each in numbers if has_word(each.column.words, w.PRICES)]
+    prices = [each for each in prices if not w.is_statistic(each.label)]
     if not counts or table.rows < 200:
         return
     count = quote(counts[0].name)

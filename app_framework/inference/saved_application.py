@@ -103,8 +103,9 @@ def declaration(table: Table, folder: Path | None = None) -> dict[str, object]:
     assert table.source is not None
     files = [file if folder is None or is_remote(file) else _relative(file, folder) for file in table.source.files]
     settings = {name.replace("_", "-"): value for name, value in table.source.settings.chosen().items()}
+    columns = {"columns": dict(table.columns)} if table.columns else {}
     key = {"key": list(table.key)} if table.key else {}
-    return {"source": {table.source.format: files[0] if len(files) == 1 else files, **settings}, **key}
+    return {"source": {table.source.format: files[0] if len(files) == 1 else files, **settings}, **columns, **key}
 
 
 def _relative(file: str, folder: Path) -> str:

@@ -125,6 +125,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "sqlglot": ("engines",),
     "starlette": ("web", "login", "mcp", "sql_endpoint"),
     "typing_extensions": ("backup", "cluster", "documents", "login", "security", "sql", "tables", "testing", "web"),
+    "yaml": ("boot.config.yaml_source", "cli.file_settings"),
 }
 """The packages, modules or kinds of modules that may import a library. Any other library has one module that does."""
 

@@ -145,7 +145,8 @@ def test_a_text_among_numbers_is_told(folder: Path, opened: Callable[..., str]) 
     fees = "\n".join(["city,amount,fee", *(f"Ulm,{row}.5,{row}" for row in range(20)), "Hof,about 7,#REF!"])
     (folder / "fees.csv").write_text(fees)
     told = opened("fees.csv")
-    assert "check     amount is text because of 'about 7', most other values are numbers" in told
+    assert "column 'amount' is text because of 'about 7'; the others are numbers" in told
+    assert "Use --set 'null-values=[about 7]'" in told
     assert "measures  Fees, Fee" in told
 
 

@@ -80,7 +80,7 @@ def test_it_says_why(tmp_path: Path) -> None:
 app: {name: sales}
 database:
   tables:
-    sales: {source: {csv: sales.csv, null-words: true}}
+    sales: {source: {csv: sales.csv, null-words: true, convert-texts: true}}
 schemas:
   Data:
     base: sales

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -148,6 +149,8 @@ def properties(values: Mapping[str, object], below: ConfigValue, canonical: Cano
 
 def _setting(place: ShapedPath, text: str, origin: Origin, canonical: Canonical) -> Iterator[Setting]:
     path, shape = place
+    with suppress(UnicodeError):  # in a locale without accents, Python leaves the bytes of UTF-8 undecoded
+        text = text.encode(errors="surrogateescape").decode()
     try:
         value = text_value(text, shape, origin)
     except ValueError as error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -66,7 +67,17 @@ def show(selection: Selection, word: str | None, only_set: bool, output: str) ->
     if word and not shown and not any(_is_part(key, word) for key in environment.effective(defaults=True)):
         raise unknown_key(word, environment)
     shown = dict(zip(shown, without_secrets(environment, shown.values()), strict=True))
-    click.echo(to_yaml(setting_tree(shown)) if output == "yaml" else as_json(_plain(shown)))
+    _echo_document(to_yaml(setting_tree(shown)) if output == "yaml" else as_json(_plain(shown)))
+
+
+def _echo_document(text: str) -> None:
+    """Print YAML or JSON. A file or a program gets it as UTF-8 if the locale lacks some of its characters."""
+    try:
+        text.encode(sys.stdout.encoding or "utf-8")
+    except UnicodeEncodeError:
+        click.echo(text if sys.stdout.isatty() else text.encode(errors="backslashreplace"))
+    else:
+        click.echo(text)
 
 
 def _is_part(key: str, prefix: str) -> bool:

@@ -9,11 +9,11 @@ import click
 
 from app_framework._internal.progress import progress
 from app_framework.cli.failures import CommandError
-from app_framework.cli.file_settings import SET, read_settings
-from app_framework.cli.output import DEBUG, say, table
+from app_framework.cli.file_settings import SET, options_in, read_settings, with_options
+from app_framework.cli.output import DEBUG, say, table, toned
 
 if TYPE_CHECKING:
-    from app_framework.database.files.settings import FileSettings
+    from app_framework.inference.file_choices import FileChoice
 
 CELL_CHARS_MAX = 40
 EXAMPLE = "Example: af files sales.csv --set decimal=, --set date-format=%d.%m.%y"
@@ -26,17 +26,24 @@ EXAMPLE = "Example: af files sales.csv --set decimal=, --set date-format=%d.%m.%
 @DEBUG
 def command(files: tuple[str, ...], settings: tuple[str, ...], rows: int) -> None:
     """Preview how a file will be read, without loading it."""
-    said = read_settings(settings)
+    from app_framework.inference.file_choices import choice_for
+
+    choices = read_settings(settings)
+    if unused := next((each for each in choices if not any(map(each.concerns, files))), None):
+        raise CommandError(f"--set names {unused.files!r}, which is not among the files.", "Write FILE:NAME=VALUE.")
     for number, file in enumerate(files):
         if number:
             click.echo()
-        _show(Path(file), said, rows)
+        _show(Path(file), choice_for([file], choices), rows, scope=file if len(files) > 1 else "")
 
 
-def _show(path: Path, settings: FileSettings, rows: int) -> None:
+def _show(path: Path, choice: FileChoice, rows: int, *, scope: str) -> None:
     from app_framework.database.files.errors import FileRefusedError
     from app_framework.database.files.formats import FORMATS, format_of
+    from app_framework.database.files.settings import FileSettings
+    from app_framework.database.model.datatype import DataType
     from app_framework.database.reading.description import describe_file
+    from app_framework.database.reading.load_progress import LoadProgress
 
     written = format_of(path.name) or "csv"
     traits = FORMATS[written]
@@ -44,11 +51,14 @@ def _show(path: Path, settings: FileSettings, rows: int) -> None:
         raise CommandError(
             f"{path} is {traits.title}, which cannot be used as a table source.", "Send it to a table, or use a feed."
         )
+    settings = choice.settings.over(FileSettings(convert_texts=True))
+    declared = {name: DataType.parse(kind) for name, kind in choice.columns.items()}
     try:
-        with progress(f"Reading {path}, {path.stat().st_size / 1e6:,.0f} MB"):
-            found = describe_file(path, written, settings, first=rows)
+        with progress(f"Reading {path}, {path.stat().st_size / 1e6:,.0f} MB") as bar:
+            found = describe_file(path, written, settings, first=rows, declared=declared, progress=LoadProgress(bar))
     except FileRefusedError as refused:
-        raise CommandError(str(refused), "Try a setting with --set NAME=VALUE.") from None
+        options = " or ".join(options_in(refused.advice, scope))
+        raise CommandError(str(refused), f"Specify how to read it: {options}" if options else "Fix the file.") from None
     click.echo(f"{path}: {found.rows:,} rows")
     click.echo()
     click.echo(table(["COLUMN", "TYPE", ""], [[each.name, each.type.name, each.note] for each in found.columns]))
@@ -56,6 +66,8 @@ def _show(path: Path, settings: FileSettings, rows: int) -> None:
         click.echo()
         click.echo(table([column.name for column in found.columns], [[*map(_cell, row)] for row in found.first]))
     click.echo()
+    for warning in found.warnings:
+        say(f"{toned('warning', 'yellow')}: {with_options(warning, scope)}")
     say("To read this file and later ones the same way, use:")
     click.echo(found.yaml(path.name.partition(".")[0], traits.source, str(path)), nl=False)
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from app_framework._internal.progress import progress
 from app_framework.cli.failures import CommandError
 from app_framework.cli.file_settings import SET, read_settings
 from app_framework.cli.foreground import READY_FILE, run_in_foreground
@@ -20,6 +21,7 @@ from app_framework.cli.selection import TAKES_SETTINGS, Selection, split_setting
 if TYPE_CHECKING:
     from app_framework.boot import Application, ApplicationContext
     from app_framework.database.model.schema import Table
+    from app_framework.inference.data_files import OpenedTables
 
 PORT = 8080
 _FOLDER = click.Path(path_type=Path, file_okay=False)
@@ -55,38 +57,41 @@ def command(
     FILE is a file such as CSV, JSON, Parquet or Excel, a folder, a pattern or an address. Levels, hierarchies and
     measures are inferred from the data. Nothing is written next to the files unless you use --save.
     """
+    from app_framework.cli.opened_files import collected_warnings
     from app_framework.database.files.errors import FileRefusedError
-    from app_framework.inference.data_files import tables_of_files
+    from app_framework.inference.data_files import open_tables
 
     files, options = split_settings(words)
     if not files:
         raise click.UsageError("A file is missing.", click.get_current_context())
     try:
-        tables = tables_of_files(files, read_settings(settings))
+        with progress("Comparing the columns of the files"):
+            opened = open_tables(files, read_settings(settings))
     except FileRefusedError as refused:
         raise CommandError(str(refused), "Specify an existing file, folder or pattern.") from None
     if save is not None and (save / "application.yml").exists() and not overwrite:
         raise CommandError(f"{save} already has an application.", "Choose another folder, or add --overwrite.")
+    tables = opened.tables
     sizes = _sizes(tables)
-    with TemporaryDirectory(prefix="af-open-") as folder:
+    with TemporaryDirectory(prefix="af-open-") as folder, collected_warnings(opened) as warnings:
         config = Path(folder) / "application.yml"
         config.write_text(_configuration(tables, Path(folder), port), encoding="utf-8")
         run_in_foreground(
             Selection(settings=options, config=config, debug=debug),
             ready_file,
-            make=_application,
+            make=lambda: _application(opened),
             before_start=lambda context: _announce_when_ready(
-                context, sizes, save=save, overwrite=overwrite, opens_browser=not no_browser
+                context, sizes, warnings, save=save, overwrite=overwrite, opens_browser=not no_browser
             ),
         )
 
 
-def _application() -> Application:
+def _application(opened: OpenedTables) -> Application:
     from app_framework.boot import Application
-    from app_framework.cli.opened_files import OpenedFiles
+    from app_framework.cli.opened_files import explaining_configuration
     from app_framework.inference.autoconfigure import InferenceConfiguration
 
-    return Application("application", [InferenceConfiguration, OpenedFiles])
+    return Application("application", [InferenceConfiguration, explaining_configuration(opened)])
 
 
 def _configuration(tables: list[Table], folder: Path, port: int | None) -> str:
@@ -120,6 +125,7 @@ def _free_port() -> int:
 def _announce_when_ready(
     context: ApplicationContext,
     sizes: Mapping[str, tuple[int, int]],
+    warnings: Iterable[str],
     *,
     save: Path | None,
     overwrite: bool,
@@ -133,7 +139,7 @@ def _announce_when_ready(
 
     def announce(_: Ready) -> None:
         application = context[InferredApplication]
-        lines = [summary(application)]
+        lines = [summary(application, warnings)]
         if save is not None:
             file = save_application(application, save, overwrite=overwrite)
             lines += ["", f"Saved as {file}. Start it with: cd {shlex.quote(str(save))} && af run"]

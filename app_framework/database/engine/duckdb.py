@@ -451,6 +451,18 @@ class Cursor:
             self.execute(f"SET max_execution_time = {milliseconds}")
             self._time_limit_ms = milliseconds
 
+    def follow_progress(self) -> Callable[[], float]:
+        """Return a function with which any thread can ask for the share of the running statement that is done."""
+        self.execute("SET enable_progress_bar_print = false")
+        self.execute("SET enable_progress_bar = true")
+
+        def share() -> float:
+            with self._ending, suppress(duckdb.Error):
+                return 0.0 if self._ended else self._connection.query_progress() / 100
+            return 0.0
+
+        return share
+
     def check_wanted(self) -> None:
         """Stop the job between statements, when an interrupt would have no effect.
 

@@ -11,6 +11,7 @@ from typing import Literal
 from app_framework.database.files.errors import FileRefusedError
 
 PIECE_BYTES = 1 << 20
+START_BYTES = 1 << 12
 UTF_8 = "utf-8"
 NOT_OF_FILES = ("idna", "punycode", "unicode_escape", "raw_unicode_escape", "undefined", "utf-7")
 LineEnd = Literal["\n", "\r\n", ""]
@@ -43,9 +44,11 @@ def text_form(path: Path, encoding: str = "", *, file: str = "") -> TextForm:
         FileRefusedError: the encoding is unknown, or the file is written in another one.
     """
     with path.open("rb") as opened:
-        start = opened.read(4)
+        start = opened.read(START_BYTES)
     marked = next((name for mark, name in _MARKS if start.startswith(mark)), "")
-    chosen = marked or (_known(encoding) if encoding else UTF_8)
+    chosen = marked or (_known(encoding) if encoding else _unmarked(start))
+    if chosen in ("utf-16", "utf-32") and not marked:  # Python refuses them without a mark
+        chosen = found if (found := _unmarked(start)).startswith(chosen) else f"{chosen}-le"
     if chosen not in (UTF_8, "utf-8-sig"):
         return TextForm(chosen, "")
     decoder, before = IncrementalNewlineDecoder(codecs.getincrementaldecoder(UTF_8)(), translate=False), 0
@@ -60,8 +63,30 @@ def text_form(path: Path, encoding: str = "", *, file: str = "") -> TextForm:
             if not piece:
                 break
             before += len(piece)
-    found = decoder.newlines or "\n"
-    return TextForm(chosen, found if found in ("\n", "\r\n") else "")  # type: ignore[arg-type]
+    ends = decoder.newlines or "\n"
+    return TextForm(chosen, ends if ends in ("\n", "\r\n") else "")  # type: ignore[arg-type]
+
+
+def is_utf_8(path: Path) -> bool:
+    """Return whether a whole file can be read as UTF-8."""
+    try:
+        return text_form(path).encoding.startswith(UTF_8)
+    except FileRefusedError:
+        return False
+
+
+def _unmarked(start: bytes) -> str:
+    """Return the encoding of a file without a byte-order mark.
+
+    In UTF-16 and UTF-32, digits, separators and line ends have zero bytes at fixed places. UTF-8 has none.
+    """
+    if b"\0" in start:
+        for name in ("utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be"):
+            text = codecs.getincrementaldecoder(name)("replace").decode(start)
+            is_text = all(sign >= " " or sign in "\t\r\n" for sign in text) and "\ufffd" not in text
+            if is_text and 5 * sum(map(str.isascii, text)) > len(text):
+                return name
+    return UTF_8
 
 
 def _known(encoding: str) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from app_framework._internal.yaml_text import flow
 from app_framework.errors import UserError
 
 
@@ -13,7 +14,8 @@ class FileRefusedError(UserError):
         line: the number of the line, from 1; 0 if the problem does not concern one line.
         column: the name of the column; empty if the problem does not concern one column.
         reason: the problem.
-        advice: the solution, as a sentence; empty if the file itself must be corrected.
+        advice: the solution, as a sentence; empty if the file itself must be corrected. Settings in it are written as
+            `setting` writes them, with "and" between those that belong together. Commands turn them into options.
     """
 
     def __init__(self, reason: str, *, file: str = "", line: int = 0, column: str = "", advice: str = "") -> None:
@@ -32,3 +34,12 @@ class FileRefusedError(UserError):
             place += f"{', ' if place else ''}column {self.column!r}"
         text = f"{place}: {self.reason}" if place else self.reason
         return f"{text}. {self.advice}" if self.advice else f"{text}."
+
+
+def setting(name: str, value: object) -> str:
+    """Return a setting as advice names it, so that it can be pasted into a configuration.
+
+    >>> setting("null-values", ["n.a.", "-"])
+    '`null-values: [n.a., "-"]`'
+    """
+    return f"`{name}: {flow(value)}`"

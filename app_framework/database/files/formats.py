@@ -13,8 +13,11 @@ from app_framework.database.files.errors import FileRefusedError
 
 FileFormat = Literal["json", "ndjson", "csv", "xlsx", "arrow", "parquet"]
 
-_OF_TEXTS = frozenset({"decimal", "thousands", "date_format", "null_values"})
-_OF_ROWS = frozenset({"header", "skip_rows", "skip_last_rows", "null_words"})
+_OF_TEXTS = frozenset({"decimal", "thousands", "date_format", "century_start", "null_values", "convert_texts"})
+_OF_ROWS = frozenset(
+    {"header", "range", "skip_rows", "skip_last_rows", "skip_totals", "skip_footers", "skip_repeated_headers"}
+    | {"null_words", "allow_missing_columns"}
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,7 +50,7 @@ _JSON = FormatTraits(
     media_types=("application/json",),
     source="json",
     source_files="JSON or NDJSON files",
-    settings=_OF_TEXTS | {"encoding", "path"},
+    settings=_OF_TEXTS | {"encoding", "path", "flatten"},
     is_text=True,
     objects="app_framework.database.parsing.json_rows:json_objects",
 )
@@ -66,7 +69,7 @@ FORMATS: Mapping[FileFormat, FormatTraits] = MappingProxyType(
             media_types=("text/csv", "application/csv"),
             source="csv",
             source_files="CSV files",
-            settings=_OF_TEXTS | _OF_ROWS | {"encoding", "delimiter", "quote", "escape", "comment"},
+            settings=_OF_TEXTS | _OF_ROWS | {"encoding", "delimiter", "quote", "escape", "comment", "fill_short_rows"},
             is_text=True,
         ),
         "xlsx": FormatTraits(
@@ -79,7 +82,7 @@ FORMATS: Mapping[FileFormat, FormatTraits] = MappingProxyType(
             ),
             source="xlsx",
             source_files="Spreadsheets, also of OpenDocument",
-            settings=_OF_TEXTS | _OF_ROWS | {"sheet", "range"},
+            settings=_OF_TEXTS | _OF_ROWS | {"sheet"},
             unpacked_size="app_framework.database.parsing.workbook_archive:unpacked_size",
             marks=(b"PK\x03\x04", b"\xd0\xcf\x11\xe0"),
         ),

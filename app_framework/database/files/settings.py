@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, field, fields, replace
 from typing import Any
+
+ALL_SHEETS = "*"
+"""The value of `sheet` for all sheets that have a table. The name of a sheet cannot have this sign."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,12 +29,27 @@ class FileSettings:
     null_values: tuple[str, ...] = ()  # texts that mean a missing value, besides the empty text
     null_words: bool | None = None  # whether words such as ``NA`` are missing values among numbers and dates
     path: str = ""  # the path to the list of rows in a JSON document: ``data.items``
-    sheet: str = ""  # the sheet of a spreadsheet; by default the first one
-    range: str = ""  # the cells of the sheet: ``B3:F200``; by default all
+    sheet: str = ""  # the sheet of a spreadsheet; by default the only one with a table
+    range: str = ""  # the cells of the table: ``B3:F200`` or ``B:F``; by default all
+    # Whether totals and subtotals are left out, or the labels of further totals; None to refuse files that have some.
+    skip_totals: bool | tuple[str, ...] | None = field(default=None, repr=False)
+    skip_footers: bool | None = field(default=None, repr=False)  # the same for any number of rows below the table
+    skip_repeated_headers: bool | None = field(default=None, repr=False)  # the same for rows that repeat the header
+    fill_short_rows: bool | None = field(default=None, repr=False)  # whether rows may lack their last values
+    allow_missing_columns: bool | None = field(default=None, repr=False)  # whether some files may lack a column
+    century_start: int | None = field(default=None, repr=False)  # the earliest year that two digits stand for
+    # Whether texts in JSON and spreadsheets may be numbers and dates, and whether rarer notations are recognised.
+    convert_texts: bool | None = field(default=None, repr=False)
+    flatten: bool | None = field(default=None, repr=False)  # whether the values of nested objects become columns
+
+    def __str__(self) -> str:
+        # Database files store a hash of this text, so settings that came later appear only if they have a value.
+        later = {each.name for each in fields(self) if not each.repr}
+        return repr(self) + "".join(f" {name}={value!r}" for name, value in self.chosen().items() if name in later)
 
     def chosen(self) -> dict[str, Any]:
         """Return the settings with a value, by name."""
-        values = {field.name: (getattr(self, field.name), field.default) for field in fields(self)}
+        values = {each.name: (getattr(self, each.name), each.default) for each in fields(self)}
         return {name: value for name, (value, default) in values.items() if value != default}
 
     def over(self, other: FileSettings) -> FileSettings:

@@ -17,7 +17,7 @@ from app_framework.database.model.source import MissingFileError, Source, shown
 
 _logger = logging.getLogger("app_framework.database.setting_checks")
 
-_OF_VALUES = ("null_values", "range")
+_OF_VALUES = ("null_values", "range", "skip_totals")
 """The settings without which a file has other rows or values. The others only describe how it is written."""
 _CONVERTED = {"decimal": ("integer", "decimal", "float"), "date_format": ("date", "timestamp", "zoned")}
 """The types to which texts of JSON and spreadsheets are converted with these settings, if a column declares them."""
@@ -67,7 +67,7 @@ def check_settings(
         declared: the types of the columns that have a declared one; None if they are not known.
     """
     kind, used = (FORMATS[written].title, FORMATS[written].settings) if written else ("not a file", frozenset())
-    families = None if declared is None else {each.family for each in declared}
+    families = None if declared is None or settings.convert_texts else {each.family for each in declared}
     problems: list[ModelProblem] = []
     for name in settings.chosen():
         word = name.replace("_", "-")
@@ -79,7 +79,8 @@ def check_settings(
                 _logger.warning("%s has no effect on %s, which is %s", ".".join(map(str, (*path, word))), files, kind)
         elif written != "csv" and name in _CONVERTED and families is not None and families.isdisjoint(_CONVERTED[name]):
             _logger.warning(
-                "%s has no effect on %s: texts in %s stay texts, unless `columns` gives them another type",
+                "%s has no effect on %s: texts in %s stay texts, unless `columns` gives them another type."
+                " Set `convert-texts: true` to recognise their types",
                 ".".join(map(str, (*path, word))),
                 files,
                 kind,

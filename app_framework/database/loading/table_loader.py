@@ -25,6 +25,7 @@ from app_framework.database.model.datatype import DataType, UnknownTypeError
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Column, Table, TableSchema
 from app_framework.database.model.source import MissingFileError, Source, fingerprint
+from app_framework.database.reading.load_progress import LoadProgress
 from app_framework.database.reading.parquet_query import parquet_query
 from app_framework.database.versions.branches import Overlay
 from app_framework.database.versions.history import HIDDEN, PREFIX, drop_history, tables_of, tables_with_history
@@ -41,6 +42,8 @@ _logger = logging.getLogger("app_framework.database.table_loader")
 
 UTC_TIMES = DataType.parse("timestamptz")
 MISFITS_SHOWN = 5
+WARNED_TABLE = "warned_table"
+"""The attribute of log records about doubtful rows or columns that has the name of their table."""
 PROGRESS_S = 10.0
 """The interval in which a long load is logged."""
 
@@ -83,7 +86,7 @@ class TableLoader:
         self._with_history = frozenset() if fresh else tables_with_history(cursor)
         self._loaded: frozenset[str] = frozenset()
         self._files: FileReader | None = None
-        self._progress = _LoadProgress()
+        self._progress = _LoadLog()
 
     def close(self) -> None:
         """Close the file reader, and report no more progress."""
@@ -223,8 +226,8 @@ class TableLoader:
             held = {column.name: column.type for column in _columns(self._cursor, table.name).values()}
             types = {**held, **types}  # cubes and stored rows depend on the types of the last load
         try:
-            with self._progress.of(table.name, files), _fetched(files) as local:
-                if self._fill(table, source, types, local):
+            with self._progress.of(table.name, files) as bar, _fetched(files) as local:
+                if self._fill(table, source, types, local, bar):
                     self._ledger.set_load(table.name, now, is_first=self._fresh)
                     self.changed = True
         except FileRefusedError as error:
@@ -251,7 +254,14 @@ class TableLoader:
                 again,
             )
 
-    def _fill(self, table: Table, source: Source, types: Mapping[str, DataType], files: Sequence[SourceFile]) -> bool:
+    def _fill(
+        self,
+        table: Table,
+        source: Source,
+        types: Mapping[str, DataType],
+        files: Sequence[SourceFile],
+        bar: LoadProgress,
+    ) -> bool:
         """Load the rows of files into a table, and return whether there were no problems."""
         if source.format == "parquet":
             query = parquet_query(self._cursor, files, types)
@@ -259,13 +269,14 @@ class TableLoader:
                 return False
             select = self._kept(table, source.where, query.sql, self._cursor) if source.where else query.sql
             if select is not None:
-                self._replace(table, f"({select})")
+                with bar.loading(self._cursor, is_all=True):
+                    self._replace(table, f"({select})")
             return select is not None
         if self._files is None:
             from app_framework.database.reading.file_table import FileReader  # only for other formats than Parquet
 
             self._files = FileReader(self._engine)
-        with self._files.table(files, source.format, source.settings.over(table.settings), types) as rows:
+        with self._files.table(files, source.format, source.settings.over(table.settings), types, progress=bar) as rows:
             if misfits := rows.misfits(MISFITS_SHOWN):
                 reason = "\n    ".join(str(misfit).rstrip(".") for misfit in misfits)
                 if any(misfit.column not in table.columns for misfit in misfits):
@@ -276,18 +287,11 @@ class TableLoader:
             select = self._kept(table, source.where, rows.query, rows.cursor) if source.where else rows.query
             if select is None:
                 return False
-            count = self._replace(table, f"({select})")
+            with bar.loading(self._cursor):
+                count = self._replace(table, f"({select})")
         self.reports.append(f"table {table.name}: {rows.report(count)}")
-        for column in rows.columns:
-            if column.note:
-                _logger.warning(
-                    "table %s: column %r is %s. Set `null-values`, `decimal`, `thousands` or `date-format`, or keep the"
-                    " texts with `columns: {%s: text}`",
-                    table.name,
-                    column.name,
-                    column.note,
-                    column.name,
-                )
+        for warning in rows.warnings:
+            _logger.warning("table %s: %s", table.name, warning, extra={WARNED_TABLE: table.name})
         return True
 
     def _replace(self, table: Table, rows: str) -> int:
@@ -386,7 +390,7 @@ class TableLoader:
         self.problems.append(ModelProblem(path, code, message, near, of_key, word))
 
 
-class _LoadProgress:
+class _LoadLog:
     """Shows on a terminal that a load continues, and logs it at longer intervals."""
 
     def __init__(self) -> None:
@@ -396,7 +400,7 @@ class _LoadProgress:
         self._thread: threading.Thread | None = None  # one for all tables, because there may be hundreds
 
     @contextmanager
-    def of(self, table: str, files: Sequence[SourceFile]) -> Iterator[None]:
+    def of(self, table: str, files: Sequence[SourceFile]) -> Iterator[LoadProgress]:
         """Report the load of a table inside the block."""
         megabytes = sum(file.path.stat().st_size for file in files if file.remote is None) / 1e6
         shown = f"{len(files):,} files" if len(files) > 1 else files[0].name
@@ -406,8 +410,8 @@ class _LoadProgress:
             self._thread = threading.Thread(target=self._log, name="progress of loads", daemon=True)
             self._thread.start()
         try:
-            with progress(f"Loading table {table} from {shown}, {megabytes:,.0f} MB"):
-                yield
+            with progress(f"Loading table {table} from {shown}, {megabytes:,.0f} MB") as bar:
+                yield LoadProgress(bar)
         finally:
             self._text = ""
 

@@ -18,7 +18,7 @@ from mmap import ACCESS_READ, mmap
 from pathlib import Path
 
 from app_framework.database.files.encoding import TextForm
-from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.files.errors import FileRefusedError, setting
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.parsing.notation import kind_of
 
@@ -61,12 +61,15 @@ class CsvLayout:
     spaced: bool = False  # whether every delimiter is followed by a space that is not part of the value
     escape: str = ""  # the sign before a quotation mark inside a value; empty if the mark is written twice
     comment: str = ""  # the beginning of lines that are comments
+    has_short_rows: bool = False  # whether rows may lack their last values
+    left_out: frozenset[int] = frozenset()  # the lines on which rows begin that are not part of the table
+    end: int = 0  # the first line below the table; 0 if it is not known
 
     @property
     def is_plain(self) -> bool:
         """Whether the engine can read the file: several columns, and only their rows."""
         special = self.titles or self.last_rows or self.spaced or self.escape or self.comment
-        return not special and self.first_row <= 1 < len(self.names)
+        return not (special or self.left_out or self.end) and self.first_row <= 1 < len(self.names)
 
 
 def csv_layout(
@@ -96,9 +99,7 @@ def csv_layout(
     if separator:
         lines = lines[1:]
     known = {column_name(name).casefold() for name in known}
-    escape = settings.escape if settings.escape != '"' else ""
-    comment = "" if settings.comment == "none" else settings.comment
-    layout = CsvLayout("", _quote(settings, lines), escape=escape, comment=comment)
+    layout = _signs(settings, lines)
     chosen = settings.delimiter or (separator["sign"] if separator else "")
     text = "".join(lines) + "\n"
     is_named = isinstance(settings.header, tuple) or len(known) > 1
@@ -109,7 +110,7 @@ def csv_layout(
             reason, file=file, line=1, advice='Set `delimiter: ";"` for one column, or `delimiter: ","`'
         )
     tables = [_Table.of(replace(layout, delimiter=sign), lines, settings, known) for sign in chosen or _possible(lines)]
-    table = max(tables, key=lambda each: each.merit)
+    table = max(tables, key=_merit)
     if not chosen and not table.is_table:
         unused = next(sign for sign in (",", *DELIMITERS, "\x1f") if not any(sign in line for line in lines))
         table = _Table.of(replace(layout, delimiter=unused), lines, settings, known)
@@ -146,7 +147,28 @@ def csv_layout(
         first_row=bool(separator) + table.start + has_header,
         titles=table.start,
         last_rows=settings.skip_last_rows or 0,
+        has_short_rows=bool(settings.fill_short_rows),
     )
+
+
+def csv_signs(path: Path, form: TextForm, settings: FileSettings) -> CsvLayout:
+    """Return the signs between and around the values of a file, wherever its table is."""
+    lines = _first_lines(path, form.encoding)
+    layout = _signs(settings, lines)
+    signs = settings.delimiter or DELIMITERS
+    return max((_Table.of(replace(layout, delimiter=sign), lines, settings, ()) for sign in signs), key=_merit).layout
+
+
+def _merit(table: _Table) -> tuple[bool, ...]:
+    """Return the sort key for the best separator."""
+    return table.is_table, table.share >= 0.5, not table.doubt, table.share >= NEARLY_ALL
+
+
+def _signs(settings: FileSettings, lines: Sequence[str]) -> CsvLayout:
+    """Return a layout with all signs but the separator."""
+    escape = settings.escape if settings.escape != '"' else ""
+    comment = "" if settings.comment == "none" else settings.comment
+    return CsvLayout("", _quote(settings, lines), escape=escape, comment=comment)
 
 
 def column_name(text: str) -> str:
@@ -199,11 +221,6 @@ class _Table:
         """Whether the sign separates columns."""
         several = self.start < len(self.rows) and width(self.rows[self.start]) > 1
         return several and (not self.doubt or self.share >= NEARLY_ALL)
-
-    @property
-    def merit(self) -> tuple[bool, ...]:
-        """The sort key for the best separator."""
-        return self.is_table, self.share >= 0.5, not self.doubt, self.share >= NEARLY_ALL
 
     def comment(self, lines: Sequence[str]) -> tuple[str, int] | None:
         """Return the beginning of a line among the rows that may be a comment, and its number.
@@ -260,7 +277,8 @@ def _start(
         if named == top or len(set(names)) == len(names):
             return named, True, ()
         reason = f"`{', '.join(names)}` has names twice, and `{', '.join(rows[top])}` above may belong to them"
-        return named, True, (reason, f"Set `skip-rows: {named}`, or `skip-rows: {named + 1}` and the names as `header`")
+        header = setting("header", _joined_names(rows[filled[filled.index(named) - 1]], rows[named]))
+        return named, True, (reason, f"Set `skip-rows: {named + 1}` and {header}, or `skip-rows: {named}`")
     usual = sorted(width(rows[place]) for place in filled)[len(filled) // 2]
     first = next(place for place in filled if width(rows[place]) >= usual)
     if first == top and filled[1:2] == [shared] and settings.header is None:
@@ -293,12 +311,16 @@ def _rows_of_names(
             return place, None
     found: set[int] = set()
     last: Counter[int] = Counter()
-    for cells in zip_longest(*rows, fillvalue=""):
+    gap = 0
+    for column, cells in enumerate(zip_longest(*rows, fillvalue="")):
         name, is_only = _last_name(cells)
         if is_only:
-            found.add(name)
+            above = None if name == filled[0] or last[name] else _names_above(rows, name, gap)
+            found.add(name if above is None else above)
         elif name > 0:
             last[name] += 1
+        elif not gap and not width(cells):
+            gap = column
         if filled[0] in found:
             break
     shared = (
@@ -307,6 +329,31 @@ def _rows_of_names(
         if {*map(kind_of, rows[place])} <= {"text", ""} and (names > 1 or not re.search("[0-9]", "".join(rows[place])))
     )
     return min(found, default=None), min(shared, default=None)
+
+
+def _names_above(rows: Sequence[Sequence[str]], place: int, gap: int) -> int | None:
+    """Return a row of texts that is as wide as the table, above a row whose label may only stand beside the table.
+
+    Args:
+        rows: the rows.
+        place: the row with the label.
+        gap: the first empty column before the label; 0 if there is none.
+    """
+    counts = [sum(bool(cell.strip()) for cell in row[: gap or None]) for row in rows]
+    below = sorted(filter(None, counts[place + 1 :])) or [counts[place]]
+    wide = (at for at in range(place) if counts[at] >= max(2, below[len(below) // 2]))
+    first = next(wide, None)
+    is_joined = first is not None and all(counts[first:place])
+    return first if first is not None and is_joined and {*map(kind_of, rows[first])} <= {"text", ""} else None
+
+
+def _joined_names(groups: Sequence[str], names: Sequence[str]) -> list[str]:
+    """Return the names of a header with two rows. A cell of the upper row also stands for the empty ones after it."""
+    joined, group = [], ""
+    for above, name in zip_longest(groups[: len(names)], names, fillvalue=""):
+        group = column_name(above) or group
+        joined.append(f"{group} {column_name(name)}".strip())
+    return joined
 
 
 def _last_name(cells: Sequence[str]) -> tuple[int, bool]:

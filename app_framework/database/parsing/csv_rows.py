@@ -11,8 +11,9 @@ from pathlib import Path
 
 from app_framework.database.errors import RowProblem
 from app_framework.database.files.encoding import TextForm
-from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.files.errors import FileRefusedError, setting
 from app_framework.database.model.rejected_rows import RejectedRow
+from app_framework.database.parsing.cell_range import CellRange
 from app_framework.database.parsing.csv_layout import COLUMNS_MAX, COMMENT, VALUE_CHARS_MAX, CsvLayout, CsvReader, width
 
 TEXT_SHOWN_MAX = 1_000
@@ -41,30 +42,56 @@ def csv_rows(
     count = len(layout.names)
     named = max((place for place, name in enumerate(layout.names, 1) if name), default=count)
 
+    least = 1 if layout.has_short_rows else named
+
     def fits(cells: Sequence[str]) -> bool:
-        return named <= len(cells) <= COLUMNS_MAX and width(cells) <= count
+        return least <= len(cells) <= COLUMNS_MAX and width(cells) <= count
 
     rows = enumerate(_filled(path, form, layout, file), 1)
     for number, (line, cells) in rows:
+        if line == layout.end:
+            return
+        if line in layout.left_out:
+            continue
         if fits(cells):
             yield number, line, [*cells[:count], *[""] * (count - len(cells))]
             continue
         found = width(cells) if width(cells) > count else len(cells)
         text = layout.delimiter.join(cells)
         reason = f"it has {found:,} value{'s' if found != 1 else ''}, the header {named}"
-        advice = "Set `skip-last-rows` if the table ends above it"
-        if found > named:
-            advice = "A value that contains the separator needs quotes"
-        if number == 1:
-            advice = "Set `skip-rows` if the names are further down, or give them as `header`"
-        if comment := COMMENT.match(text):
-            advice = f'Set `comment: "{comment[0]}"` if it is a comment'
+        below = _count_below(rows, fits) if bad is None else None
+        advice = _advice(layout, cells, number, below)
         if bad is None:
-            if found < named and (below := _count_below(rows, fits)) is not None and below < number - 1:
-                advice = f"Set `skip-last-rows: {below + 1}` if the table ends above it"
             raise FileRefusedError(f"{reason}: {text[:100]}", file=file, line=line, advice=advice)
         problem = RowProblem(number, "", f"{reason}. {advice}".rstrip(". "))
         bad(RejectedRow(number, (problem,), {"": text[:TEXT_SHOWN_MAX]}))
+
+
+def _advice(layout: CsvLayout, cells: Sequence[str], number: int, below: int | None) -> str:
+    """Return the advice for a row that does not have the columns of the header.
+
+    Args:
+        layout: the layout of the file.
+        cells: the row.
+        number: its number.
+        below: the number of rows below it if none of them fits.
+    """
+    count = len(layout.names)
+    if width(cells) <= count and below is not None and below < number - 1:
+        return f"Set `skip-last-rows: {layout.last_rows + below + 1}` if the table ends above it"
+    if comment := COMMENT.match(layout.delimiter.join(cells)):
+        return f'Set `comment: "{comment[0]}"` if it is a comment'
+    if width(cells) <= count:
+        return "Set `fill-short-rows: true` if its last values are missing"
+    if number == 1 and below is not None and any(layout.names):
+        skipping = f"`skip-rows: {layout.first_row}`"
+        if width(cells) == count + 1:  # as R writes the names of rows
+            header = setting("header", ["row", *layout.names])
+            return f"Set {header} and {skipping} if the first column has no name"
+        return f"Set {skipping} if the names are in this line"
+    if not cells[count].strip():
+        return f'Set `range: "{CellRange(range(count))}"` if the last values are beside the table'
+    return "A value that contains the separator needs quotes"
 
 
 def _filled(path: Path, form: TextForm, layout: CsvLayout, file: str) -> Iterator[tuple[int, list[str]]]:

@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from functools import cache
 from typing import Literal
 
@@ -32,9 +33,11 @@ _UNIT = (
 """Currencies as programs write them beside amounts."""
 
 _AMOUNT = re.compile(
-    rf"\(?[-+\u2212]?\s?(?P<before>{_UNIT})?\s?[-(\u2212]?(?P<number>[.,]?[0-9][0-9.,'\u2019\s]{{0,60}})(?:[eE][-+]?[0-9]{{1,3}})?"
+    rf"\(?[-+\u2212]?\s?(?:(?P<before>{_UNIT})\s{{0,20}})?\s?[-(\u2212]?(?P<number>[.,]?[0-9][0-9.,'\u2019\s]{{0,60}})(?:[eE][-+]?[0-9]{{1,3}})?"
     rf"\s?-{{0,2}}\s?(?P<after>%|{_UNIT})?-?\)?"
 )
+_DASH = re.compile(rf"{_UNIT}\s*-|-\s*{_UNIT}")
+"""Zero in the accounting format of spreadsheets."""
 _CODE = re.compile(r"^0[0-9]|[.,\s'](?![0-9]{3}(?![0-9]))[0-9]+[.,\s'][0-9]")
 _GROUPS = " \u00a0\u202f\u2009'\u2019"
 _SPACE = "[ \u00a0\u202f]?"
@@ -54,7 +57,7 @@ def kind_of(text: str) -> str:
         return ""
     if _DATE.fullmatch(text):
         return "date"
-    if _AMOUNT.fullmatch(text):
+    if _AMOUNT.fullmatch(text) or _DASH.fullmatch(text):
         return "number"
     return "boolean" if text.lower() in ("true", "false") else "text"
 
@@ -84,10 +87,18 @@ class Notation:
     unit: str = ""  # the currency or percent sign that numbers have
     setting: str = ""  # the setting that chooses this notation, as YAML
     example: str = ""  # a text in this notation
+    day: str | None = None  # the format of the day in dates. Notations with the same one give the same values.
 
     def matches(self, text: str) -> bool:
         """Return whether a text has the pattern."""
         return re.fullmatch(self.pattern, text) is not None
+
+    def is_date(self, text: str) -> bool:
+        """Return whether a text without a time is a date in this notation."""
+        try:
+            return self.matches(text) and bool(datetime.strptime(text, self.day or ""))  # noqa: DTZ007
+        except ValueError:
+            return False
 
     def fits(self, text: str) -> str:
         """Return the SQL condition for texts in this notation."""
@@ -109,13 +120,14 @@ def _cast(kind: str) -> Callable[[str], str]:
 
 
 @cache
-def numbers(decimal: str, thousands: str = "", *, strict: bool) -> Notation:
+def numbers(decimal: str, thousands: str = "", *, strict: bool, lenient: bool = False) -> Notation:
     """Return the notation of numbers with a decimal sign.
 
     Args:
         decimal: the decimal sign.
         thousands: the sign between groups of three digits; empty for none.
         strict: whether texts that may be codes do not count as numbers, such as ``007`` and ``1E5``.
+        lenient: whether ``1.0E10`` is a number nevertheless, as Java writes it.
     """
     point, group = re.escape(decimal), re.escape(thousands)
     whole = "(?:0|[1-9][0-9]*)" if strict else "[0-9]+"
@@ -125,6 +137,8 @@ def numbers(decimal: str, thousands: str = "", *, strict: bool) -> Notation:
     fraction = f"{point}[0-9]+" if strict else f"{point}[0-9]*"
     exponent = f"[eE][+-]{'' if strict else '?'}[0-9]{{1,3}}"
     pattern = f"{sign}(?:{whole}(?:{fraction})?|{point}[0-9]+)(?:{exponent})?|[+-]?(?i:nan|inf|infinity)"
+    if lenient:
+        pattern += f"|{sign}[0-9]{point}[0-9]+[eE][0-9]{{1,3}}"
 
     def read(text: str) -> str:
         plain = f"replace({text}, {literal(thousands)}, '')" if thousands else text
@@ -133,7 +147,7 @@ def numbers(decimal: str, thousands: str = "", *, strict: bool) -> Notation:
     return Notation("number", f"decimal sign {decimal}", pattern, read, decimal, thousands, "", f'decimal: "{decimal}"')
 
 
-def amounts(texts: Collection[str], decimal: str = "", thousands: str = "") -> list[Notation]:
+def amounts(texts: Collection[str], decimal: str = "", thousands: str = "", *, lenient: bool = False) -> list[Notation]:
     """Return the notations of numbers that people and spreadsheets write for readers.
 
     Such numbers have a currency or a percent sign, spaces between thousands, or brackets or a minus sign at the end for
@@ -144,9 +158,12 @@ def amounts(texts: Collection[str], decimal: str = "", thousands: str = "") -> l
         texts: some texts of the column. Those that are not amounts are ignored.
         decimal: the configured decimal sign.
         thousands: the configured sign between thousands.
+        lenient: whether a currency may be missing or far from its number, and a dash may stand for zero or no cents.
     """
     found = [match for text in texts if (match := _AMOUNT.fullmatch(text))]
     units = Counter(match["before"] or match["after"] or "" for match in found)
+    if lenient and units.keys() - {"", "%"}:
+        del units[""]
     unit = units.most_common(1)[0][0] if units else ""
     if not unit and (
         all(match[0][0] == "(" or match[0][-1] == "-" for match in found) or all(m[0][0] == "+" for m in found)
@@ -154,7 +171,11 @@ def amounts(texts: Collection[str], decimal: str = "", thousands: str = "") -> l
         return []
     groups = thousands or next((sign for match in found for sign in match["number"].strip() if sign in _GROUPS), "")
     pairs = [(".", groups or ","), (",", groups or ".")]
-    return [_amounts(unit, *pair) for pair in pairs if decimal in ("", pair[0]) and pair[0] != pair[1]]
+    return [
+        _amounts(unit, *pair, lenient=lenient and unit not in ("", "%"))
+        for pair in pairs
+        if decimal in ("", pair[0]) and pair[0] != pair[1]
+    ]
 
 
 def _hundredth(number: str) -> str:
@@ -164,10 +185,13 @@ def _hundredth(number: str) -> str:
     return f"(left({padded}, -2) || '.' || right({padded}, 2) || {fraction})"
 
 
-def _amounts(unit: str, decimal: str, thousands: str) -> Notation:
+def _amounts(unit: str, decimal: str, thousands: str, *, lenient: bool) -> Notation:
     point, group, name = re.escape(decimal), re.escape(thousands), re.escape(unit)
     number = f"(?:(?:0|[1-9][0-9]*|[1-9][0-9]{{0,2}}(?:{group}[0-9]{{3}})+)(?:{point}[0-9]+)?|{point}[0-9]+)"
     before, after = (f"{name}{_SPACE}", f"{_SPACE}{name}") if unit else ("", "")
+    if lenient:
+        spaces = f"{_SPACE[:-1]}*"
+        number, before, after = f"{number}(?:{point}--?)?", f"(?:{name}{spaces})?", f"(?:{spaces}{name})?"
     pattern = "|".join(
         each.replace("#", number)
         for each in (
@@ -176,11 +200,16 @@ def _amounts(unit: str, decimal: str, thousands: str) -> Notation:
             f"{before}#{_SPACE}-",
             rf"{before}\({_SPACE}#{_SPACE}\)|\({before}#\)",
             *([f"{_MINUS}#{after}", f"#-{after}", f"#{after}-", rf"\(#{after}\)|\(#\){after}"] if unit else []),
+            *([f"{name}{spaces}-", f"-{spaces}{name}"] if lenient else []),
         )
     )
 
     def read(text: str) -> str:
         number = f"replace({text}, {literal(unit)}, '')" if unit else text
+        if lenient:
+            text = f"CASE WHEN regexp_matches({text}, '[0-9]') THEN regexp_replace({text}, '[.,]--?', '') END"
+            zero = f"CASE WHEN {number} IS NOT NULL THEN '0' END"
+            number = f"coalesce(replace({text}, {literal(unit)}, ''), {zero})"
         digits = f"replace(regexp_replace({number}, '[^0-9{decimal}]', '', 'g'), '{decimal}', '.')"
         plain = f"CASE WHEN regexp_matches({text}, '[-(\u2212]') THEN '-' ELSE '' END || {digits}"
         return _hundredth(f"({plain})") if unit == "%" else f"({plain})"
@@ -189,6 +218,7 @@ def _amounts(unit: str, decimal: str, thousands: str) -> Notation:
     return Notation("number", shown, f"(?:{pattern})", read, decimal, thousands, unit, f'decimal: "{decimal}"')
 
 
+@cache
 def dates(form: str) -> Notation:
     """Return the notation of dates, or of dates with a time, in a format of ``strftime``.
 
@@ -205,7 +235,35 @@ def dates(form: str) -> Notation:
         moment = f"try_strptime({text}, {literal(form)})"
         return moment if timed else f"CAST({moment} AS DATE)"
 
-    return Notation("timestamp" if timed else "date", f"as {form}", pattern, read, setting=f'date-format: "{form}"')
+    day = re.sub("[ T,]*%[HI].*", "", form) or form
+    kind: Kind = "timestamp" if timed else "date"
+    return Notation(kind, f"as {form}", pattern, read, setting=f'date-format: "{form}"', day=day)
+
+
+def moments(day: str) -> Notation:
+    """Return the notation of dates in a format that may have a time, with or without seconds."""
+    clocks = (*_CLOCKS, "%H:%M:%S.%f", "%I:%M%p", "%I:%M:%S%p")
+    forms = ", ".join(map(literal, (day, *(f"{day}{comma} {clock}" for comma in ("", ",") for clock in clocks))))
+    clock = "(?:,? [0-9]{1,2}:[0-9]{2}(?::[0-9]{2}[.][0-9]{1,6}|(?::[0-9]{2})?(?: ?[AaPp][Mm])?))?"
+    days = dates(day)
+    return replace(
+        days,
+        kind="timestamp",
+        name=f"as {day} with a time",
+        pattern=days.pattern + clock,
+        read=lambda text: f"try_strptime({text}, [{forms}])",
+    )
+
+
+def in_century(notation: Notation, start: int) -> Notation:
+    """Return a notation with two digits for the year that stand for the hundred years from `start`."""
+
+    def read(text: str) -> str:
+        value = notation.read(text)
+        moved = f"{value} + to_years(CAST(100 * ceil(({start} - year({value})) / 100) AS INTEGER))"
+        return f"CAST({moved} AS {'DATE' if notation.kind == 'date' else 'TIMESTAMP'})"
+
+    return replace(notation, read=read)
 
 
 _DIGITS = {
@@ -228,9 +286,9 @@ INTEGER = Notation("integer", "", "-?(?:0|[1-9][0-9]{0,18})", lambda text: text)
 _TIME = "[0-9]{2}:[0-9]{2}(?::[0-9]{2}(?:[.][0-9]{1,6}0*)?)?"
 _MOMENT = f"[0-9]{{4}}-[0-9]{{2}}-[0-9]{{2}}[ T]{_TIME}"
 _ZONE = " ?(?:Z|UTC|[+-][0-9]{2}(?::?[0-9]{2})?)"
-ISO_DATE = Notation("date", "", "[0-9]{4}-[0-9]{2}-[0-9]{2}", _cast("DATE"), example="2024-12-31")
-ISO_TIMESTAMP = Notation("timestamp", "", _MOMENT, _cast("TIMESTAMP"), example="2024-12-31 23:59:59")
-ISO_ZONED = Notation("zoned", "", _MOMENT + _ZONE, _cast("TIMESTAMPTZ"))
+ISO_DATE = Notation("date", "", "[0-9]{4}-[0-9]{2}-[0-9]{2}", _cast("DATE"), example="2024-12-31", day="%Y-%m-%d")
+ISO_TIMESTAMP = Notation("timestamp", "", _MOMENT, _cast("TIMESTAMP"), example="2024-12-31 23:59:59", day=ISO_DATE.day)
+ISO_ZONED = Notation("zoned", "", _MOMENT + _ZONE, _cast("TIMESTAMPTZ"), day="zoned")
 TIME = Notation("time", "", _TIME, _cast("TIME"))
 UUID = Notation("uuid", "", "[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}", _cast("UUID"))
 
@@ -253,6 +311,22 @@ CLEAR_SHORT_DATES = (
     *(dates(f"{day} {clock}") for day in _CLEAR_DAYS for clock in _CLOCKS),
 )
 """Dates with two digits for the year that are no codes."""
+
+_ANY_TIME = "[ T][0-9]{1,2}:[0-9]{2}(?::[0-9]{2}(?:[.][0-9]{1,9})?)?"
+_NAMED_DAYS = ("%b %d, %Y", "%b %d %Y", "%B %d, %Y", "%B %d %Y", "%d %B %Y", "%d/%b/%Y")
+LENIENT_ZONED = replace(
+    ISO_ZONED,
+    pattern=ISO_DATE.pattern + _ANY_TIME + _ZONE,
+    read=lambda text: f"TRY_CAST(regexp_replace({text}, '([ T][0-9]+:[0-9]+) ?([-+ZU])', '\\1:00\\2') AS TIMESTAMPTZ)",
+)
+LENIENT_DATES = (
+    replace(ISO_DATE, pattern="[0-9]{4}-[0-9]{1,2}-[0-9]{1,2}"),
+    replace(ISO_TIMESTAMP, pattern=f"{ISO_DATE.pattern}(?:{_ANY_TIME})?"),
+    # May is both a short and a long name.
+    *(replace(dates(day), day=day.replace("%B", "%b")) for day in _NAMED_DAYS),
+    *(replace(moments(day), day=day.replace("%B", "%b")) for day in (*_DAYS, *_NAMED_DAYS, *_CLEAR_DAYS[1:])),
+)
+"""Further dates for the setting `convert_texts`. Digits of seconds beyond the sixth are dropped."""
 
 
 def value_of(kind: DataType, notation: Notation | None, text: str) -> tuple[str, str]:

@@ -2,23 +2,39 @@
 
 from __future__ import annotations
 
+import csv
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from pkgutil import resolve_name
+from typing import TYPE_CHECKING
 
 from app_framework.database.files.compression import unpacked
 from app_framework.database.files.encoding import UTF_8, TextForm, text_form
+from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FORMATS, FileFormat, check_format
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
+from app_framework.database.model.datatype import DataType
 from app_framework.database.model.rejected_rows import RejectedRow
-from app_framework.database.parsing.csv_layout import CsvLayout, csv_layout
+from app_framework.database.parsing.cell_range import CellRange
+from app_framework.database.parsing.csv_layout import CsvLayout, column_name, csv_layout, csv_signs
 from app_framework.database.parsing.csv_rows import csv_rows
+from app_framework.database.parsing.flattening import Flattener, flatten_objects
+from app_framework.database.parsing.json_lines import json_lines
+from app_framework.database.parsing.plain_copy import copy_range, copy_rows
 from app_framework.database.parsing.regular import write_objects, write_rows
+from app_framework.database.parsing.table_check import check_table
 from app_framework.database.parsing.text_file import TextFile
 from app_framework.database.versions.history import HIDDEN
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.parsing.spreadsheet import Sheet
+
+COPIED_BYTES_MIN = 1 << 16
+"""The size from which the engine reads a copy of the rows of a file, instead of Python taking them apart."""
 
 TakeBadRow = Callable[[RejectedRow], None]
 
@@ -34,6 +50,8 @@ class PreparedFile:
     unnamed: frozenset[str] = frozenset()  # the columns without a name in the file
     # The kinds of values of each column, if the format has types.
     kinds: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    types: Mapping[str, str] = field(default_factory=dict)  # the types that all values of a column are known to have
+    warnings: Sequence[FileRefusedError] = ()  # the doubts about its rows
 
     @property
     def repeated(self) -> dict[str, str]:
@@ -49,15 +67,18 @@ class PreparedFile:
         return next((line for number, line, _ in rows if number == row), 0)
 
 
+@dataclass(frozen=True, slots=True)
+class FileReading:
+    """The circumstances in which files are read."""
+
+    settings: FileSettings  # the user's settings
+    declared: Mapping[str, DataType] = field(default_factory=dict)  # the types of columns that the files may have
+    header: bool = False  # whether the first row must contain the column names
+    bad: TakeBadRow | None = None  # receives the rows that do not fit. Without it, the file is refused.
+
+
 def prepare(
-    source: SourceFile,
-    written: FileFormat,
-    settings: FileSettings,
-    folder: Path,
-    *,
-    header: bool = False,
-    known: Collection[str] = (),
-    bad: TakeBadRow | None = None,
+    source: SourceFile, written: FileFormat, reading: FileReading, folder: Path, cursor: Cursor
 ) -> PreparedFile:
     """Recognise the format of a file, and convert it to CSV if the engine cannot read it.
 
@@ -66,43 +87,21 @@ def prepare(
     Args:
         source: the file.
         written: its format.
-        settings: the user's settings for it.
+        reading: the settings for it.
         folder: a folder for converted files, which is created when it is needed.
-        header: whether the first row must contain the column names.
-        known: the names of columns that it may have.
-        bad: receives the rows that do not fit, which are then left out. Without it, the file is refused.
+        cursor: the cursor of the engine that reads it.
 
     Raises:
         FileRefusedError: the file cannot be read.
     """
     source = replace(source, path=unpacked(source.path, folder, file=source.name))
     check_format(source.path, written, source.name)
-    if reader := FORMATS[written].objects:
-        folder.mkdir(exist_ok=True)
-        objects, path = resolve_name(reader)(source.path, settings, source.name, known), folder / "rows.csv"
-        kinds, is_ragged = write_objects(path, objects, nulls=settings.null_values, file=source.name)
-        text = TextFile(
-            source.name,
-            path,
-            tuple(kinds),
-            numbered=True,
-            empty_texts=True,
-            is_ragged=is_ragged,
-            folder=source.folder,
-        )
-        return PreparedFile(source, text, kinds=kinds)
-    sheet = None
-    if written == "xlsx":
-        from app_framework.database.parsing.spreadsheet import write_sheet  # it needs libraries for archives and XML
-
-        folder.mkdir(exist_ok=True)
-        path = folder / "sheet.csv"
-        sheet = write_sheet(source.path, path, sheet=settings.sheet, cells=settings.range, file=source.name)
-        source, form = replace(source, path=path), TextForm(UTF_8, "")
-        settings = replace(settings, delimiter=",", quote='"', escape="", comment="none")
-    else:
-        form = text_form(source.path, settings.encoding, file=source.name)
-    layout = csv_layout(source.path, form, settings, file=source.name, header=header, known=known)
+    if FORMATS[written].objects:
+        return _lines(source, written, reading, cursor) or _objects(source, written, reading, folder)
+    source, form, settings, sheet = as_csv(source, written, reading.settings, folder)
+    layout = csv_layout(source.path, form, settings, file=source.name, header=reading.header, known=reading.declared)
+    checked = check_table(source.path, form, layout, settings, source.name, sheet)
+    layout = checked.layout
     names, unnamed = _columns(layout.names)
     text = TextFile(
         source.name,
@@ -114,13 +113,79 @@ def prepare(
         has_header=layout.first_row == 1,
         folder=source.folder,
     )
-    prepared = PreparedFile(source, text, form, layout, unnamed)
+    prepared = PreparedFile(source, text, form, layout, unnamed, warnings=checked.warnings)
     if sheet is not None:
         sheet.check(layout, source.name)
-        kinds = {name: sheet.kinds(place, layout.first_row) for place, name in enumerate(names)}
-        return replace(rewritten(prepared, folder, bad), form=None, kinds=kinds)
-    is_regular = form.encoding.startswith(UTF_8) and bool(form.line_end) and layout.is_plain
-    return prepared if is_regular else rewritten(prepared, folder, bad)
+        kinds = {name: sheet.kinds(place, layout.first_row) for place, name in enumerate(names[: len(sheet.last)])}
+        return replace(rewritten(prepared, folder, reading.bad), form=None, kinds=kinds)
+    if form.encoding.startswith(UTF_8) and form.line_end and layout.is_plain:
+        return prepared
+    folder.mkdir(exist_ok=True)
+    copy = folder / "table.csv"
+    is_copied = source.path.stat().st_size > COPIED_BYTES_MIN and copy_rows(source.path, form, layout, copy)
+    if is_copied and (line_end := text_form(copy, UTF_8).line_end):
+        return replace(prepared, text=replace(text, path=copy, line_end=line_end, has_header=False))
+    return rewritten(prepared, folder, reading.bad)
+
+
+def as_csv(
+    source: SourceFile, written: FileFormat, settings: FileSettings, folder: Path
+) -> tuple[SourceFile, TextForm, FileSettings, Sheet | None]:
+    """Return the cells of a sheet or a CSV file as a CSV file, with its encoding, the settings for it, and the sheet.
+
+    Raises:
+        FileRefusedError: the file cannot be read.
+    """
+    path, sheet = folder / "cells.csv", None
+    if written == "xlsx":
+        from app_framework.database.parsing.spreadsheet import write_sheet  # it needs libraries for archives and XML
+
+        folder.mkdir(exist_ok=True)
+        decimal = (settings.decimal or ("," if settings.thousands == "." else "")) if settings.convert_texts else None
+        sheet = write_sheet(
+            source.path, path, sheet=settings.sheet, cells=settings.range, file=source.name, decimal=decimal
+        )
+        delimiter = ","
+    else:
+        form = text_form(source.path, settings.encoding, file=source.name)
+        if not settings.range:
+            return source, form, settings, None
+        folder.mkdir(exist_ok=True)
+        signs = csv_signs(source.path, form, settings)
+        try:
+            copy_range(source.path, form, signs, CellRange.parse(settings.range), path)
+        except (UnicodeError, csv.Error) as error:
+            raise FileRefusedError(f"it cannot be read: {error}", file=source.name) from None
+        delimiter = signs.delimiter
+    settings = replace(settings, delimiter=delimiter, quote='"', escape="", comment="none")
+    return replace(source, path=path), TextForm(UTF_8, "" if sheet else "\n"), settings, sheet
+
+
+def _lines(source: SourceFile, written: FileFormat, reading: FileReading, cursor: Cursor) -> PreparedFile | None:
+    """Return a file of JSON Lines that the engine reads directly, or None."""
+    settings = reading.settings
+    if FORMATS[written].source != "json" or settings.path or settings.null_values:
+        return None
+    form = text_form(source.path, settings.encoding, file=source.name)
+    texts = {column_name(name).casefold() for name, kind in reading.declared.items() if kind.family == "text"}
+    lines = json_lines(cursor, source, form, flatten=bool(settings.flatten), texts=texts)
+    return PreparedFile(source, lines.text, kinds=lines.kinds, types=lines.types) if lines else None
+
+
+def _objects(source: SourceFile, written: FileFormat, reading: FileReading, folder: Path) -> PreparedFile:
+    """Convert a file with objects."""
+    settings, path = reading.settings, folder / "rows.csv"
+    folder.mkdir(exist_ok=True)
+    objects = resolve_name(FORMATS[written].objects)(source.path, settings, source.name, reading.declared)
+    objects, flattener = flatten_objects(objects) if settings.flatten else (objects, Flattener(()))
+    kinds, is_ragged = write_objects(path, objects, nulls=settings.null_values, file=source.name)
+    names = [name if name.strip() else own for name, own in zip(kinds, _columns(map(str.strip, kinds))[0], strict=True)]
+    text = TextFile(
+        source.name, path, tuple(names), numbered=True, empty_texts=True, is_ragged=is_ragged, folder=source.folder
+    )
+    # A null in the place of an object is no column.
+    unnamed = frozenset(flattener.parents.values())
+    return PreparedFile(source, text, unnamed=unnamed, kinds=dict(zip(names, kinds.values(), strict=True)))
 
 
 def rewritten(prepared: PreparedFile, folder: Path, bad: TakeBadRow | None = None) -> PreparedFile:

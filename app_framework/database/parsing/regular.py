@@ -68,7 +68,8 @@ def write_objects(
                 raise FileRefusedError(f"item {number:,} has a string with an unpaired surrogate", file=file) from None
     if number and not columns:
         raise FileRefusedError("the objects have no values", file=file)
-    return {name: frozenset(kinds) for name, kinds in columns.items()}, is_ragged
+    numbers = {name: {"number"} if "fraction" in kinds else set() for name, kinds in columns.items()}
+    return {name: frozenset(kinds | numbers[name]) for name, kinds in columns.items()}, is_ragged
 
 
 def _cell(value: object) -> tuple[str, str]:
@@ -78,7 +79,7 @@ def _cell(value: object) -> tuple[str, str]:
     if isinstance(value, bool):
         return "boolean", "true" if value else "false"
     if isinstance(value, JsonNumber):
-        return "number", _EXPONENT.sub("e+", value)
+        return "fraction", _EXPONENT.sub("e+", value)
     if isinstance(value, int):
         return "number", str(value)
     if isinstance(value, str):

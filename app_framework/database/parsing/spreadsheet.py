@@ -5,7 +5,9 @@ from __future__ import annotations
 import csv
 import re
 import zipfile
-from collections.abc import Iterator, Mapping, Sequence
+from array import array
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
@@ -13,16 +15,11 @@ from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.parsing.notation import ERROR_WORDS, NULL_WORDS
-from app_framework.database.parsing.workbook_archive import (
-    Area,
-    check_archive,
-    column_number,
-    formula_without_result,
-    open_document_cells,
-    packed_again,
-)
+from app_framework.database.files.errors import FileRefusedError, setting
+from app_framework.database.files.settings import ALL_SHEETS
+from app_framework.database.parsing.cell_range import CellRange
+from app_framework.database.parsing.notation import ERROR_WORDS, NULL_WORDS, kind_of
+from app_framework.database.parsing.workbook_archive import Area, check_archive, packed_again, sheet_details
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
@@ -30,33 +27,50 @@ if TYPE_CHECKING:
 
     from app_framework.database.parsing.csv_layout import CsvLayout
 
-_RANGE = re.compile(r"(?P<left>[A-Z]{1,3})(?P<top>\d+):(?P<right>[A-Z]{1,3})(?P<bottom>\d+)", re.IGNORECASE)
-
 SHEETS_SHOWN = 10
+_LINE_END = re.compile(r"\r\n?|\n")
+_DECIMAL_COMMA = re.compile(r"[^,]*[0-9],[0-9]{1,2}[^0-9,.]*")
 
 Cell = Any
 
 
 @dataclass(frozen=True, slots=True)
 class Sheet:
-    """The kinds of values in a converted sheet."""
+    """The kinds of values in a converted sheet, and its special rows."""
 
     last: Sequence[Mapping[str, int]]  # the last row, from 0, in which each column has a kind of value
     # The rows, from 0, in which a value is in merged cells of several columns, with the number of rows to the last one.
     merged: Mapping[int, int]
+    top: int  # the row of the sheet, from 0, that is the first one of the file
+    lines: Sequence[int]  # the line of the file on which each row begins, from 1
+    formulas: frozenset[int]  # the lines with a formula that adds up cells of its own column
+    totals: frozenset[int]  # the lines that the workbook declares as total rows
+
+    def row_at(self, line: int) -> int:
+        """Return the row of the sheet, from 0, that begins on a line of the file."""
+        return self.top + bisect_left(self.lines, line)
 
     def kinds(self, column: int, first_row: int) -> frozenset[str]:
         """Return the kinds of values in a column, beginning with a row."""
-        return frozenset(kind for kind, row in self.last[column].items() if row >= first_row and kind != "time of day")
+        found = frozenset(kind for kind, row in self.last[column].items() if row >= first_row)
+        return found - {"time of day", "comma", "fraction" if "comma" in self.last[column] else ""}
 
     def check(self, layout: CsvLayout, file: str) -> None:
         """Refuse a table with merged cells of several columns."""
-        if any(row >= layout.first_row and below > layout.last_rows for row, below in self.merged.items()):
-            text = "cells of several columns are merged, so that only the first column has a value"
-            raise FileRefusedError(text, file=file, advice="Unmerge them, or leave their row out with `range`")
+        for row, below in self.merged.items():
+            line = self.lines[row]
+            is_left_out = line in layout.left_out or 0 < layout.end <= line or below <= layout.last_rows
+            if row >= layout.first_row and not is_left_out:
+                text = "cells of several columns are merged, so that only the first column has a value"
+                advice = f"Unmerge them in row {self.top + row + 1:,}"
+                if below < row - layout.first_row:
+                    advice += f", or set `skip-last-rows: {below}` if the table ends above them"
+                raise FileRefusedError(text, file=file, advice=advice)
 
 
-def write_sheet(path: Path, target: Path, *, sheet: str = "", cells: str = "", file: str = "") -> Sheet:
+def write_sheet(
+    path: Path, target: Path, *, sheet: str = "", cells: str = "", file: str = "", decimal: str | None = None
+) -> Sheet:
     """Convert a sheet to CSV.
 
     Args:
@@ -65,20 +79,23 @@ def write_sheet(path: Path, target: Path, *, sheet: str = "", cells: str = "", f
         sheet: the name of the sheet; by default the only one with a table.
         cells: the range of cells, such as ``B3:F200``; by default all.
         file: the name for messages.
+        decimal: the decimal sign of texts that are read as numbers, which numbers among them get, too; empty to
+            recognise it; None if texts stay texts.
 
     Raises:
         FileRefusedError: the file is not a spreadsheet, does not have the sheet, or has cells without a clear value.
     """
-    columns, rows = _ranges(cells)
+    area = CellRange.parse(cells)
+    columns, rows = area.columns, area.rows
     with _opened(path, target.with_suffix(".zip"), file) as book:
         found = _sheet(book, sheet, file)
-        merges, formula = open_document_cells(path, found.name, columns, rows)
-        merges = merges or found.merged_cell_ranges or []
-        if formula := formula or formula_without_result(path, found.name, columns, rows):
+        details = sheet_details(path, found.name, area)
+        merges = details.merged or found.merged_cell_ranges or []
+        if details.without_result:
             raise FileRefusedError(
-                f"the formula in cell {formula} of sheet {found.name!r} has no stored result",
+                f"the formula in cell {details.without_result} of sheet {found.name!r} has no stored result",
                 file=file,
-                advice="Save the workbook with a spreadsheet program, or leave the cell out with `range`",
+                advice="Save the workbook with a spreadsheet program" + _without(details.without_result, found, area),
             )
         wide: dict[int, list[int]] = {}
         for (top, left), (_, right) in merges:
@@ -92,17 +109,66 @@ def write_sheet(path: Path, target: Path, *, sheet: str = "", cells: str = "", f
             filled += any(cell != "" for cell in row)
             if any(_kind(cell) for column in wide.get(number, ()) for cell in row[column : column + 1]):
                 merged[number] = filled
-            for kinds, cell in zip(last, row, strict=False):
-                if kind := _kind(cell):
-                    kinds[kind] = number
-                    if type(cell) is datetime:
-                        kinds["time of day"] = number
-        with target.open("w", encoding="utf-8", newline="") as written:
-            writer = csv.writer(written, lineterminator="\n")
-            timed = ["time of day" in kinds for kinds in last]
-            for row in _rows(found, merges, columns, rows, file):
-                writer.writerow([_text(cell, timed=with_time) for cell, with_time in zip(row, timed, strict=False)])
-        return Sheet(last, {row: filled - before + 1 for row, before in merged.items()})
+            _add_kinds(last, row, number, decimal)
+        lines = _write(target, _rows(found, merges, columns, rows, file), last)
+
+    def lines_of(numbers: Iterable[int]) -> frozenset[int]:
+        return frozenset(lines[each - rows.start] for each in numbers if 0 <= each - rows.start < len(lines))
+
+    below = {row: filled - before + 1 for row, before in merged.items()}
+    return Sheet(last, below, rows.start, lines, lines_of(details.sums), lines_of(details.totals))
+
+
+def _add_kinds(last: Sequence[dict[str, int]], row: Sequence[Cell], number: int, decimal: str | None) -> None:
+    """Record the kinds of the cells in a row."""
+    for kinds, cell in zip(last, row, strict=False):
+        if kind := _kind(cell):
+            kinds[kind] = number
+            if type(cell) is datetime:
+                kinds["time of day"] = number
+            elif type(cell) is float and not cell.is_integer():
+                kinds["fraction"] = number
+            elif type(cell) is str and decimal in ("", ","):
+                may_have_comma = decimal or ("," in cell and _DECIMAL_COMMA.fullmatch(cell))
+                if may_have_comma and "comma" not in kinds and kind_of(cell) == "number":
+                    kinds["comma"] = number
+
+
+def _write(target: Path, rows: Iterable[Sequence[Cell]], last: Sequence[Mapping[str, int]]) -> Sequence[int]:
+    """Write rows, and return the line on which each begins."""
+    timed = ["time of day" in kinds for kinds in last]
+    with_comma = [place for place, kinds in enumerate(last) if "comma" in kinds]
+    lines, line = array("q"), 1
+    with target.open("w", encoding="utf-8", newline="") as written:
+        writer = csv.writer(written, lineterminator="\n")
+        for row in rows:
+            texts = [_text(cell, timed=with_time) for cell, with_time in zip(row, timed, strict=False)]
+            for place in with_comma:
+                if place < len(row) and type(row[place]) is float:
+                    texts[place] = texts[place].replace(".", ",")
+            writer.writerow(texts)
+            lines.append(line)
+            line += 1 + len(_LINE_END.findall(",".join(texts)))
+    return lines
+
+
+def _without(cell: str, sheet: CalamineSheet, area: CellRange) -> str:
+    """Return the advice to leave out a cell in the last row or the last column; an empty text for other cells."""
+    place = CellRange.parse(f"{cell}:{cell}")
+    row, column, (bottom, right) = place.rows.start, place.columns.start, sheet.end or (0, 0)
+    if row >= bottom:
+        rest = CellRange(range(area.columns.start, min(area.columns.stop, right + 1)), range(area.rows.start, row))
+    elif column >= right and column > area.columns.start:
+        rest = CellRange(range(area.columns.start, column), area.rows)
+    else:
+        return ""
+    return f', or leave the cell out with `range: "{rest}"`'
+
+
+def table_sheets(path: Path, copy: Path, file: str) -> list[str]:
+    """Return the sheets that have a table. `copy` is a new file for an archive that has to be packed again."""
+    with _opened(path, copy, file) as book:
+        return [sheet.name for sheet in _tables(book)]
 
 
 def sheet_names(path: Path) -> list[str]:
@@ -148,12 +214,13 @@ def _sheet(book: CalamineWorkbook, name: str, file: str) -> CalamineSheet:
         raise FileRefusedError("the file has no rows", file=file)
     if len(tables) > 1:
         chosen = [table.name for table in tables[:SHEETS_SHOWN]]
-        raise FileRefusedError(f"{len(tables)} sheets may have the table", file=file, advice=_advice(chosen))
+        advice = f"{_advice(chosen)}, or {setting('sheet', ALL_SHEETS)} if all are parts of one table"
+        raise FileRefusedError(f"{len(tables)} sheets may have the table", file=file, advice=advice)
     return tables[0]
 
 
 def _advice(names: Sequence[str]) -> str:
-    return f"Set `sheet` to {' or '.join(map(repr, names))}"
+    return f"Set {' or '.join(setting('sheet', name) for name in names)}"
 
 
 def _names(book: CalamineWorkbook) -> list[str]:
@@ -208,17 +275,6 @@ def _with_labels(
                 advice = "Unmerge the cells, because the number may belong to each row or to all together"
                 raise FileRefusedError(reason, file=file, advice=advice)
         yield row
-
-
-def _ranges(cells: str) -> tuple[range, range]:
-    """Return the columns and the rows of a range of cells, from 0."""
-    if not cells:
-        return range(1 << 20), range(1 << 30)
-    found = _RANGE.fullmatch(cells.strip())
-    if found is None:
-        raise FileRefusedError(f"{cells!r} is not a range of cells", advice="Write `range: B3:F200`")
-    columns = range(column_number(found["left"]), column_number(found["right"]) + 1)
-    return columns, range(int(found["top"]) - 1, int(found["bottom"]))
 
 
 def _kind(cell: Cell) -> str:

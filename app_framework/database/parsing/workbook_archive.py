@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 import shutil
 import zipfile
 from collections.abc import Iterator
+from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 from typing import IO
 from xml.etree import ElementTree as ET
 
 from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.parsing.cell_range import CellRange, column_letters, column_number
 
 UNPACKED_BYTES_MAX = 1 << 30
 """The largest workbook after unpacking. A cell needs about 40 bytes, so this is a sheet of 25 million cells."""
@@ -19,11 +22,13 @@ PIECE_BYTES = 1 << 20
 _CELL_BYTES_MAX = 1 << 16
 _WORKBOOK = "xl/workbook.xml"
 _FORMULA = re.compile(
-    rb"<(?:\w+:)?c (?P<cell>[^>]*)>\s*<(?:\w+:)?f(?:\s[^>]*)?(?:/>|>[^<]*</(?:\w+:)?f>)"
+    rb"<(?:\w+:)?c (?P<cell>[^>]*)>\s*<(?:\w+:)?f(?:\s[^>]*)?(?:/>|>(?P<formula>[^<]*)</(?:\w+:)?f>)"
     rb"(?:\s*<(?:\w+:)?v>(?P<result>[^<]+)<)?"
 )
 _DOCUMENT = "content.xml"
 _TABLES = "{urn:oasis:names:tc:opendocument:xmlns:table:1.0}"
+_REFERENCE = re.compile(r"(?<![!\w$])\$?([A-Z]{1,3})\$?[0-9]+(?:\]?(:)\.?\$?([A-Z]{1,3})\$?[0-9]+)?")
+_AGGREGATION = re.compile(r"\b(?:SUM|SUBTOTAL|AGGREGATE|AVERAGE|COUNTA?)\(", re.IGNORECASE)
 _PLACE = re.compile(rb'\br="([A-Z]+)([0-9]+)"')
 
 
@@ -62,90 +67,106 @@ Area = tuple[tuple[int, int], tuple[int, int]]
 """The first and the last cell of merged cells, each with its row and column, from 0."""
 
 
-def open_document_cells(path: Path, sheet: str, columns: range, rows: range) -> tuple[list[Area], str]:
-    """Return the merged cells of an OpenDocument sheet, and a cell with a formula without a result, such as ``D2``.
+@dataclass(slots=True)
+class SheetDetails:
+    """The facts about a sheet that its values do not show. Rows count from 0."""
 
-    Args:
-        path: a workbook. For other formats, nothing is returned.
-        sheet: the name of the sheet.
-        columns: the columns of the sheet that are read, from 0.
-        rows: the rows that are read, from 0.
-    """
-    merged: list[Area] = []
+    merged: list[Area] = field(default_factory=list)  # of OpenDocument only
+    without_result: str = ""  # a cell with a formula whose result is not stored, such as ``D2``
+    sums: set[int] = field(default_factory=set)  # the rows with a formula that adds up cells of its own column
+    totals: set[int] = field(default_factory=set)  # the total rows of tables
+
+
+def sheet_details(path: Path, sheet: str, cells: CellRange) -> SheetDetails:
+    """Return the details of a range of a sheet. Formats without XML have none."""
     if not zipfile.is_zipfile(path):
-        return merged, ""
+        return SheetDetails()
     with zipfile.ZipFile(path) as archive:
-        if _DOCUMENT not in archive.namelist():
-            return merged, ""
-        with archive.open(_DOCUMENT) as content:
-            is_read, row, column, formula = False, 0, 0, ""
-            for event, each in ET.iterparse(content, ("start", "end")):  # noqa: S314
-                kind, is_start = each.tag.removeprefix(_TABLES), event == "start"
-                if kind == "table":
-                    is_read = is_start and each.get(_TABLES + "name") == sheet
-                elif is_read and kind == "table-row" and is_start:
-                    column = 0
-                elif is_read and kind == "table-row":
-                    row += int(each.get(_TABLES + "number-rows-repeated", 1))
-                elif is_read and kind in ("table-cell", "covered-table-cell") and not is_start:
-                    down, right = (int(each.get(f"{_TABLES}number-{way}-spanned", 1)) for way in ("rows", "columns"))
-                    if down > 1 or right > 1:
-                        merged.append(((row, column), (row + down - 1, column + right - 1)))
-                    has_result = any(name.endswith("}value-type") for name in each.attrib)
-                    if each.get(_TABLES + "formula") and not has_result and row in rows and column in columns:
-                        formula = formula or f"{column_letters(column)}{row + 1}"
-                    column += int(each.get(_TABLES + "number-columns-repeated", 1))
-                if not is_start and kind in ("table-row", "table"):
-                    each.clear()
-    return merged, formula
+        if _DOCUMENT in archive.namelist():
+            return _open_document_details(archive, sheet, cells)
+        return _excel_details(archive, sheet, cells) if _WORKBOOK in archive.namelist() else SheetDetails()
 
 
-def formula_without_result(path: Path, sheet: str, columns: range, rows: range) -> str:
-    """Return a cell with a formula whose result is not stored, such as ``D2``; an empty text if there is none.
+def _open_document_details(archive: zipfile.ZipFile, sheet: str, cells: CellRange) -> SheetDetails:
+    details = SheetDetails()
+    with archive.open(_DOCUMENT) as content:
+        is_read, row, column = False, 0, 0
+        for event, each in ET.iterparse(content, ("start", "end")):  # noqa: S314
+            kind, is_start = each.tag.removeprefix(_TABLES), event == "start"
+            if kind == "table":
+                is_read = is_start and each.get(_TABLES + "name") == sheet
+            elif is_read and kind == "table-row" and is_start:
+                column = 0
+            elif is_read and kind == "table-row":
+                row += int(each.get(_TABLES + "number-rows-repeated", 1))
+            elif is_read and kind in ("table-cell", "covered-table-cell") and not is_start:
+                down, right = (int(each.get(f"{_TABLES}number-{way}-spanned", 1)) for way in ("rows", "columns"))
+                if down > 1 or right > 1:
+                    details.merged.append(((row, column), (row + down - 1, column + right - 1)))
+                if (formula := each.get(_TABLES + "formula")) and row in cells.rows and column in cells.columns:
+                    if not any(name.endswith("}value-type") for name in each.attrib):
+                        details.without_result = details.without_result or f"{column_letters(column)}{row + 1}"
+                    if _adds_up_column(formula, column_letters(column)):
+                        details.sums.add(row)
+                column += int(each.get(_TABLES + "number-columns-repeated", 1))
+            if not is_start and kind in ("table-row", "table"):
+                each.clear()
+    return details
 
-    Some programs store 0 for every formula, and a flag that all results must be computed.
 
-    Args:
-        path: a workbook of Excel.
-        sheet: the name of the sheet.
-        columns: the columns of the sheet that are read, from 0.
-        rows: the rows that are read, from 0.
+def _excel_details(archive: zipfile.ZipFile, sheet: str, cells: CellRange) -> SheetDetails:
+    workbook = ET.fromstring(archive.read(_WORKBOOK))  # noqa: S314 - expat limits the expansion of entities
+    name = _part(archive, workbook, sheet)
+    details = SheetDetails(totals=set(_total_rows(archive, name, cells)))
+    # Some programs store 0 for every formula, and a flag that all results must be computed.
+    is_computed = not any(each.get("fullCalcOnLoad") in ("1", "true") for each in workbook.iter())
+    zero = ""
+    with archive.open(name) as part:
+        for found in _formulas(part):
+            place = _PLACE.search(found["cell"])
+            if place is None:
+                continue
+            letters, row = place[1].decode(), int(place[2]) - 1
+            if column_number(letters) not in cells.columns or row not in cells.rows:
+                continue
+            if _adds_up_column((found["formula"] or b"").decode(errors="replace"), letters):
+                details.sums.add(row)
+            if row in details.totals:
+                is_computed |= found["result"] not in (None, b"0")
+                continue
+            if found["result"] is None and b't="str"' not in found["cell"]:  # which may be an empty text
+                details.without_result = f"{letters}{row + 1}"
+                return details
+            is_computed |= found["result"] != b"0"
+            zero = zero or f"{letters}{row + 1}"
+    details.without_result = "" if is_computed else zero
+    return details
+
+
+def _adds_up_column(formula: str, column: str) -> bool:
+    """Return whether a formula has the sum or the mean of several cells in its own column.
+
+    >>> [_adds_up_column(each, "C") for each in ("SUM(C2:C5)", "C4+C7", "SUM([.C2:.C5])", "C4+B5", "SUM(A5:B5)")]
+    [True, True, True, False, False]
     """
-    if not zipfile.is_zipfile(path):
-        return ""
-    with zipfile.ZipFile(path) as archive:
-        if _WORKBOOK not in archive.namelist():  # another format
-            return ""
-        workbook = ET.fromstring(archive.read(_WORKBOOK))  # noqa: S314 - expat limits the expansion of entities
-        is_computed = not any(each.get("fullCalcOnLoad") in ("1", "true") for each in workbook.iter())
-        zero = ""
-        with archive.open(_part(archive, workbook, sheet)) as part:
-            for found in _formulas(part):
-                place = _PLACE.search(found["cell"])
-                if place is None or column_number(place[1].decode()) not in columns or int(place[2]) - 1 not in rows:
-                    continue
-                name = (place[1] + place[2]).decode()
-                if found["result"] is None and b't="str"' not in found["cell"]:  # which may be an empty text
-                    return name
-                is_computed |= found["result"] != b"0"
-                zero = zero or name
-    return "" if is_computed else zero
+    found = _REFERENCE.findall(formula) if column in formula else []
+    if not found or any(first != column or last not in ("", column) for first, _, last in found):
+        return False
+    return bool(_AGGREGATION.search(formula)) or (len(found) > 1 and formula.count("+") >= len(found) - 1)
 
 
-def column_number(letters: str) -> int:
-    """Return the number of a column from its letters, from 0."""
-    number = 0
-    for letter in letters.upper():
-        number = number * 26 + ord(letter) - ord("A") + 1
-    return number - 1
-
-
-def column_letters(number: int) -> str:
-    """Return the letters of a column from its number, from 0."""
-    letters = ""
-    while number >= 0:
-        letters, number = chr(ord("A") + number % 26) + letters, number // 26 - 1
-    return letters
+def _total_rows(archive: zipfile.ZipFile, sheet: str, cells: CellRange) -> Iterator[int]:
+    """Yield the total rows of the tables in a sheet."""
+    folder, name = posixpath.split(sheet)
+    links, parts = f"{folder}/_rels/{name}.rels", archive.namelist()
+    for link in ET.fromstring(archive.read(links)) if links in parts else ():  # noqa: S314
+        part = posixpath.normpath(posixpath.join("/", folder, link.get("Target", ""))).lstrip("/")
+        if link.get("Type", "").endswith("/table") and part in parts:
+            table = ET.fromstring(archive.read(part))  # noqa: S314
+            if table.get("totalsRowCount", "0") != "0":
+                area = CellRange.parse(table.get("ref", ""))
+                if area.columns.start in cells.columns or cells.columns.start in area.columns:
+                    yield area.rows[-1]
 
 
 def _part(archive: zipfile.ZipFile, workbook: ET.Element, sheet: str) -> str:

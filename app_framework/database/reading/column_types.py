@@ -8,23 +8,25 @@ added to the sample, until there are none.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.settings import FileSettings
+from app_framework.database.files.errors import FileRefusedError, setting
 from app_framework.database.model.datatype import BIGINT, BOOLEAN, DOUBLE, VARCHAR, DataType
 from app_framework.database.model.quoting import literal, quote
-from app_framework.database.parsing import notation as n
 from app_framework.database.parsing.notation import (
     Notation,
-    amounts,
+    in_century,
     looks_like,
     matches,
+    missing_words,
     numbers,
     value_of,
 )
+from app_framework.database.reading.column_notes import WORDS_MAX, ColumnNote, doubt_about_century, note_on_texts
+from app_framework.database.reading.notation_choice import NotationChoice
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
@@ -36,9 +38,12 @@ COLUMNS_MANY = 100
 """The number of columns from which their values are checked as rows. Plans grow with the square of the number."""
 
 COLUMNS_AT_ONCE = 1_000
+SEARCHES_MAX = 10
+"""The most columns in which all rows are searched for the texts that a warning names."""
 
 _TEXTS, _VALUES, _VALUE = '"#texts"', '"#values"', "#value"
-_POINT = numbers(".", ",", strict=True)
+_POINTS = tuple(numbers(".", ",", strict=True, lenient=lenient) for lenient in (False, True))
+_NO_NOTE = ColumnNote()
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +53,7 @@ class ColumnReading:
     name: str  # the column
     type: DataType  # the type of the values
     notation: Notation | None = None  # the notation in the file; None for text, and for types with a single notation
-    note: str = ""  # why the values are text although most of them look like numbers or dates
+    note: ColumnNote = _NO_NOTE  # why the values may not be what the file means
     is_empty: bool = False  # whether no row has a value
     is_declared: bool = False  # whether the type is declared, so that values may not fit it
     structure: str = ""  # the engine's description of objects or lists in the texts; empty for other values
@@ -96,9 +101,9 @@ class ColumnReading:
 def _text(column: str, nulls: Collection[str], *, has_spaces: bool) -> str:
     """Return the SQL of a column's text, without surrounding spaces and words for nulls."""
     text = _trimmed(column) if has_spaces else quote(column)  # `trim` takes longer than all other checks
-    words = ", ".join(map(literal, sorted(nulls)))
-    is_value = f"{text} BETWEEN '0' AND ':' OR {text} NOT IN ({words})"  # no word begins with a digit
-    return f"CASE WHEN {is_value} THEN {text} END" if nulls else text
+    # No word begins with a digit. With `IN` or `OR`, the memory of the engine grows with the square of the columns.
+    is_word = matches(text, "|".join(map(re.escape, sorted(nulls))))
+    return f"CASE WHEN {text} BETWEEN '0' AND ':' THEN {text} WHEN NOT {is_word} THEN {text} END" if nulls else text
 
 
 def _trimmed(column: str) -> str:
@@ -111,13 +116,10 @@ class ColumnTypes:
     Args:
         reader: runs queries.
         rows: the SQL of a query for the rows, as texts.
-        settings: the user's settings for the files.
-        point_only: whether only a point can be a decimal sign, because the format has types.
+        choice: the possible notations.
         with_commas: whether commas separate the values, so that a number without quotes has no decimal comma.
         declared: the declared types by column.
         nulls: texts that mean a missing value in columns of other types than text.
-        texts: columns whose values are known to be text and not numbers.
-        typed_numbers: columns with numbers of a format that has types. Such numbers always have a decimal point.
 
     Attributes:
         may_be_blank: whether some rows may have no value at all.
@@ -127,25 +129,22 @@ class ColumnTypes:
         self,
         reader: Cursor,
         rows: str,
-        settings: FileSettings,
+        choice: NotationChoice,
         *,
-        point_only: bool,
         with_commas: bool = False,
         declared: Mapping[str, DataType],
         nulls: frozenset[str] = frozenset(),
-        texts: frozenset[str] = frozenset(),
-        typed_numbers: frozenset[str] = frozenset(),
     ) -> None:
         self.may_be_blank = True
         self._reader = reader
         self._rows = rows
-        self._settings = settings
-        self._point_only = point_only
+        self._choice = choice
+        self._settings = choice.settings
         self._with_commas = with_commas
         self._nulls = nulls
         self._declared = declared
-        self._texts = texts
-        self._typed_numbers = typed_numbers
+        self._has_lists = False
+        self._searches = 0
 
     def decide(self, names: Sequence[str]) -> list[ColumnReading]:
         """Return the reading of each column.
@@ -153,7 +152,7 @@ class ColumnTypes:
         Raises:
             FileRefusedError: the values of a column are ambiguous.
         """
-        columns = [self._column(name) for name in names]
+        columns = [self._column(name, self._choice, self._nulls) for name in names]
         rows, has_many = f"({self._rows})", len(names) > COLUMNS_MANY
         if has_many:
             self._reader.execute(f"CREATE OR REPLACE TEMP TABLE {_TEXTS} AS {self._rows}")
@@ -179,64 +178,13 @@ class ColumnTypes:
             check(columns, doubtful)
             doubtful = _doubtful(columns)
         decimal = self._decimal(columns)
-        has_nan = "nan" in self._nulls  # it is a number, too, so it does not contradict the others
-        self.may_be_blank |= has_nan
         return [
-            replace(
-                self._reading(column, decimal),
-                nulls=self._nulls if has_nan and column.is_number else column.nulls,
-                has_spaces=column.has_spaces,
-            )
+            replace(self._reading(column, decimal), nulls=column.nulls, has_spaces=column.has_spaces)
             for column in columns
         ]
 
-    def _column(self, name: str) -> _Column:
-        kind = self._declared.get(name)
-        notations = self._undeclared(name) if kind is None else self._notations(name, kind)
-        is_amount = not self._point_only and name not in self._texts and (kind is None or kind.numeric)
-        signs = (self._settings.decimal, self._settings.thousands) if is_amount else None
-        return _Column(name, kind, notations, self._nulls, signs, prefers_first=self._with_commas)
-
-    def _numbers(self, name: str, *, strict: bool) -> list[Notation]:
-        decimal, thousands = self._settings.decimal, self._settings.thousands
-        if name in self._typed_numbers:
-            return [numbers(".", "" if decimal or thousands else ",", strict=strict)]
-        if self._point_only:
-            decimal = decimal or ("," if thousands == "." else ".")
-            thousands = thousands or ("," if decimal != "," else "")
-            return [numbers(decimal, thousands, strict=strict)] if decimal != thousands else []
-        signs = [(".", thousands or ","), (",", thousands or ".")]
-        return [numbers(*pair, strict=strict) for pair in signs if decimal in ("", pair[0]) and pair[0] != pair[1]]
-
-    def _undeclared(self, name: str) -> list[Notation]:
-        if name in self._texts:
-            return [n.ISO_DATE, n.ISO_TIMESTAMP, n.ISO_ZONED, n.TIME, n.UUID]
-        dates = self._chosen_dates() or (*n.DATES, *n.TIMESTAMPS, *n.CLEAR_SHORT_DATES)
-        return [n.BOOLEAN, n.INTEGER, *self._numbers(name, strict=True), *dates, n.ISO_ZONED, n.TIME]
-
-    def _chosen_dates(self) -> tuple[Notation, ...]:
-        """Return the configured notation, and the ISO notations, which are unambiguous."""
-        if not self._settings.date_format:
-            return ()
-        chosen = n.dates(self._settings.date_format)
-        return (
-            chosen,
-            *(each for each in (n.ISO_DATE, n.ISO_TIMESTAMP) if not chosen.matches(each.example)),
-        )
-
-    def _notations(self, name: str, kind: DataType) -> list[Notation]:
-        if kind.numeric:
-            return self._numbers(name, strict=False)
-        if kind.family == "boolean":
-            return [n.DECLARED_BOOLEAN]
-        if kind.family == "time":
-            return [n.TIME]
-        if kind.family not in ("date", "timestamp", "zoned"):
-            return []
-        zoned = (n.ISO_ZONED,) if kind.family == "zoned" else ()
-        if chosen := self._chosen_dates():
-            return [*chosen, *zoned]
-        return [*n.DATES, *n.SHORT_DATES, *n.TIMESTAMPS, *n.SHORT_TIMESTAMPS, *zoned]
+    def _column(self, name: str, choice: NotationChoice, nulls: frozenset[str]) -> _Column:
+        return _Column(name, self._declared.get(name), choice, nulls, prefers_first=self._with_commas)
 
     def _check(self, _: Sequence[_Column], doubtful: Mapping[_Column, Mapping[str, str]]) -> None:
         """Search all rows for texts that contradict the possible notations, in one query."""
@@ -267,8 +215,10 @@ class ColumnTypes:
 
     def _decimal(self, columns: Iterable[_Column]) -> str:
         """Return the decimal sign: the configured one, or the only one in unambiguous columns, or an empty text."""
-        shown = [each for each in columns if each.is_number and each.shows_decimal and not self._is_list(each)]
-        signs = {column.possible[0].decimal for column in shown}
+        shown = [each for each in columns if each.is_number and each.shows_decimal]
+        self._has_lists = any(map(self._is_list, shown))
+        written = [each for each in shown if self._choice.is_written(each.name) or not self._choice.is_lenient]
+        signs = {column.possible[0].decimal for column in written if not self._is_list(column)}
         return self._settings.decimal or (signs.pop() if len(signs) == 1 else "")
 
     def _is_list(self, column: _Column) -> bool:
@@ -277,35 +227,88 @@ class ColumnTypes:
         is_clear = column.type is not None or column.has(".") or notation.unit or self._settings.decimal
         return self._with_commas and notation.decimal == "," and column.has(",") and not is_clear
 
+    def _has_decimal_point(self, column: _Column) -> bool:
+        """Return whether 1.250 is a fraction. Between commas it is one, unless the file suggests thousands."""
+        if not column.has(".") and not column.has(","):
+            return True
+        if not self._with_commas or column.has(",") or self._has_lists:
+            return False
+        # A format that writes 1.250 for a fraction also writes 980.000.
+        has_whole = any("." not in text and re.search("[1-9]", text) for text in column.seen)
+        if (unit := column.possible[0].unit) not in ("", "%"):
+            return unit.endswith(("$", "£")) and not has_whole
+        return not (has_whole and any(re.search(r"\.[0-9]{2}0", text) for text in column.seen))
+
     def _reading(self, column: _Column, decimal: str) -> ColumnReading:
-        possible = column.possible
+        possible = self._choice.narrowed(column.possible)
         if column.type is None and possible and possible[0].kind in ("boolean", "integer"):
             return ColumnReading(column.name, _TYPES[possible[0].kind], possible[0])
         if len(possible) > 1 and column.is_number:
-            is_whole = not (column.has(".") or column.has(","))
-            sign = decimal or ("." if is_whole or (self._with_commas and not column.has(",")) else "")
+            sign = decimal or ("." if self._has_decimal_point(column) else "")
             possible = [each for each in possible if sign in ("", each.decimal)]
         if len(possible) > 1:
-            raise self._ambiguous(column)
-        notation = possible[0] if possible else None
+            raise self._ambiguous(column, possible)
+        notation, note = possible[0] if possible else None, ColumnNote()
+        if notation is not None and "%y" in (notation.day or ""):
+            notation, note = self._with_century(column, notation)
         if column.type is not None:
-            return ColumnReading(column.name, column.type, notation, is_declared=not column.is_checked)
+            return ColumnReading(column.name, column.type, notation, note, is_declared=not column.is_checked)
         if notation is None:
-            return ColumnReading(column.name, VARCHAR, None, column.note, is_empty=not column.seen)
+            return ColumnReading(column.name, VARCHAR, None, self._note(column), is_empty=not column.seen)
         if notation.kind == "number":
             return self._number(column, notation, decimal)
-        return ColumnReading(column.name, _TYPES[notation.kind], notation)
+        return ColumnReading(column.name, _TYPES[notation.kind], notation, note)
+
+    def _with_century(self, column: _Column, notation: Notation) -> tuple[Notation, ColumnNote]:
+        """Return a notation with two digits for the year.
+
+        Raises:
+            FileRefusedError: the century is doubtful. Tables without `convert_texts` get a note, and stay readable.
+        """
+        if self._settings.century_start is not None:
+            return in_century(notation, self._settings.century_start), ColumnNote()
+        years = self._reader.rows(f"SELECT DISTINCT year({notation.read(column.text)}) FROM ({self._rows})")
+        note = doubt_about_century([year for (year,) in years if isinstance(year, int)])
+        if note is not None and self._choice.is_lenient:
+            reason = "its years have two digits, so their century is unclear"
+            raise FileRefusedError(reason, column=column.name, advice=note.advice)
+        return notation, note or ColumnNote()
+
+    def _note(self, column: _Column) -> ColumnNote:
+        """Return why a column is text, if that may surprise."""
+
+        def converts(texts: Collection[str], lenient: bool) -> bool:
+            choice = replace(self._choice, settings=replace(self._settings, convert_texts=lenient))
+            other = self._column(column.name, choice, self._nulls or (missing_words(None) if lenient else self._nulls))
+            other.add(texts)
+            return bool(other.possible)
+
+        def more_words() -> list[str]:
+            self._searches += 1
+            words = f"SELECT DISTINCT {_text(column.name, self._nulls, has_spaces=True)} AS word FROM ({self._rows})"
+            query = f"FROM ({words}) WHERE word <> '' AND NOT regexp_matches(word, '[0-9]') ORDER BY 1"
+            found = self._reader.rows(f"{query} LIMIT {WORDS_MAX + 1}") if self._searches <= SEARCHES_MAX else []
+            return [str(word) for (word,) in found if looks_like(str(word)) != "number"]
+
+        return note_on_texts(column.name, column.seen, self._settings, converts, more_words)
 
     def _number(self, column: _Column, notation: Notation, decimal: str) -> ColumnReading:
         """Return a column of doubles, or of decimals if a double would lose digits of the file."""
         example = min(column.seen, key=lambda text: (text.isdecimal(), text))
-        text = ColumnReading(column.name, VARCHAR, note=f"text because {example!r} may be a code or a list")
+        text = ColumnReading(column.name, VARCHAR)
+        keeping = f"keep the texts with {setting('columns', {column.name: 'text'})}"
         is_clear = column.shows_decimal or notation.decimal == decimal or notation.unit or self._settings.thousands
         has_groups = notation.thousands not in ("", ",") and column.has(notation.thousands)
         if self._is_list(column) or (has_groups and not is_clear):
-            return text  # 192.168.100.200 and 555 123 456 may be codes, because no value has a decimal sign
+            # 192.168.100.200 and 555 123 456 may be codes, because no value has a decimal sign.
+            is_list = self._is_list(column)
+            if not is_list and len({*map(len, column.seen)}) == 1:
+                return text
+            cure = setting("decimal", ",") if is_list else setting("thousands", notation.thousands)
+            note = f"text because {example!r} may be a code or a list"
+            return replace(text, note=ColumnNote(note, f"Set {cure} if it is a number, or {keeping}"))
         if not column.is_long:
-            if not column.has(",") and notation.pattern == _POINT.pattern:
+            if not column.has(",") and notation in _POINTS:
                 notation = replace(notation, read=numbers(".", strict=True).read)  # replacing nothing takes time, too
             return ColumnReading(column.name, DOUBLE, notation)
         plain = notation.read(column.text)
@@ -323,10 +326,11 @@ class ColumnTypes:
             return ColumnReading(column.name, DOUBLE, notation)
         width = int(str(width)) + int(str(scale))
         if width > DECIMAL_DIGITS_MAX or has_words:
-            return replace(text, note="text because a number would lose digits")
+            advice = f"Set {setting('columns', {column.name: 'double'})} to round the numbers, or {keeping}"
+            return replace(text, note=ColumnNote("text because a number would lose digits", advice))
         return ColumnReading(column.name, DataType.parse(f"decimal({max(18, width)},{scale})"), notation)
 
-    def _ambiguous(self, column: _Column) -> FileRefusedError:
+    def _ambiguous(self, column: _Column, possible: Sequence[Notation]) -> FileRefusedError:
         examples = sorted(column.seen)[:2]
         if not any(each.matches(text) for each in column.possible for text in column.seen):
             kind = column.type.name if column.type is not None else "value"
@@ -335,7 +339,11 @@ class ColumnTypes:
                 column=column.name,
                 advice='Set `date-format`, such as `date-format: "%d.%m.%Y"`',
             )
-        settings = " or ".join(f"`{each.setting}`" for each in column.possible[:3])
+        if column.is_number:
+            examples = sorted(column.seen, key=lambda text: ("." not in text and "," not in text, text))[:2]
+        # With this setting, the format of a day holds for all columns, with or without a time.
+        days = [setting("date-format", each.day) for each in possible if each.day and self._choice.is_lenient]
+        settings = " or ".join((days or [f"`{each.setting}`" for each in possible])[:3])
         return FileRefusedError(
             f"{' and '.join(map(repr, examples))} can be read in more than one way",
             column=column.name,
@@ -377,12 +385,12 @@ class _Column:
         self,
         name: str,
         kind: DataType | None,
-        notations: Sequence[Notation],
+        choice: NotationChoice,
         nulls: frozenset[str],
-        signs: tuple[str, str] | None,
         *,
         prefers_first: bool,
     ) -> None:
+        notations = choice.notations(name, kind)
         self.name = name
         self.type = kind
         self.possible = [*notations]
@@ -393,7 +401,7 @@ class _Column:
         self.is_checked = False
         self._notations = [*notations]
         self._possible_nulls = nulls
-        self._signs = signs  # the configured decimal sign and thousands; None if the values cannot be amounts
+        self._choice = choice
         self._prefers_first = prefers_first  # whether the first notation of a declared column is right if it fits
         self._settled = not notations
 
@@ -412,17 +420,6 @@ class _Column:
         """The SQL of its texts."""
         return _text(self.name, self.nulls, has_spaces=self.has_spaces)
 
-    @property
-    def note(self) -> str:
-        """Why the values are text although most of them look like numbers or dates; empty if they do not."""
-        for kind in ("number", "date"):
-            others = sorted(text for text in self.seen if looks_like(text) != kind)
-            if others and 2 * len(others) < len(self.seen):
-                return f"text because of {' and '.join(map(repr, others[:3]))}; the others are {kind}s"
-            if self.seen and not others:
-                return f"text although {' and '.join(map(repr, sorted(self.seen)[:2]))} may be {kind}s"
-        return ""
-
     def has(self, sign: str) -> bool:
         """Return whether a text in a possible notation has a sign."""
         return any(sign in text and any(each.matches(text) for each in self.possible) for text in self.seen)
@@ -439,16 +436,20 @@ class _Column:
         if self.type is None:
             for text in plain:
                 self.possible = [each for each in self.possible if each.matches(text)]
-            if not self.possible and self._signs and all(looks_like(text) == "number" for text in self.seen):
-                self.possible = [each for each in amounts(self.seen, *self._signs) if all(map(each.matches, self.seen))]
+            if not self.possible and all(looks_like(text) == "number" for text in self.seen):
+                amounts = self._choice.amounts(self.name, None, self.seen)
+                self.possible = [each for each in amounts if all(map(each.matches, self.seen))]
             return
         # A text that fits no notation is a mistake in the file, and says nothing about the others.
         count = {each: sum(map(each.matches, self.seen)) for each in self._notations}
-        if self._signs and max(count.values(), default=0) < len(self.seen):
-            more = {each: sum(map(each.matches, self.seen)) for each in amounts(self.seen, *self._signs)}
+        if max(count.values(), default=0) < len(self.seen):
+            amounts = self._choice.amounts(self.name, self.type, self.seen)
+            more = {each: sum(map(each.matches, self.seen)) for each in amounts}
             count |= more if max(more.values(), default=0) > max(count.values(), default=0) else {}
         most = max(count.values(), default=0)
         self.possible = [each for each in count if count[each] == most]
+        if most:
+            self.possible = self._choice.narrowed(self.possible)
         if self._prefers_first and self.is_number:
             del self.possible[1:]
 
@@ -480,6 +481,8 @@ class _Column:
                 digits = f"strlen(ltrim(replace({plain}, '.', ''), '-0'))"
                 conditions |= {sign: f"{readable}contains({text}, '{sign}')" for sign in ".," if not self.has(sign)}
                 conditions["long"] = f"CASE WHEN strlen({text}) > 15 THEN {digits} > 15 AND NOT {same} ELSE false END"
+        if self.is_number and "nan" in self._possible_nulls - self.nulls:  # it is a number, so it contradicts nothing
+            conditions["nan"] = f"CASE WHEN {text} >= 'N' THEN {matches(text, 'nan|NaN')} ELSE false END"
         # `CASE` instead of `FILTER`, whose memory grows with the square of the number of columns.
         return {key: f"any_value(CASE WHEN {condition} THEN {text} END)" for key, condition in conditions.items()}
 
@@ -514,4 +517,4 @@ class _Column:
     def _deciding(self) -> list[Notation]:
         """Return the notations that have to hold for all rows: a whole number is one in every notation of numbers."""
         first = self.possible[:1]
-        return first if first and first[0].kind in ("boolean", "integer") else self.possible
+        return first if first and first[0].kind in ("boolean", "integer") else self._choice.narrowed(self.possible)

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from app_framework._internal.yaml_text import flow, scalar
 from app_framework.database.engine.duckdb import MEMORY, Engine
+from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FileFormat
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
@@ -19,6 +20,8 @@ from app_framework.database.model.datatype import DataType, UnknownTypeError
 from app_framework.database.model.rows import Row
 from app_framework.database.reading.column_types import ColumnReading
 from app_framework.database.reading.file_table import FileReader, FileTable
+from app_framework.database.reading.load_progress import NO_PROGRESS, LoadProgress
+from app_framework.database.reading.notation_choice import NotationChoice
 from app_framework.database.reading.parquet_query import parquet_query
 
 
@@ -39,6 +42,7 @@ class FileDescription:
     columns: Sequence[FileColumn]
     first: Sequence[Row]  # its first rows
     settings: Mapping[str, object]  # the settings with which the file is read in the same way, by their names in YAML
+    warnings: Sequence[str] = ()  # the doubts about rows and columns, each with its advice
 
     def yaml(self, table: str, written: str, file: str) -> str:
         """Return the configuration of a table with which this file and similar ones are read in the same way."""
@@ -56,7 +60,15 @@ class FileDescription:
         return "\n".join(lines) + "\n"
 
 
-def describe_file(path: Path, written: FileFormat, settings: FileSettings, *, first: int) -> FileDescription:
+def describe_file(
+    path: Path,
+    written: FileFormat,
+    settings: FileSettings,
+    *,
+    first: int,
+    declared: Mapping[str, DataType] | None = None,
+    progress: LoadProgress = NO_PROGRESS,
+) -> FileDescription:
     """Read a file and return what was recognised. Parquet files state the types of their columns.
 
     Args:
@@ -64,13 +76,16 @@ def describe_file(path: Path, written: FileFormat, settings: FileSettings, *, fi
         written: its format.
         settings: the user's settings for it.
         first: the number of rows to show.
+        declared: the types of some columns.
+        progress: shows how far the work has come.
 
     Raises:
         FileRefusedError: it cannot be read, or is ambiguous.
     """
+    declared = declared or {}
     if written == "parquet":
         with closing(Engine(MEMORY)) as engine, closing(engine.cursor()) as cursor:
-            rows = parquet_query(cursor, [SourceFile(path, str(path))], {}).sql
+            rows = parquet_query(cursor, [SourceFile(path, str(path))], declared).sql
             columns = [FileColumn(column.name, column.type, "") for column in cursor.describe(rows)]
             count = cursor.count(f"SELECT count(*) FROM ({rows})")
             return FileDescription(count, columns, cursor.rows(f"{rows} LIMIT {int(first)}"), {})
@@ -78,13 +93,20 @@ def describe_file(path: Path, written: FileFormat, settings: FileSettings, *, fi
     with (
         closing(Engine(MEMORY)) as engine,
         FileReader(engine) as reader,
-        reader.table([source], written, settings, {}) as table,
+        reader.table([source], written, settings, declared, progress=progress) as table,
+        progress.loading(table.cursor),
     ):
+        names = {column.name.casefold() for column in table.columns}
+        if unknown := [name for name in declared if name.casefold() not in names]:
+            raise FileRefusedError(f"it has no column {unknown[0]!r}", file=source.name)
+        if misfits := table.misfits(1):
+            raise misfits[0]
         return FileDescription(
             table.cursor.count(f"SELECT count(*) FROM ({table.query})"),
             [FileColumn(column.name, column.type, _note(column)) for column in table.columns],
             table.cursor.rows(f"{table.query} LIMIT {int(first)}"),
             _settings(table, settings),
+            table.warnings,
         )
 
 
@@ -93,7 +115,7 @@ def _note(column: ColumnReading) -> str:
         return column.notation.name
     if column.is_empty:
         return "has no values"
-    return column.note
+    return column.note.text
 
 
 def _settings(table: FileTable, given: FileSettings) -> dict[str, object]:
@@ -112,7 +134,23 @@ def _settings(table: FileTable, given: FileSettings) -> dict[str, object]:
             name, _, value = column.notation.setting.partition(": ")
             if settings.setdefault(name, json.loads(value)) == "." and name == "decimal":
                 del settings[name]
-    return settings | {name.replace("_", "-"): value for name, value in given.chosen().items()}
+    settings |= {name.replace("_", "-"): value for name, value in given.chosen().items()}
+    if not given.null_values and not _needs_conversion(table, str(settings.get("date-format", ""))):
+        settings.pop("convert-texts", None)
+    return settings
+
+
+def _needs_conversion(table: FileTable, date_format: str) -> bool:
+    """Return whether a column may not be readable with its type unless `convert-texts` is on."""
+    plain = NotationChoice(FileSettings(date_format=date_format), point_only=False)
+    for column in table.columns:
+        if (notation := column.notation) is None:
+            continue
+        is_text = "text" in table.files[0].kinds.get(column.name, ())
+        is_rare = notation.day is not None and notation not in plain.notations(column.name, column.type)
+        if is_rare or notation.unit not in ("", "%") or (is_text and (column.nulls or column.type.numeric)):
+            return True
+    return False
 
 
 def _declared(kind: DataType) -> str:

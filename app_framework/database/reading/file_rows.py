@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from itertools import islice
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
     from app_framework.database.parsing.prepared_file import PreparedFile
     from app_framework.database.reading.file_table import FileReader, FileTable
 
+_logger = logging.getLogger("app_framework.database.file_rows")
+
 
 class FileRows:
     """The rows of a file with the columns of a table.
@@ -44,6 +47,9 @@ class FileRows:
         self._table = table
         self._bad = bad
         names = {column_name(name).casefold(): name for name in table.columns}
+        if unnamed := [column.name for column in file.columns if column.name.casefold() not in names]:
+            problems = [RowProblem(0, name, "the column has values, but no name in the header") for name in unnamed]
+            raise InvalidRowsError(table.name, problems[:PROBLEMS_MAX])
         self._columns = {names[column.name.casefold()]: column for column in file.columns}
 
     def rejected(self, limit: int) -> list[RejectedRow]:
@@ -109,6 +115,8 @@ def read_rows(
     settings = settings.over(table.settings)
     try:
         with reader.table([SourceFile(path, "")], written, settings, types, header=True, bad=take, check=check) as rows:
+            for warning in rows.warnings:
+                _logger.warning("table %s: %s", table.name, warning)
             yield FileRows(rows, table, bad)
     except FileRefusedError as error:
         problem = RowProblem(0, error.column, f"the rows cannot be read: {error}")

@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import json
 import re
-from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
@@ -28,6 +27,7 @@ from app_framework.database.model.values import ValueRefusedError, shown, value_
 from app_framework.database.parsing.csv_layout import known_names
 from app_framework.database.parsing.notation import missing_words
 from app_framework.database.parsing.prepared_file import (
+    FileReading,
     PreparedFile,
     TakeBadRow,
     prepare,
@@ -35,12 +35,15 @@ from app_framework.database.parsing.prepared_file import (
 )
 from app_framework.database.parsing.text_file import ROW, TextFile, all_rows, joined
 from app_framework.database.reading.column_types import ColumnReading, ColumnTypes
-from app_framework.database.reading.last_rows import check_last_rows
+from app_framework.database.reading.file_sets import advice_for, check_columns, file_parts
+from app_framework.database.reading.load_progress import NO_PROGRESS, LoadProgress
+from app_framework.database.reading.notation_choice import NotationChoice
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
 
 FILES_MANY = 20
+WARNINGS_MAX = 10
 _LONG = "(?:^|[^.0-9])[0-9]{16}"
 """The beginning of a whole number that a double may not have."""
 
@@ -83,20 +86,25 @@ class FileTable:
         # Without the check for blank lines, the engine skips the texts of columns that need no other check.
         read = texts or [file.text for file in files]
         checked = all_rows(read, names, self._nulls, with_blank=True)
+        declared = dict(zip(known_names(declared, names), declared.values(), strict=True))
+        has_words = settings.convert_texts or any(file.layout is not None for file in files)
+        words = missing_words(settings.null_words) if has_words else frozenset()
         types = ColumnTypes(
             cursor,
             checked,
-            settings,
-            point_only=any(file.layout is None or file.kinds for file in files),
-            with_commas=any(file.layout is not None and file.layout.delimiter == "," for file in files),
-            declared=dict(zip(known_names(declared, names), declared.values(), strict=True)),
-            nulls=missing_words(settings.null_words) if any(file.layout is not None for file in files) else frozenset(),
-            texts=frozenset(name for name, found in kinds.items() if found - {"number", "boolean"}),
-            typed_numbers=frozenset(name for name, found in kinds.items() if "number" in found),
+            NotationChoice(settings, any(file.layout is None or file.kinds for file in files), kinds),
+            with_commas=any(_has_commas(file, settings) for file in files),
+            declared=declared,
+            # The engine finds the configured texts only if no spaces are around them.
+            nulls=words | {*settings.null_values} if settings.convert_texts else words,
         )
         unnamed = frozenset.union(*(file.unnamed for file in files))
         nested = {name for name, found in kinds.items() if found == {"nested"}} - declared.keys()
-        decided = types.decide(names)
+        known = _known(files, declared)
+        unknown = [name for name in names if name not in known]
+        readings = known | {column.name: column for column in (types.decide(unknown) if unknown else ())}
+        decided = [readings[name] for name in names]
+        nested -= known.keys()
         # A blank line has the values in the name of its folder.
         may_be_blank = types.may_be_blank or any(file.folder for file in read)
         # Without the condition for blank lines, the engine converts values while it reads them.
@@ -109,8 +117,15 @@ class FileTable:
         missing = [column.missing for column in self.columns]
         if may_be_blank and any(file.layout is not None for file in files) and any(missing):
             # A row of words such as - and NA has as few values as a blank line.
-            texts_of = (missing_ or quote(column.name) for missing_, column in zip(missing, self.columns, strict=True))
+            texts_of = [missing_ or quote(column.name) for missing_, column in zip(missing, self.columns, strict=True)]
             self._rows = f"SELECT * FROM ({self._rows}) WHERE coalesce({', '.join(texts_of)}) IS NOT NULL"
+
+    @property
+    def warnings(self) -> list[str]:
+        """The doubts about rows and columns, each with its advice."""
+        rows = [str(each) for file in self.files for each in file.warnings][:WARNINGS_MAX]
+        notes = ((column.name, column.note) for column in self.columns if column.note.advice)
+        return [*rows, *(f"column {name!r} is {note.text}. {note.advice}" for name, note in notes)]
 
     @property
     def query(self) -> str:
@@ -149,10 +164,8 @@ class FileTable:
         if not self.cursor.rows(f"SELECT 1 FROM ({self._rows}) WHERE regexp_matches({plain}, '{_LONG}') LIMIT 1"):
             return None
         numbers = f"SELECT unnest(regexp_extract_all({plain}, '[-+.0-9eE]*[0-9]')) AS number FROM ({self._rows})"
-        types = ColumnTypes(
-            self.cursor, numbers, RECOGNISED, point_only=True, declared={}, typed_numbers=frozenset({"number"})
-        )
-        (reading,) = types.decide(["number"])
+        choice = NotationChoice(RECOGNISED, point_only=True, kinds={"number": frozenset({"number"})})
+        (reading,) = ColumnTypes(self.cursor, numbers, choice, declared={}).decide(["number"])
         return None if reading.type == DOUBLE else reading.type
 
     def misfits(self, limit: int) -> list[FileRefusedError]:
@@ -244,6 +257,7 @@ class FileReader:
         header: bool = False,
         bad: TakeBadRow | None = None,
         check: Callable[[Sequence[PreparedFile]], None] | None = None,
+        progress: LoadProgress = NO_PROGRESS,
     ) -> Iterator[FileTable]:
         """Recognise the format of files and yield their rows as one table.
 
@@ -256,39 +270,28 @@ class FileReader:
             bad: receives the rows that do not have the columns of the file. This is possible for one file only, whose
                 other rows are then numbered. Without it, the file is refused.
             check: checks the columns of the files before their values are read.
+            progress: shows how far the work has come.
 
         Raises:
             FileRefusedError: a file cannot be read, or is ambiguous.
         """
+        reading = FileReading(settings, declared, header, bad)
         with TemporaryDirectory(dir=self._scratch.name) as scratch, closing(self.engine.cursor()) as cursor:
             folders = (Path(scratch) / str(number) for number in count())
-            every = (
-                prepare(file, written, settings, next(folders), header=header, known=declared, bad=bad)
-                for file in files
-            )
-            prepared = [file for file in every if file.text.names]
-            if not prepared:
-                raise FileRefusedError("the file has no rows", file=files[0].name)
-            _check_columns(prepared, declared)
-            if check is not None:
-                check(prepared)
-            numbered = bad is not None
-            try:
-                texts = [file.text for file in prepared]
-                if len(texts) > FILES_MANY:
-                    texts = joined(texts, next(folders))
-                table = FileTable(cursor, prepared, settings, declared, texts=texts, numbered=numbered)
-            except DatabaseError:
-                # The engine cannot read a row. The strict reader can, or explains the problem.
-                prepared = [
-                    each if _is_readable(cursor, each, settings) else rewritten(each, next(folders), bad)
-                    for each in prepared
-                ]
-                table = FileTable(cursor, prepared, settings, declared, numbered=numbered)
-            if settings.skip_last_rows is None:
-                for file in prepared:
-                    if file.layout is not None:
-                        check_last_rows(file, table, settings.null_values)
+            parts = [*file_parts(files, written, settings, Path(scratch), is_one_of_several=len(files) > 1)]
+            with advice_for(parts):
+                prepared = []
+                for file, own in progress.files(parts, Path(scratch)):
+                    prepared.append(prepare(file, written, replace(reading, settings=own), next(folders), cursor))
+                prepared = [file for file in prepared if file.text.names]
+                if not prepared:
+                    raise FileRefusedError("the file has no rows", file=files[0].name)
+                if not settings.allow_missing_columns:
+                    check_columns(prepared, declared)
+                if check is not None:
+                    check(prepared)
+                with progress.checking(cursor):
+                    table = _table(cursor, prepared, reading, folders)
             yield table
 
     def close(self) -> None:
@@ -302,42 +305,44 @@ class FileReader:
         self.close()
 
 
+def _table(cursor: Cursor, files: Sequence[PreparedFile], reading: FileReading, folders: Iterator[Path]) -> FileTable:
+    settings, declared, numbered = reading.settings, reading.declared, reading.bad is not None
+    try:
+        texts = [file.text for file in files]
+        if len(texts) > FILES_MANY:
+            texts = joined(texts, next(folders))
+        return FileTable(cursor, files, settings, declared, texts=texts, numbered=numbered)
+    except DatabaseError:
+        # The engine cannot read a row. The strict reader can, or explains the problem.
+        files = [
+            each if _is_readable(cursor, each, settings) else rewritten(each, next(folders), reading.bad)
+            for each in files
+        ]
+        return FileTable(cursor, files, settings, declared, numbered=numbered)
+
+
 def _is_readable(cursor: Cursor, prepared: PreparedFile, settings: FileSettings) -> bool:
     """Return whether the engine reads every row."""
     with suppress(DatabaseError):
-        if not prepared.text.numbered:  # otherwise, it was written for the engine
+        if prepared.layout is not None and not prepared.text.numbered:  # otherwise, it was written for the engine
             cursor.rows(f"SELECT count(*) FROM ({prepared.text.rows(settings.null_values)})")
         return True
     return False
 
 
-def _check_columns(files: Sequence[PreparedFile], declared: Iterable[str]) -> None:
-    """Check that all files have the same columns, apart from declared ones. Objects may lack any.
-
-    Raises:
-        FileRefusedError: a file has other columns than most files.
-    """
-    named = [(file, _named(file)) for file in files if file.layout is not None]
-    if len(named) < 2:
-        return
-    usual = Counter(frozenset(names) for _, names in named).most_common(1)[0][0]
-    example, spelled = next((file, names) for file, names in named if names.keys() == usual)
-    known = {name.casefold() for name in declared}
-    for file, names in named:
-        odd = next((name for name in [*spelled, *names] if name not in (names.keys() & usual) | known), None)
-        if odd is not None:
-            has = "a" if odd in names else "no"
-            raise FileRefusedError(
-                f"it has {has} column {(names | spelled)[odd]!r}, unlike {example.source.name}",
-                file=file.source.name,
-                advice="If files may lack the column, declare it in `columns`",
-            )
+def _has_commas(file: PreparedFile, settings: FileSettings) -> bool:
+    """Return whether commas separate the values. Those of a converted sheet say nothing about its texts."""
+    return file.layout is not None and file.layout.delimiter == "," and not (file.kinds and settings.convert_texts)
 
 
-def _named(file: PreparedFile) -> dict[str, str]:
-    """Return the names of the columns in the file by their form for comparisons, or of all if none has a name."""
-    names = [name for name in file.text.names if name not in file.unnamed] or file.text.names
-    return {name.casefold(): name for name in names}
+def _known(files: Sequence[PreparedFile], declared: Mapping[str, DataType]) -> dict[str, ColumnReading]:
+    """Return the columns that have the same proven type in all files."""
+    known = {}
+    for name, kind in files[0].types.items():
+        parsed = DataType.of_engine(kind.upper())
+        if all(file.types.get(name) == kind for file in files) and declared.get(name, parsed) == parsed:
+            known[name] = ColumnReading(name, parsed, structure='["VARCHAR"]' if kind.endswith("[]") else "")
+    return known
 
 
 def _together(files: Sequence[PreparedFile]) -> list[str]:
@@ -359,9 +364,12 @@ def _with_texts(structure: Any) -> Any:
 
 
 def _kinds(files: Sequence[PreparedFile]) -> dict[str, frozenset[str]]:
+    """Return the kinds of values in each column, whose name may have another letter case in some files."""
     kinds: dict[str, frozenset[str]] = {}
+    spelled = {name.casefold(): name for name in _together(files)}
     for file in files:
-        for name, found in file.kinds.items():
+        for own, found in file.kinds.items():
+            name = spelled[own.casefold()]
             kinds[name] = kinds.get(name, frozenset()) | found
     return kinds
 

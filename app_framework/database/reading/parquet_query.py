@@ -18,6 +18,7 @@ from app_framework.database.model.datatype import DataType, exact_types
 from app_framework.database.model.quoting import literal, quote
 from app_framework.database.parsing.text_file import literal_path
 from app_framework.database.reading.column_types import ColumnTypes
+from app_framework.database.reading.notation_choice import NotationChoice
 from app_framework.database.versions.history import HIDDEN
 
 if TYPE_CHECKING:
@@ -125,7 +126,7 @@ def _folder_values(cursor: Cursor, folders: Sequence[tuple[tuple[str, str], ...]
     found: dict[tuple[str, str], str] = {}
     for name, column in texts.items():
         rows = f"SELECT unnest([{', '.join(map(literal, column))}]) AS {quote(name)}"
-        (reading,) = ColumnTypes(cursor, rows, RECOGNISED, point_only=True, declared={}).decide([name])
+        (reading,) = ColumnTypes(cursor, rows, NotationChoice(RECOGNISED, point_only=True), declared={}).decide([name])
         for value in column:
             found[name, value] = f"CAST({literal(value)} AS {reading.type.sql})"
     return found

@@ -8,13 +8,15 @@ from __future__ import annotations
 
 import csv
 import io
+from itertools import starmap
 from pathlib import Path
 
 from app_framework.database.model.changes import IncomingRow
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.model.values import ValueRefusedError, column_reader
 from app_framework.database.parsing.csv_layout import COMMENT
-from app_framework.database.reading.last_rows import may_stand_below
+from app_framework.database.parsing.table_edges import is_note
+from app_framework.database.parsing.total_rows import CsvRecord, FoundTotals, TotalFinder
 
 BYTES_MAX = 256_000
 
@@ -37,8 +39,8 @@ def plain_rows(path: Path, table: TableSchema) -> list[IncomingRow] | None:
         return None
     if len(set(names)) < len(names) or not table.columns.keys() >= set(names) or {*map(len, rows)} - {len(names)}:
         return None
-    numeric = [place for place, name in enumerate(names) if table.columns[name].type.numeric]
-    if rows and may_stand_below(rows[-1], numeric):
+    records = [*starmap(CsvRecord, enumerate(rows))]
+    if rows and (is_note(rows[-1]) or names in rows or TotalFinder(records).find(records) != FoundTotals()):
         return None
     try:
         for name, values in zip(names, zip(*rows, strict=True), strict=False):

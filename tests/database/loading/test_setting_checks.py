@@ -45,7 +45,7 @@ def test_a_setting_that_changes_nothing_is_reported_in_the_log(
 
 @pytest.mark.parametrize(
     ("written", "settings"),
-    [("parquet", {"null_values": ("-",)}), ("csv", {"range": "A1:B2"}), ("json", {"range": "A1:B2"})],
+    [("parquet", {"null_values": ("-",)}), ("json", {"skip_totals": True}), ("json", {"range": "A1:B2"})],
 )
 def test_a_setting_that_would_change_the_rows_is_refused(
     folder: Path, written: str, settings: dict[str, object]

@@ -13,6 +13,7 @@ from xlsxwriter import Workbook
 from app_framework.database import Database, ModelError, Source, Table
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.parsing import workbook_archive
+from app_framework.database.parsing.cell_range import CellRange
 
 TABLE = [["city", "sold"], ["Graz", 5], ["Wien", 7]]
 Fill = Callable[[Workbook], None]
@@ -187,7 +188,7 @@ def test_a_formula_without_a_value_is_found_as_other_programs_write_it(tmp_path:
     }.items():
         path = tmp_path / "b.xlsx"
         changed(tmp_path / "a.xlsx", path, b'<c r="B2"><f>1+2</f><v>0</v></c>', content)
-        assert workbook_archive.formula_without_result(path, "Data", range(9), range(9)) == cell
+        assert workbook_archive.sheet_details(path, "Data", CellRange()).without_result == cell
 
 
 def changed(path: Path, target: Path, old: bytes, new: bytes) -> None:

@@ -1,0 +1,313 @@
+"""Lets the engine read large files of JSON Lines directly, which is several times faster than converting them.
+
+The engine does not keep the digits of numbers, and ignores names that it does not expect. So the first lines propose
+a shape, and a regular expression finds the lines that differ from it. Those extend the shape. A file that the engine
+might read differently from `json_rows.py` is converted like any other.
+"""
+
+# ruff: noqa: S608 - names are quoted, texts are literals
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import islice
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import DatabaseError
+from app_framework.database.files.encoding import UTF_8, TextForm
+from app_framework.database.files.source_file import SourceFile
+from app_framework.database.model.quoting import literal, quote
+from app_framework.database.parsing.csv_layout import column_name
+from app_framework.database.parsing.flattening import SAMPLE_OBJECTS, Flattener, KeyPath
+from app_framework.database.parsing.json_rows import JsonNumber
+from app_framework.database.parsing.text_file import ROW, TextFile, literal_path
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+
+BYTES_MIN = 1 << 18
+"""The size below which converting a file takes less time than checking it."""
+LINE_CHARS_MAX = 1 << 20
+PATTERN_CHARS_MAX = 200_000
+MISFITS_MAX = 1_000
+ROUNDS_MAX = 6
+
+_HEX = "[0-9a-fA-F]"
+_ESCAPE = rf'["\\/bfnrt]|u(?:[0-9a-ce-fA-CE-F]{_HEX}|[dD][0-7]|[dD][89abAB]{_HEX}{{2}}\\u[dD][c-fC-F]){_HEX}{{2}}'
+_SCALARS = {
+    "text": rf'"(?:[^"\\\x00-\x1f]|\\(?:{_ESCAPE}))*"',
+    "boolean": "true|false",
+    "number": "0|-?[1-9][0-9]{0,14}",
+    "big": "-?[1-9][0-9]{15,17}",
+    "fraction": r"-?(?:0|[1-9][0-9]{0,8})\.[0-9]{1,6}",
+    "long": r"-?(?:0|[1-9][0-9]{0,14})(?:\.[0-9]+(?:e[-+][0-9]{2})?|e[-+][0-9]{2})",
+}
+_FRACTION = re.compile(_SCALARS["fraction"])
+_LONG_NUMBERS = r"[ :,\[-]([0-9.]{17,}(?:e[-+][0-9]+)?)"
+
+
+class _IrregularError(Exception):
+    """Raised for a line that the engine might read differently."""
+
+
+@dataclass(frozen=True, slots=True)
+class JsonLinesFile(TextFile):
+    """A file with an object on each line."""
+
+    structure: tuple[tuple[str, str], ...] = ()  # the names in its objects, with their types for the engine
+    places: tuple[KeyPath, ...] = ()  # the place of each column in the objects
+
+    def rows(
+        self, nulls: Sequence[str], *, numbered: bool = False, with_blank: bool = False, beside: Sequence[Path] = ()
+    ) -> str:
+        """Return a query for the rows as texts, as `TextFile.rows` does. Every object is a row."""
+        del nulls, with_blank
+        paths = ", ".join(literal_path(path) for path in (self.path, *beside))
+        declared = ", ".join(f"{literal(name)}: {literal(kind)}" for name, kind in self.structure)
+        read = f"read_json([{paths}], format = 'newline_delimited', records = true, columns = {{{declared}}}"
+        chosen = [f"row_number() OVER () AS {quote(ROW)}"] if numbered else []
+        chosen += [
+            f'"#line".{".".join(map(quote, place))} AS {quote(name)}'
+            for place, name in zip(self.places, self.names, strict=True)
+        ]
+        chosen += [f"{literal(value)} AS {quote(name)}" for name, value in self.folder.items()]
+        return f'SELECT {", ".join(chosen)} FROM {read}, hive_partitioning = false) AS "#line"'
+
+
+@dataclass(slots=True)
+class _Shape:
+    """The values in one place of all objects."""
+
+    kinds: set[str] = field(default_factory=set)  # keys of `_SCALARS`
+    members: dict[str, _Shape] | None = None  # the values in objects, if there are any
+    items: _Shape | None = None  # the values in lists, if there are any
+
+    def learn(self, value: object) -> None:
+        """Extend the shape by a value."""
+        if isinstance(value, dict):
+            self.members = {} if self.members is None else self.members
+            for key, item in value.items():
+                if key not in self.members:
+                    self.members[key] = _Shape()
+                self.members[key].learn(item)
+        elif isinstance(value, list):
+            self.items = self.items or _Shape()
+            for item in value:
+                self.items.learn(item)
+        elif value is not None:
+            self.kinds.add(_kind(value))
+
+    def shapes(self) -> Iterator[_Shape]:
+        """Yield this shape and all inside it."""
+        yield self
+        for each in (*(self.members or {}).values(), *([self.items] if self.items else [])):
+            yield from each.shapes()
+
+    def pattern(self) -> str:
+        """Return the regular expression of the values."""
+        choices = ["null", *(_SCALARS[kind] for kind in sorted(self.kinds))]
+        if self.members is not None:
+            members = [f"(?:{_spellings(key)}) ?: ?{each.pattern()}" for key, each in self.members.items()]
+            choices.append(rf"\{{ ?{_listed('|'.join(members))}\}}")
+        if self.items is not None:
+            choices.append(rf"\[ ?{_listed(self.items.pattern())}\]")
+        pattern = f"(?:{'|'.join(choices)})"
+        if len(pattern) > PATTERN_CHARS_MAX:
+            raise _IrregularError
+        return pattern
+
+    def check(self, *, is_column: bool) -> None:
+        """Check that the engine gives the same values as the conversion."""
+        keys = [column_name(key).casefold() for key in self.members or ()]
+        has_fractions = not self.kinds.isdisjoint({"fraction", "long"})
+        forms = bool(self.kinds) + (self.members is not None) + (self.items is not None)
+        loses_digits = (has_fractions and self.kinds & {"text", "boolean", "big"}) or (
+            "big" in self.kinds and not is_column
+        )
+        if forms > 1 or loses_digits or "" in keys or len(set(keys)) < len(keys) or self.members == {}:
+            raise _IrregularError
+
+
+@dataclass(frozen=True, slots=True)
+class JsonLines:
+    """A file that the engine reads directly."""
+
+    text: JsonLinesFile
+    kinds: dict[str, frozenset[str]]  # as `write_objects` returns them
+    types: dict[str, str]  # the types of the columns whose values need no further check
+
+
+def json_lines(
+    cursor: Cursor, source: SourceFile, form: TextForm, *, flatten: bool, texts: Collection[str]
+) -> JsonLines | None:
+    """Return a file as the engine reads it, or None if it has to be converted.
+
+    Args:
+        cursor: the cursor of the engine.
+        source: the file.
+        form: its encoding.
+        flatten: whether the values of nested objects become columns.
+        texts: the columns that are declared as texts, in lower case. Their numbers keep all digits.
+    """
+    if form.encoding != UTF_8 or not form.line_end or source.path.stat().st_size < BYTES_MIN:
+        return None
+    try:
+        with source.path.open(encoding=UTF_8) as file:
+            first = [*_objects(islice(iter(lambda: file.readline(LINE_CHARS_MAX), ""), SAMPLE_OBJECTS))]
+        if len(first) < 2:  # a single object may have the rows inside
+            return None
+        shape, flattener, places = _Shape(), Flattener(first) if flatten else None, dict[KeyPath, None]()
+        objects, tried = first, ""
+        for _ in range(ROUNDS_MAX):
+            for item in objects:
+                shape.learn(item)
+                places.update(dict.fromkeys(_places(item, (), flattener)))
+            if tried and len(objects) < MISFITS_MAX:
+                return _described(source, form, shape, places, flattener, texts)
+            if tried == (tried := _misfits(source.path, form, shape)):
+                break
+            objects = [*_objects(str(line) for (line,) in cursor.rows(tried))]
+    except (_IrregularError, ValueError, RecursionError, DatabaseError):
+        return None
+    return None
+
+
+def _objects(lines: Iterable[str]) -> Iterator[dict[str, object]]:
+    decoder = json.JSONDecoder(
+        parse_float=JsonNumber, parse_int=_whole, parse_constant=_refuse, object_pairs_hook=_object
+    )
+    for line in lines:
+        if line.strip(" \t\r\n"):
+            item = decoder.decode(line)
+            if not isinstance(item, dict):
+                raise _IrregularError
+            yield item
+
+
+def _object(pairs: Sequence[tuple[str, object]]) -> dict[str, object]:
+    if len(item := dict(pairs)) < len(pairs):
+        raise _IrregularError
+    return item
+
+
+def _whole(text: str) -> int:
+    return int(text) if len(text.lstrip("-")) <= 18 else _refuse(text)
+
+
+def _refuse(_: str) -> int:
+    raise _IrregularError
+
+
+def _kind(value: object) -> str:
+    if isinstance(value, JsonNumber):
+        if _FRACTION.fullmatch(value):
+            return "fraction"
+        digits, _, power = value.lower().lstrip("-").partition("e")
+        if len(power.lstrip("+-")) > 2 or (len(digits) > 16 and repr(float(value)) != value):
+            raise _IrregularError  # a double does not have its digits
+        return "long"
+    if isinstance(value, bool):
+        return "boolean"
+    if isinstance(value, int):
+        return "number" if abs(value) < 10**15 else "big"
+    str(value).encode()  # fails for half of a surrogate pair
+    return "text"
+
+
+def _places(item: dict[str, object], path: KeyPath, flattener: Flattener | None) -> Iterator[KeyPath]:
+    """Yield the places of the values in an object that are columns."""
+    for key, value in item.items():
+        if flattener is not None and isinstance(value, dict) and flattener.opens((*path, key)):
+            yield from _places(value, (*path, key), flattener)
+        else:
+            yield (*path, key)
+
+
+def _misfits(path: Path, form: TextForm, shape: _Shape) -> str:
+    """Return the query for some lines that do not have a shape, or that have numbers with too many digits."""
+    fits = f"regexp_full_match(line, {literal(shape.pattern())}) AND line <> 'null'"
+    if any("long" in each.kinds for each in shape.shapes()):
+        is_exact = "NOT contains(n, '.') OR coalesce(CAST(TRY_CAST(n AS DOUBLE) AS VARCHAR) = n, false)"
+        every = f"list_filter(regexp_extract_all(line, {literal(_LONG_NUMBERS)}, 1), lambda n: NOT ({is_exact})) = []"
+        # Most lines are the same when the engine writes them again, which is faster to check.
+        is_same = "replace(CAST(json(line) AS VARCHAR), ' ', '') = replace(line, ' ', '')"
+        fits = f"CASE WHEN NOT ({fits}) THEN false WHEN {is_same} THEN true ELSE {every} END"
+    lines = TextFile("", path, ("line",), "\x01", "", form.line_end).rows(())
+    return f"SELECT line FROM ({lines}) WHERE NOT ({fits}) LIMIT {MISFITS_MAX}"
+
+
+def _described(
+    source: SourceFile,
+    form: TextForm,
+    shape: _Shape,
+    places: Iterable[KeyPath],
+    flattener: Flattener | None,
+    texts: Collection[str],
+) -> JsonLines:
+    def is_opened(path: KeyPath, each: _Shape) -> bool:
+        return each.members is not None and (not path or (flattener is not None and flattener.opens(path)))
+
+    found: dict[KeyPath, _Shape] = {}
+
+    def structure(path: KeyPath, each: _Shape) -> list[tuple[str, str]]:
+        each.check(is_column=False)
+        members = []
+        for key, member in (each.members or {}).items():
+            if is_opened((*path, key), member):
+                inner = ", ".join(f"{quote(name)} {kind}" for name, kind in structure((*path, key), member))
+                members.append((key, f"STRUCT({inner})"))
+                continue
+            for inside in member.shapes():
+                inside.check(is_column=inside is member)
+            found[*path, key] = member
+            members.append((key, "VARCHAR"))
+        return members
+
+    declared = tuple(structure((), shape))
+    columns = {flattener.name(place) if flattener else place[0]: place for place in places if place in found}
+    kinds = {name: _kinds(found[place]) for name, place in columns.items()}
+    has_digits = any(
+        each & {"fraction", "nested"} and column_name(name).casefold() in texts for name, each in kinds.items()
+    )
+    if has_digits or len({name.casefold() for name in columns}) < len(found):
+        raise _IrregularError
+    text = JsonLinesFile(
+        source.name,
+        source.path,
+        tuple(columns),
+        quote="",
+        line_end=form.line_end,
+        folder=source.folder,
+        structure=declared,
+        places=tuple(columns.values()),
+    )
+    return JsonLines(text, kinds, {name: kind for name, place in columns.items() if (kind := _type(found[place]))})
+
+
+def _kinds(shape: _Shape) -> frozenset[str]:
+    if shape.members is not None or shape.items is not None:
+        return frozenset({"nested"})
+    kinds = {"big": ["number"], "fraction": ["number", "fraction"], "long": ["number", "fraction"]}
+    return frozenset(kind for each in shape.kinds for kind in kinds.get(each, [each]))
+
+
+def _type(shape: _Shape) -> str:
+    """Return the type of a column whose shape proves it, otherwise an empty text."""
+    if shape.items is not None:
+        return "varchar[]" if shape.items.kinds == {"text"} else ""
+    types = {"number": "bigint", "fraction number": "double", "boolean": "boolean"}
+    return types.get(" ".join(sorted(_kinds(shape))), "")
+
+
+def _listed(item: str) -> str:
+    return f"(?:(?:{item})(?: ?, ?(?:{item}))* ?)?" if item else ""
+
+
+def _spellings(key: str) -> str:
+    """Return the regular expression of a name, with and without escaped accents."""
+    texts = dict.fromkeys(json.dumps(key, ensure_ascii=escaped) for escaped in (True, False))
+    return "|".join(re.sub(r"[\\.^$*+?()\[\]{}|]", r"\\\g<0>", text) for text in texts)

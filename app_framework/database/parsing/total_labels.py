@@ -1,0 +1,39 @@
+"""The words with which people and spreadsheets label totals, in common languages."""
+
+from __future__ import annotations
+
+import re
+from typing import Literal
+
+Label = Literal["total", "word", "statistic", ""]
+"""A text that says only "total", one with such a word among others, the name of a statistic, or none of them."""
+
+LABEL_CHARS_MAX = 80
+
+_WORDS = (
+    r"(?:sub|sous|eind)?-?tota(?:l|ls|al|le|li|les|ux|lt|is)|sums?|(?:zwischen|end|del|total)?summ[ea]n?|somm[ae]|s[ou]ma"
+    r"|(?:ins)?gesamt\w*|(?:teil)?ergebnis|zusammen|i ?alt|yhteensä|razem|ogółem|łącznie|celkem|spolu|součet|összesen"
+    r"|végösszeg|ukupno|skupaj|toplam|jumlah|tổng|итого?|всего|разом|всього|общо|σύνολο|المجموع|الإجمالي|סה\"כ"
+)
+_SIGNS = "[合总總総小集][计計]|汇总|[합총소]계|รวม|कुल"
+"""Words of scripts in which the boundary of a word cannot be recognised."""
+_TOTAL = re.compile(rf"\W*(?:(?:grand|sub|genel|общий) )?(?:{_WORDS}|{_SIGNS})(?: g[eé]n[eé]ral| geral)?\W*")
+_WORD = re.compile(rf"\b(?:{_WORDS})\b|{_SIGNS}|^\W*(?:alle?|overall|tous|toutes|tod[ao]s|tutt[ei]|ensemble|both)\b")
+_STATISTIC = re.compile(
+    r"(?:^|\s)(?:average|avg|mean|median|count|min|max|minimum|maximum|std|stdev|mittelwert|durchschnitt|anzahl|moyenne"
+    r"|promedio|m[eé]dia|gemiddelde|среднее|平均)\W*$"
+)
+
+
+def label_of(text: str) -> Label:
+    """Return the kind of label that a cell may be.
+
+    >>> [label_of(text) for text in ("Grand Total:", "Nord Ergebnis", "All cities", "Average", "Summer")]
+    ['total', 'word', 'word', 'statistic', '']
+    """
+    if len(text) > LABEL_CHARS_MAX:
+        return ""
+    text = text.casefold()
+    if _WORD.search(text):
+        return "total" if _TOTAL.fullmatch(text) else "word"
+    return "statistic" if _STATISTIC.search(text) else ""

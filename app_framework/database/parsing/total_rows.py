@@ -1,0 +1,334 @@
+"""Finds the rows of a table that are totals or subtotals of other rows.
+
+A row is a total if the arithmetic and a second sign agree. Such a sign is a label, a formula, or an empty cell where
+other rows have their names. With only one of the two, the row is doubtful.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from functools import lru_cache
+from math import isclose, isfinite
+from operator import add, sub
+from typing import Literal, NamedTuple
+
+from app_framework.database.parsing.notation import kind_of
+from app_framework.database.parsing.total_labels import Label, label_of
+
+KINDS_ROWS = 60
+"""The number of rows that show which columns have numbers."""
+NUMBERS_MAX = 12
+"""The most columns whose numbers are added up."""
+ENDS_MAX = 8
+"""The most rows with totals above or below a table."""
+GAPS_TRIED = 30
+SUSPECTS_MAX = 100_000
+COMPARISONS_MAX = 100_000
+"""The most groups of rows that are compared with possible totals. With many of those, only near groups are."""
+SHARE_MIN = 0.6
+"""The share of the rows with the same sign that must add up. Otherwise, Total may be the name of a company."""
+
+_DECIMAL = re.compile(r"(?:^|[^0-9.,])0?(?P<first>[.,])[0-9]|(?P<last>[.,])(?:[0-9]{1,2}|[0-9]{4,})[^0-9.,]*$")
+_NOT_DIGITS = {sign: re.compile(f"[^0-9{sign}]") for sign in ("", ".", ",")}
+_MINUS = re.compile(r"^\D*[-(\u2212]|[0-9]\s*-$")
+_EMPTY = frozenset({"", "-"})
+
+Sums = tuple[float, ...]
+"""The number of some rows, then the sum of each column, then the number of values in each column."""
+
+
+class CsvRecord(NamedTuple):
+    """A row of a file."""
+
+    line: int  # the line on which it begins, from 1
+    cells: Sequence[str]
+
+
+@dataclass(frozen=True, slots=True)
+class FoundTotals:
+    """The totals among some rows."""
+
+    certain: Sequence[CsvRecord] = ()  # in their order
+    doubtful: Sequence[tuple[CsvRecord, str]] = ()  # each with the reason for the doubt
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class _Suspect:
+    """A row with a sign of a total."""
+
+    record: CsvRecord
+    sign: Label | Literal["formula", "gap"]
+    places: tuple[int, ...]  # the cells that have the sign
+    values: Sums
+    before: Sums  # of all rows above it that have no sign
+    is_end: bool = False  # whether no such row is below it
+
+    @property
+    def labels(self) -> tuple[tuple[int, str], ...]:
+        """The cells that have the sign, with their places."""
+        return tuple((place, self.record.cells[place]) for place in self.places)
+
+
+@dataclass(slots=True)
+class _Scan:
+    """The result of reading all rows."""
+
+    total: Sums  # of all rows without a sign
+    suspects: list[_Suspect] = field(default_factory=list)
+    ends: list[tuple[CsvRecord, Sums]] = field(default_factory=list)  # the first and the last row without a sign
+    largest: list[float] = field(default_factory=list)  # the largest number of each column in those rows
+
+
+class TotalFinder:
+    """Finds totals in a table.
+
+    Args:
+        sample: some rows of the table, including its first and last ones. All have the same number of cells.
+    """
+
+    def __init__(self, sample: Sequence[CsvRecord]) -> None:
+        self._sample = sample
+        self._label = lru_cache(1 << 12)(label_of)
+        numbers: dict[int, str] = {}
+        self._texts: list[int] = []
+        self._names: list[int] = []  # the columns whose cells are usually not empty, and are no amounts
+        for place, cells in enumerate(zip(*(each.cells for each in sample[:KINDS_ROWS]), strict=True)):
+            kinds = Counter(map(kind_of, cells))
+            is_number = kinds["number"] > 0 and 2 * kinds["number"] >= len(cells) - kinds[""]
+            if is_number:
+                signs = (found["first"] or found["last"] for cell in cells if (found := _DECIMAL.search(cell)))
+                numbers[place] = next(signs, "")
+            if not is_number or place == 0 or kinds["text"]:
+                self._texts.append(place)
+            if (not is_number or place == 0) and 2 * kinds[""] < len(cells):
+                self._names.append(place)
+        chosen = [*numbers.items()]
+        del chosen[NUMBERS_MAX // 2 : -NUMBERS_MAX // 2]
+        self._numbers = chosen
+
+    def has_label(self) -> bool:
+        """Return whether a cell of the sample says only "total"."""
+        return "total" in self._labels()
+
+    def has_large_end(self) -> bool:
+        """Return whether the first row or one of the last rows of the sample is large enough to be a total."""
+        for place, decimal in self._numbers:
+            for ends, others in ((self._sample[:1], self._sample[1:]), (self._sample[-5:], self._sample[:-5])):
+                most = 1.01 * max((abs(_number(each.cells[place], decimal) or 0) for each in ends), default=0)
+                if most and _stays_within((_number(each.cells[place], decimal) or 0 for each in others), most):
+                    return True
+        return False
+
+    def find(self, rows: Iterable[CsvRecord], formulas: Collection[int] = ()) -> FoundTotals:
+        """Return the totals among rows.
+
+        Args:
+            rows: the sample, or all rows of the table.
+            formulas: the lines with a formula that adds up cells of its own column.
+        """
+        if not self._numbers or (rows is self._sample and not formulas and not self._has_signs()):
+            return FoundTotals()
+        scan = self._scan(rows, formulas)
+        certain = _confirmed(scan)
+        doubtful = (*self._unlabelled(scan), *self._unequal(scan, certain))
+        return FoundTotals(tuple(each.record for each in scan.suspects if each in certain), doubtful)
+
+    def _labels(self) -> set[Label]:
+        texts = {each.cells[place] for each in self._sample for place in self._texts}
+        return {self._label(text) for text in texts if not text[-1:].isdigit() or " " in text} - {""}
+
+    def _has_signs(self) -> bool:
+        has_gap = any(each.cells[place] in _EMPTY for place in self._names for each in self._sample)
+        return has_gap or bool(self._labels()) or self.has_large_end()
+
+    def _scan(self, rows: Iterable[CsvRecord], formulas: Collection[int]) -> _Scan:
+        scan = _Scan((0.0,) * (1 + 2 * len(self._numbers)), largest=[0.0] * len(self._numbers))
+        for record in rows:
+            cells = record.cells
+            numbers = [_number(cells[place], decimal) for place, decimal in self._numbers]
+            amounts = [each or 0.0 for each in numbers]
+            values = (1.0, *amounts, *[float(each is not None) for each in numbers])
+            sign: Label | Literal["formula", "gap"] = ""
+            if places := tuple(place for place in self._texts if self._label(cells[place])):
+                sign = min((self._label(cells[place]) for place in places), key=("total", "word", "statistic").index)
+            elif places := tuple(place for place in self._names if cells[place].strip() in _EMPTY):
+                sign = "gap"
+            if record.line in formulas:
+                sign = "formula"
+            if not any(each is not None for each in numbers):
+                continue
+            if sign and len(scan.suspects) < SUSPECTS_MAX:
+                scan.suspects.append(_Suspect(record, sign, places, values, scan.total))
+                continue
+            scan.total = tuple(map(add, scan.total, values))
+            scan.ends[1:] = [(record, values)]
+            scan.largest = [*map(max, scan.largest, amounts)]
+        scan.suspects = [replace(each, is_end=True) if each.before == scan.total else each for each in scan.suspects]
+        return scan
+
+    def _unlabelled(self, scan: _Scan) -> Iterator[tuple[CsvRecord, str]]:
+        """Yield the first or the last row if it has the sum of the others, and no other sign."""
+        count = len(self._numbers)
+        for record, values in scan.ends[::-1]:
+            rest = tuple(map(sub, scan.total, values))
+            # The numbers 1, 2, 3 count the rows.
+            filled = [at for at in range(1, 1 + count) if values[at] and (values[at], rest[at], rest[0]) != (3, 3, 2)]
+            equal = [at for at in filled if isclose(values[at], rest[at], abs_tol=0.005 * (abs(rest[at]) >= 10))]
+            equal = [at for at in equal if rest[at + count] >= 2]
+            is_rare = any(abs(values[at]) >= 100 and rest[at + count] >= 3 for at in equal)
+            if equal and (is_rare or 2 * len(equal) > len(filled) or (len(equal) > 1 and rest[0] > 3)):
+                yield record, "has the sum of the other rows"
+                return
+
+    def _unequal(self, scan: _Scan, certain: Collection[_Suspect]) -> Iterator[tuple[CsvRecord, str]]:
+        """Yield the rows that are called totals and are as large as totals, although other rows do not add up to it."""
+        labels = Counter(each.labels for each in scan.suspects if each not in certain)
+        for each in scan.suspects:
+            is_called = each.sign in ("total", "formula") or (each.sign == "word" and len(certain) > 1)
+            is_placed = each.is_end or not each.before[0] or certain
+            is_large = any(value > most > 0 for value, most in zip(each.values[1:], scan.largest, strict=False))
+            if each not in certain and is_called and is_placed and is_large and labels[each.labels] == 1:
+                yield each.record, "looks like a total, but the other rows do not add up to it"
+
+
+def _confirmed(scan: _Scan) -> set[_Suspect]:
+    """Return the suspects that add up."""
+    suspects = scan.suspects
+    repeats = Counter(each.labels for each in suspects)
+    alike: dict[object, list[_Suspect]] = {}
+    for each in suspects:
+        is_named = repeats[each.labels] > 1 or each.sign == "total"
+        key = () if each.sign == "gap" else each.labels if is_named else each.places
+        alike.setdefault((each.sign, key), []).append(each)
+    # A row at an end of the table that has the sum of all others needs no similar rows.
+    ends = (*suspects[:ENDS_MAX], *suspects[-ENDS_MAX:])
+    possible = {each for each in ends if _is_grand_total(each, scan, is_unique=repeats[each.labels] == 1)}
+    # In a table with many missing values, few of them are in subtotals.
+    gaps = alike.get(("gap", ()), [])
+    is_sparse = len(gaps) > GAPS_TRIED and not _adding_up(replace(scan, suspects=gaps[:GAPS_TRIED]), set(gaps))
+    first = _adding_up(scan, possible | (set(suspects) - set(gaps if is_sparse else ())))
+    for group in alike.values():
+        if sum(each in first for each in group) >= SHARE_MIN * len(group):
+            possible.update(group)
+    found = first if possible >= first.keys() else _adding_up(scan, possible)
+    clear = [each for each, is_clear in found.items() if is_clear]
+    # One empty cell in the middle of a table is a missing value.
+    has_totals = len(clear) > 1 or any(each.sign != "gap" or each.is_end for each in clear)
+    certain = set(found) if has_totals else set[_Suspect]()
+    # Statistical tables have all rows for "both sexes" before those for each sex.
+    by_label: dict[object, list[_Suspect]] = {}
+    for each in suspects:
+        if each.sign in ("total", "word") and repeats[each.labels] > 1:
+            by_label.setdefault(each.labels, []).append(each)
+    for group in by_label.values():
+        together = tuple(map(sum, zip(*(each.values for each in group), strict=True)))
+        if scan.total[0] > len(group) and _adds_up(replace(group[0], values=together, is_end=False), scan.total):
+            certain.update(group)
+    if any(each.is_end for each in certain):
+        certain.update(each for each in suspects if each.is_end and each.sign in ("statistic", "formula"))
+    return certain
+
+
+def _is_grand_total(suspect: _Suspect, scan: _Scan, *, is_unique: bool) -> bool:
+    is_placed = suspect.is_end or not suspect.before[0]
+    if not is_placed or (suspect.sign == "statistic" and not is_unique):
+        return False
+    if suspect.sign != "gap":
+        return _adds_up(suspect, scan.total) or is_unique
+    others = [each.values for each in scan.suspects if each is not suspect]
+    everything = tuple(map(sum, zip(scan.total, *others, strict=True)))
+    return _adds_up(suspect, scan.total) or _adds_up(suspect, everything)
+
+
+def _adding_up(scan: _Scan, possible: Collection[_Suspect]) -> dict[_Suspect, bool]:
+    """Return the suspects that have the sum of rows next to them, each with whether these are several rows."""
+    below = dict(_below_their_rows([(each, each.before) for each in scan.suspects], possible))
+    rest = [(each, tuple(map(sub, scan.total, each.before))) for each in scan.suspects[::-1] if each not in below]
+    return below | dict(_below_their_rows(rest, possible))
+
+
+def _below_their_rows(
+    suspects: Sequence[tuple[_Suspect, Sums]], possible: Collection[_Suspect]
+) -> Iterator[tuple[_Suspect, bool]]:
+    """Yield the suspects that have the sum of the rows between an earlier one and themselves.
+
+    A suspect that does not add up may be an ordinary row or a wrong subtotal, so later ones are compared with both.
+    """
+    if not suspects:
+        return
+    others = nothing = (0.0,) * len(suspects[0][1])
+    starts = [(nothing, nothing)]
+    depth = max(2, COMPARISONS_MAX // len(suspects))
+    for suspect, before in suspects:
+        both = tuple(map(add, before, others))
+        near = [*range(len(starts) - 1, max(0, len(starts) - depth), -1), 0] if suspect in possible else []
+        groups = (
+            (at, tuple(map(sub, end, start)))
+            for at in near
+            for end, start in dict.fromkeys(zip((both, before), starts[at], strict=True))
+        )
+        found = next(((at, sums) for at, sums in groups if _adds_up(suspect, sums)), None)
+        if found is None:
+            others = tuple(map(add, others, suspect.values))
+            starts.append((both, before))
+            continue
+        at, sums = found
+        has_amount = any(suspect.values[1 : 1 + len(sums) // 2])
+        is_whole = at == 0 and suspect.is_end and suspect.sign == "total"
+        yield suspect, has_amount and (sums[0] > 1 or is_whole or len(starts) - at > 2)
+        starts[at + 1 :] = [(both, before)]
+
+
+def _adds_up(suspect: _Suspect, sums: Sums) -> bool:
+    """Return whether a row has the sums of other rows. Some columns may have other numbers, such as prices or years."""
+    count, values = len(sums) // 2, suspect.values
+    if sums[0] < 0.5:
+        return False
+    filled = [at for at in range(1, 1 + count) if values[at]]
+    if not filled:
+        return not any(abs(sums[at]) > 1e-9 for at in range(1, 1 + count) if values[at + count])
+    # Each number may have been rounded.
+    tolerance = 5e-3 if suspect.sign == "total" else 1e-3
+    equal = [at for at in filled if isclose(values[at], sums[at], rel_tol=tolerance)]
+    if sums[0] < 1.5:
+        return len(equal) == len(filled)
+    if suspect.sign in ("statistic", "formula") and suspect.is_end:
+        means = {at: sums[at] / sums[at + count] for at in filled if sums[at + count] > 1}
+        equal += [at for at, mean in means.items() if isclose(values[at], mean, rel_tol=1e-3, abs_tol=0.005)]
+        equal = [*dict.fromkeys(equal)]
+    if suspect.sign in ("total", "formula"):
+        return bool(equal)
+    # Small numbers are often the sum of others by chance.
+    least, most = 10 if suspect.is_end else 100, max((abs(values[at]) for at in equal), default=0)
+    return (2 * len(equal) >= len(filled) and most not in (1, 2)) or (most >= least and suspect.sign != "statistic")
+
+
+def _stays_within(numbers: Iterable[float], most: float) -> bool:
+    """Return whether numbers may be a part of a sum. This ends after a few of them in ordinary tables."""
+    total, signs = 0.0, set[bool]()
+    for count, number in enumerate(numbers):
+        total += number
+        if number:
+            signs.add(number > 0)
+        if count > 10 and abs(number if len(signs) > 1 else total) > most:
+            return False
+    return True
+
+
+def _number(cell: str, decimal: str) -> float | None:
+    """Return the number in a cell. Without a decimal sign, all signs separate thousands, which keeps sums right."""
+    if decimal == "." or cell.isdecimal():
+        try:
+            return number if isfinite(number := float(cell)) else None
+        except ValueError:
+            pass
+    if not cell or kind_of(cell) != "number":
+        return None
+    try:
+        number = float(_NOT_DIGITS[decimal].sub("", cell).replace(",", ".").strip(".") or 0)
+    except ValueError:
+        return None
+    return -number if _MINUS.search(cell) else number

@@ -1,0 +1,83 @@
+"""The columns and first rows of a file, which show whether it is a part of the same table as another one."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import closing
+from dataclasses import dataclass
+from itertools import islice
+from pathlib import Path
+from pkgutil import resolve_name
+from tempfile import TemporaryDirectory
+
+from app_framework.database.errors import DatabaseError
+from app_framework.database.files.compression import unpacked
+from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.files.formats import FORMATS, FileFormat, check_format
+from app_framework.database.files.settings import FileSettings
+from app_framework.database.files.source_file import SourceFile, is_remote
+from app_framework.database.parsing.csv_layout import column_name, csv_layout
+from app_framework.database.parsing.file_records import FileRecords, filled_rows
+from app_framework.database.parsing.prepared_file import as_csv
+from app_framework.database.parsing.text_file import literal_path
+from app_framework.database.reading.file_sets import file_parts
+
+OBJECTS = 1_000
+"""The number of objects whose names are the columns of a file."""
+FIRST_ROWS = 3
+
+
+@dataclass(frozen=True, slots=True)
+class FileHead:
+    """The beginning of a file."""
+
+    columns: frozenset[str]  # in lower case
+    first: str  # its first rows as a text; empty if it has no rows
+
+
+def read_head(file: str, written: FileFormat, settings: FileSettings) -> FileHead | None:
+    """Return the beginning of a file. It is None if the file is elsewhere, or if loading it will explain a problem."""
+    if is_remote(file):
+        return None
+    try:
+        with TemporaryDirectory(prefix="app-framework-") as folder:
+            path = unpacked(Path(file), Path(folder))
+            check_format(path, written, file)
+            if written == "parquet":
+                return _of_parquet(path)
+            if FORMATS[written].objects:
+                return _of_objects(path, written, settings)
+            return _of_rows(SourceFile(path, file), written, settings, Path(folder))
+    except (FileRefusedError, DatabaseError, OSError):
+        return None
+
+
+def _of_parquet(path: Path) -> FileHead:
+    from app_framework.database.engine.duckdb import MEMORY, Engine  # importing DuckDB takes a tenth of a second
+
+    with closing(Engine(MEMORY)) as engine, closing(engine.cursor()) as cursor:
+        rows = f"FROM read_parquet({literal_path(path)}, hive_partitioning = false)"
+        first = cursor.rows(f"SELECT CAST(COLUMNS(*) AS VARCHAR) {rows} LIMIT {FIRST_ROWS}")
+        return FileHead(frozenset(_folded(each.name) for each in cursor.describe(rows)), repr(first) if first else "")
+
+
+def _of_objects(path: Path, written: FileFormat, settings: FileSettings) -> FileHead | None:
+    with closing(resolve_name(FORMATS[written].objects)(path, settings, "", ())) as objects:
+        first = [each for each in islice(objects, OBJECTS) if isinstance(each, Mapping)]
+    columns = frozenset(map(_folded, {name for each in first for name in each}))
+    return FileHead(columns, repr(first[:FIRST_ROWS])) if columns else None
+
+
+def _of_rows(source: SourceFile, written: FileFormat, settings: FileSettings, folder: Path) -> FileHead | None:
+    for part, given in file_parts([source], written, settings, folder, is_one_of_several=True):
+        cells, form, own, _ = as_csv(part, written, given, folder)
+        layout = csv_layout(cells.path, form, own)
+        names = [name for name in layout.names if name] or [f"column{place}" for place in range(len(layout.names))]
+        rows = filled_rows(FileRecords(cells.path, form, layout).sample, len(layout.names))
+        first = [each.cells for each in islice(rows, FIRST_ROWS)]
+        return FileHead(frozenset(map(_folded, names)), repr(first) if first else "")
+    return None
+
+
+def _folded(name: str) -> str:
+    return column_name(name).casefold()
