@@ -11,6 +11,7 @@ from typing import Any, cast
 
 import sqlglot
 from sqlglot import exp
+from sqlglot.errors import ParseError
 from sqlglot.optimizer.annotate_types import annotate_types
 from sqlglot.optimizer.qualify_columns import qualify_columns
 from sqlglot.schema import MappingSchema
@@ -30,6 +31,8 @@ ALIKE = (
 )  # fmt: skip
 """The parts of a query that mean the same in every engine."""
 
+
+_WINDOW_OF_STATES = "a window over median, quantile, variance, stddev or approx_count_distinct"
 
 ENCODED = "ENUM"
 """The type of texts that an engine keeps in another form. Rules convert them."""
@@ -85,7 +88,7 @@ class Translator:
             UntranslatableError: the engine does not compute a part of the query like DuckDB.
         """
         bound = {f"p{number}": kind for number, kind in enumerate(kinds)}
-        tree = sqlglot.parse_one(_with_names(sql, [*bound]), read="duckdb")
+        tree = _parse(_with_names(sql, [*bound]))
         types: dict[str, object] = {name: dict(table.columns) for name, table in tables.items()}
         schema = MappingSchema(types, dialect="duckdb", normalize=False)  # engines distinguish capital letters
         tree = qualify_columns(tree, schema, expand_alias_refs=False, dialect="duckdb")
@@ -160,12 +163,17 @@ def discrete_quantile(pick: Callable[[exp.Expr, str], exp.Expr]) -> Rule:
     def rule(node: exp.Expr) -> exp.Expr:
         if not isinstance(node.expression, exp.Literal):
             raise UntranslatableError("quantile_disc")
-        value, fraction = node.this, node.expression.name
-        picked = pick(value, fraction)
-        picked.meta[_WITH_CONDITION] = lambda condition: pick(exp.case().when(condition, value), fraction)
-        return picked
+        fraction = node.expression.name
+        return of_several(lambda value: pick(value, fraction), node.this)
 
     return rule
+
+
+def of_several(build: Callable[[exp.Expr], exp.Expr], value: exp.Expr) -> exp.Expr:
+    """Return an aggregation of a value that `build` makes of several ones, each of which a FILTER has to reach."""
+    found = build(value)
+    found.meta[_WITH_CONDITION] = lambda condition: build(exp.case().when(condition, value))
+    return found
 
 
 def filtered(node: exp.Expr) -> exp.Expr:
@@ -190,6 +198,20 @@ def named(name: str) -> Rule:
 def as_it_is(node: exp.Expr) -> exp.Expr:
     """Return an expression that the engine computes like DuckDB."""
     return node
+
+
+def _parse(sql: str) -> exp.Expr:
+    """Return the tree of a query.
+
+    Raises:
+        UntranslatableError: it has syntax that only DuckDB knows.
+    """
+    try:
+        return sqlglot.parse_one(sql, read="duckdb")
+    except ParseError as error:
+        word = str(error.errors[0]["highlight"]) if error.errors else "its SQL"
+        # Only DuckDB can write the states that the node would merge.
+        raise UntranslatableError(_WINDOW_OF_STATES if "EXPORT_STATE" in sql else word) from error
 
 
 def _with_names(sql: str, names: Sequence[str]) -> str:

@@ -18,6 +18,8 @@ from typing_extensions import override
 
 OF_REQUESTS = {"database", "query_id", "default_format", "client_protocol_version", "session_id", "wait_end_of_query"}
 """The parameters of a request that are not settings of its query."""
+FIELD_BYTES_MAX, FIELDS_MAX = 131_072, 1_000
+"""The defaults of a server for `http_max_field_value_size` and `http_max_fields`."""
 one_at_a_time = Lock()
 
 
@@ -35,9 +37,13 @@ class Requests(BaseHTTPRequestHandler):
                 name = part.get_param("name", header="content-disposition")
                 given[name] = part.get_payload(decode=True).decode()
             body = b""
+        if len(given) > FIELDS_MAX or any(len(value.encode()) > FIELD_BYTES_MAX for value in given.values()):
+            self.answer(b"Code: 1000. HTML Form Exception: Field value too long", 500)
+            return
         text = f"{given.pop('query', '')}\n{body.decode()}".strip()
         values = {name[6:]: given.pop(name) for name in [*given] if name.startswith("param_")}
-        settings = ", ".join(f"{name} = '{value}'" for name, value in given.items() if name not in OF_REQUESTS)
+        written = {name: value if value.isdigit() else f"'{value}'" for name, value in given.items()}
+        settings = ", ".join(f"{name} = {value}" for name, value in written.items() if name not in OF_REQUESTS)
         if settings and re.match(r"select|with", text, re.IGNORECASE):
             before, form, after = text.rpartition("\n FORMAT ") if "\n FORMAT " in text else (text, "", "")
             text = f"{before} SETTINGS {settings}{form}{after}"

@@ -227,3 +227,13 @@ def test_rows_with_all_types_are_equal(duckdb: ApplicationContext, clickhouse: A
         with context[Manager].cube("c").drillthrough_sync(Drillthrough({"level 8": True})) as rows:
             found.append(sorted(rows, key=str))
     assert are_equal(*found)
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("level", LEVELS, ids=LEVELS.values())
+def test_many_paths_of_all_types_are_equal(
+    duckdb: ApplicationContext, clickhouse: ApplicationContext, level: str
+) -> None:
+    members = [in_json(each) for each in duckdb.call(duckdb[Manager].cube("c").members(level, limit=30))]
+    question = {"levels": [level], "where": {level: {"path": [[each] for each in members[1:] * 30]}}}
+    assert are_equal(asked(duckdb, **question), asked(clickhouse, **question))

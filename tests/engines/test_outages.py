@@ -98,3 +98,12 @@ def test_a_node_needs_no_restart_when_its_engine_returns(
         server.start()
         assert (total(context), health(context)) == (7, Status.UP)
     assert PASSWORD not in caplog.text
+
+
+@pytest.mark.acceptance
+def test_long_filters_stay_within_the_limits_of_a_server(server: Server) -> None:
+    shops = [f"Größe's \\ shop {number}" for number in range(9_000)]
+    with over(server).run() as context:
+        for where, expected in (([*shops, "south"], 4), ({"not": ["south", *shops]}, 3)):
+            question = CubeQuery.parse({"measures": ["amount"], "where": {"shop": where}})
+            assert context[Manager].query_sync("c", question).rows[0][0] == expected

@@ -1,0 +1,367 @@
+"""ClickHouse's SQL for what DuckDB computes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import date, datetime, time
+from decimal import Decimal
+from typing import Any
+
+from sqlglot import exp
+
+from app_framework.engines import clickhouse_floats as floats
+from app_framework.engines.errors import UntranslatableError
+from app_framework.engines.translation import (
+    TEXTS,
+    Rule,
+    Translator,
+    as_it_is,
+    call,
+    common_rules,
+    discrete_quantile,
+    filtered,
+    has_type,
+    named,
+    of_several,
+)
+
+INTEGERS = {"TINYINT", "SMALLINT", "INT", "BIGINT", "UTINYINT", "USMALLINT", "UINT", "UBIGINT", "INT128", "UINT128"}
+EXACT = "DECIMAL(38, 0)"
+"""The type in which whole numbers are calculated, because ClickHouse does not notice that an integer overflows."""
+PARTS = {
+    exp.Year: "toYear", exp.Quarter: "toQuarter", exp.Month: "toMonth", exp.Day: "toDayOfMonth",
+    exp.DayOfMonth: "toDayOfMonth", exp.Hour: "toHour", exp.Minute: "toMinute", exp.DayOfYear: "toDayOfYear",
+    exp.DayOfWeekIso: "toDayOfWeek", exp.Week: "toISOWeek", exp.WeekOfYear: "toISOWeek",
+    exp.Left: "leftUTF8", exp.Right: "rightUTF8",
+    exp.Length: "lengthUTF8", exp.StartsWith: "startsWith", exp.EndsWith: "endsWith",
+}  # fmt: skip
+PERIODS = {
+    "YEAR": ["toStartOfYear"], "QUARTER": ["toStartOfQuarter"], "MONTH": ["toStartOfMonth"], "WEEK": ["toMonday"],
+    "DAY": ["toStartOfDay"], "HOUR": ["toStartOfHour"], "MINUTE": ["toStartOfMinute"],
+}  # fmt: skip
+TIMES = {"TIMESTAMP", "TIMESTAMPNTZ", "TIMESTAMPTZ"}
+WRITTEN_ALIKE = {"UUID", "DATE", "BOOLEAN"}
+"""Types whose values are the same texts as in DuckDB."""
+COMPARISONS = (exp.EQ, exp.NEQ, exp.GT, exp.GTE, exp.LT, exp.LTE)
+_COMPARED = "compared"
+
+
+def _quantile(node: exp.Expr) -> exp.Expr:
+    fraction = exp.convert(0.5) if isinstance(node, exp.Median) else node.expression
+
+    def of_numbers(value: exp.Expr) -> exp.Expr:
+        return exp.ParameterizedAgg(this="quantileExactInclusiveOrNull", expressions=[fraction.copy()], params=[value])
+
+    if not floats.may_be_nan(node.this):
+        return of_numbers(node.this)
+    return of_several(lambda value: floats.interpolate(value, fraction, of_numbers), node.this)
+
+
+def _nth_value(value: exp.Expr, fraction: str) -> exp.Expr:
+    """Return a discrete quantile. The functions of ClickHouse round the position in other ways."""
+    count = call("count", value.copy())
+    position = call("toInt64", call("ceil", call("multiply", call("toDecimal128", fraction, 17), count.copy())))
+    values = call("arraySort", call("groupArray", value.copy()))
+    return call("if", call("equals", count, 0), exp.null(), call("arrayElement", values, call("greatest", position, 1)))
+
+
+def _spread(name: str, of_one: int | None) -> Rule:
+    """Return the rule for a variance or deviation. `of_one` is the result for a single value."""
+
+    def build(value: exp.Expr) -> exp.Expr:
+        return call("if", call("equals", call("count", value.copy()), 1), of_one, call(f"{name}OrNull", value.copy()))
+
+    return lambda node: of_several(build, node.this)
+
+
+def _listed(node: exp.ArrayAgg) -> exp.Expr:
+    """Return the values of a group as a list. ClickHouse leaves out nulls, so a filter has to do the same."""
+    is_distinct = isinstance(node.this, exp.Distinct)
+    tests = node.parent.expression.find_all(exp.Is) if isinstance(node.parent, exp.Filter) else ()
+    columns = {*node.find_all(exp.Column)}
+    if not any(isinstance(each.parent, exp.Not) and {*each.find_all(exp.Column)} == columns for each in tests):
+        raise UntranslatableError("list")
+    return call("groupUniqArray", *node.this.expressions) if is_distinct else call("groupArray", node.this)
+
+
+def _select(node: exp.Select) -> exp.Expr:
+    """Return a query. Without an aggregate function, version 26.9 leaves out the grouping set of the grand total."""
+    group = node.args.get("group")
+    if group is not None and group.find(exp.GroupingSets, exp.Rollup):
+        node.set("having", exp.Having(this=call("greaterOrEquals", call("count"), 0)))
+    return node
+
+
+def _among_paths(node: exp.Exists) -> exp.Expr:
+    """Return whether the members of a row are one of many paths, which are bound as one list for each level."""
+    source, where = node.this.args.get("from_"), node.this.args.get("where")
+    paths = source.this.unnest() if source is not None else None
+    if not isinstance(paths, exp.Select) or paths.args.get("from_") or where is None:
+        raise UntranslatableError("exists")
+    compared = [each.meta[_COMPARED] for each in where.find_all(exp.Expr) if _COMPARED in each.meta]
+    places, members = [path.find(exp.Column).name for path, _ in compared], [member for _, member in compared]
+    lists = {each.alias: each.this for each in paths.expressions}
+    if sorted(places) != sorted(lists):
+        raise UntranslatableError("exists")
+    # Equal calls of `arrayJoin` give the same element, and different ones would give all combinations.
+    joins = [each for each in paths.find_all(exp.Anonymous) if each.name == "arrayJoin"]
+    place = call("arrayJoin", call("arrayEnumerate", joins[0].expressions[0].copy()))
+    for each in joins:
+        each.set("this", "arrayElement")
+        each.append("expressions", place.copy())
+    # Inside of an array, null equals null.
+    row = call(
+        "tuple", *[call("array", floats.canonical(each) if floats.may_be_nan(each) else each) for each in members]
+    )
+    known = exp.select(call("tuple", *[call("array", call("toNullable", lists[name])) for name in places]))
+    return exp.In(this=row, query=known.subquery())
+
+
+def _is_same(node: exp.NullSafeEQ | exp.NullSafeNEQ) -> exp.Expr:
+    """Return whether two values are equal or both null. Older servers have the operator for joins only."""
+    if isinstance(node.find_ancestor(exp.Join, exp.Select), exp.Join):
+        return node
+    sides = node.this, node.expression
+    equal = floats.compare(exp.EQ(this=sides[0].copy(), expression=sides[1].copy()))
+    same = call("ifNull", equal, call("and", *[call("isNull", each.copy()) for each in sides]))
+    found = _never_null(node, same if isinstance(node, exp.NullSafeEQ) else call("not", same))
+    if node.find_ancestor(exp.Exists):
+        found.meta[_COMPARED] = sides[0].copy(), sides[1].copy()
+    return found
+
+
+def _number(rule: Rule) -> Rule:
+    """Return a rule whose floating-point results have the same bits if they are equal, where this matters."""
+
+    def translate(node: exp.Expr) -> exp.Expr:
+        matters = floats.may_be_nan(node) and (_is_shown(node) or floats.is_compared_by_bits(node))
+        is_final = not floats.is_operand(node)
+        found = rule(node)
+        if not (matters and is_final):
+            return found
+        if isinstance(found, exp.Alias):
+            return exp.alias_(floats.canonical(found.this), found.alias, quoted=True)
+        return floats.canonical(found)
+
+    return translate
+
+
+def _cast(node: exp.Cast) -> exp.Expr:
+    kind = node.to.this.name
+    if kind == "ARRAY":
+        return node  # `_unnested` casts each value
+    if isinstance(node.this, exp.Null):
+        return exp.cast(node.this, node.to)
+    if kind == "DATE":
+        return call("toDate32", node.this)
+    if kind == "TIMESTAMPTZ" and (bound := node.this.find(exp.Placeholder)) and "String" in bound.text("kind"):
+        return _read_time(node.this)
+    if kind in TIMES:
+        return call("toDateTime64", node.this, 6, call("timeZone"))
+    if kind in INTEGERS:
+        if has_type(node.this, {"BOOLEAN"}):
+            return call("toInt64", node.this)
+        if not _is_whole(node.this):
+            raise UntranslatableError("cast to a whole number")
+        return exp.cast(node.this, EXACT)  # the node casts it to the narrower type, and notices an overflow
+    if kind in ("TEXT", "VARCHAR") and not has_type(node.this, TEXTS):
+        if not has_type(node.this, WRITTEN_ALIKE) and not _is_whole(node.this):
+            raise UntranslatableError("cast to text")
+        return call("toString", node.this)
+    return node
+
+
+def _read_time(text: exp.Expr) -> exp.Expr:
+    """Return the time of a text with an offset. Before 1970, version 25.8 would subtract the fraction of its second."""
+    seconds = call("replaceRegexpOne", text.copy(), "[.][0-9]+", "")
+    digits = call("concat", call("extract", text.copy(), "[.]([0-9]+)"), "000000")
+    fraction = call("toInt64", call("substring", digits, 1, 6))
+    return call("addMicroseconds", call("parseDateTime64BestEffort", seconds, 6, call("timeZone")), fraction)
+
+
+def _column(node: exp.Column) -> exp.Expr:
+    """Return a column.
+
+    ClickHouse has a calendar for each column, and DuckDB one for each query. In totals, members are null only if their
+    column can be. The setting `group_by_use_nulls` would also do this, but mixes columns of two tables that have the
+    same name. In conditions, a converted column would not be looked up by the primary key.
+    """
+    found: exp.Expr = node
+    if has_type(node, {"TIMESTAMPTZ"}):
+        found = call("toDateTime64", node.copy(), 6, call("timeZone"))
+    if has_type(node, {"ENUM"}):
+        found = call("toString", node.copy())
+    if _is_shown(node):
+        found = call("toNullable", found.copy())
+    if has_type(node, {"ENUM"}):
+        found.type = exp.DataType.build("TEXT")
+    return exp.alias_(found, node.name, quoted=True) if isinstance(node.parent, exp.Select) else found
+
+
+def _is_shown(node: exp.Expr) -> bool:
+    """Return whether an expression is one of a level, not of a condition or measure."""
+    place = node.find_ancestor(exp.Where, exp.Join, exp.AggFunc)
+    return place is None or isinstance(place, exp.Grouping)
+
+
+def _never_null(node: exp.Expr, translated: exp.Expr | None = None) -> exp.Expr:
+    """Return an expression without missing values, or its translation. In totals, it has one."""
+    found = node if translated is None else translated
+    return call("toNullable", found.copy()) if _is_shown(node) else found
+
+
+def _calculated(node: exp.Binary) -> exp.Expr:
+    """Return a sum, difference or product that is right, or an error if it does not fit.
+
+    ClickHouse does not notice that a product of integers or large decimals overflows.
+    """
+    sides = (node.this, node.expression)
+    if any(each.type is None or has_type(each, {"UNKNOWN"}) for each in sides):
+        raise UntranslatableError("a calculation with values of an unknown type")
+    if any(has_type(each, TIMES) for each in sides):
+        raise UntranslatableError("a calculation with times")
+    if isinstance(node, exp.Sub) and all(has_type(each, {"DATE"}) for each in sides):
+        return call("dateDiff", "day", sides[1], sides[0])
+    if all(has_type(each, INTEGERS) for each in sides):
+        return call("toInt64", type(node)(this=exp.cast(sides[0], EXACT), expression=exp.cast(sides[1], EXACT)))
+    if any(map(_is_large_decimal, sides)) and all(_is_whole(each) or _is_decimal(each) for each in sides):
+        return type(node)(this=_widened(sides[0]), expression=sides[1])
+    return node
+
+
+def _negative(node: exp.Neg) -> exp.Expr:
+    if isinstance(node.this, exp.Literal) or not has_type(node.this, INTEGERS):
+        return node
+    return call("toInt64", exp.Neg(this=exp.cast(node.this, EXACT)))
+
+
+def _widened(node: exp.Expr) -> exp.Expr:
+    """Return a decimal in a type with room for 76 digits, and with the same scale."""
+    return exp.Mul(this=node, expression=call("toDecimal256", 1, 0))
+
+
+def _sum(node: exp.Sum) -> exp.Expr:
+    if _is_large_decimal(node.this):
+        return call("sumOrNull", _widened(node.this))
+    return call("sumOrNull", exp.cast(node.this, EXACT) if _is_whole(node.this) else node.this)
+
+
+def _average(node: exp.Avg) -> exp.Expr:
+    """Return an average, whose sum ClickHouse keeps in the type of the values."""
+    is_large = _is_whole(node.this) or _is_large_decimal(node.this)
+    return call("avgOrNull", call("toFloat64", node.this) if is_large else node.this)
+
+
+def _included(node: exp.In) -> exp.Expr:
+    """Return whether a list has a value. This is unknown for further values if the list has a null."""
+    values = [each for each in node.expressions if not isinstance(each, exp.Null)]
+    if len(values) == len(node.expressions):
+        return node
+    return exp.paren(exp.Or(this=exp.In(this=node.this, expressions=values), expression=exp.null()))
+
+
+def _quotient(node: exp.Div) -> exp.Expr:
+    divisor = call("nullIf", call("toFloat64", node.expression), 0)
+    return exp.Div(this=call("toFloat64", node.this), expression=divisor)
+
+
+def _remainder(node: exp.Mod) -> exp.Expr:
+    if not (_is_whole(node.this) and _is_whole(node.expression)):
+        raise UntranslatableError("%")
+    return call("modulo", call("toInt64", node.this), call("nullIf", call("toInt64", node.expression), 0))
+
+
+def _date(node: exp.DateFromParts) -> exp.Expr:
+    """Return a date, and an error for days that do not exist. ClickHouse would return another day."""
+    found = named("makeDate32")(node)
+    parts = exp.or_(
+        exp.NEQ(this=call("toDayOfMonth", found), expression=node.args["day"].copy()),
+        exp.NEQ(this=call("toMonth", found.copy()), expression=node.args["month"].copy()),
+    )
+    return call("if", call("throwIf", call("ifNull", parts, 0), "there is no such day"), exp.null(), found.copy())
+
+
+def _unnested(node: exp.Explode) -> exp.Expr:
+    """Return the values of a list. Each one is cast like a single value."""
+    if not isinstance(node.this, exp.Cast):
+        return call("arrayJoin", node.this)
+    (kind,) = node.this.to.expressions
+    value = call("arrayJoin", node.this.this)
+    value.type = kind
+    return value if _is_whole(value) else _cast(exp.cast(value, kind))
+
+
+def _is_whole(node: exp.Expr) -> bool:
+    return node.type is not None and (node.type.this.name in INTEGERS or node.type.sql("duckdb") == "DECIMAL(38, 0)")
+
+
+def _is_decimal(node: exp.Expr) -> bool:
+    return has_type(node, {"DECIMAL"})
+
+
+def _is_large_decimal(node: exp.Expr) -> bool:
+    """Return whether a decimal may have more digits than an integer of 64 bits, whose overflows are noticed."""
+    if not _is_decimal(node) or node.type is None:
+        return False
+    return not isinstance(node, exp.Column) or int(node.type.expressions[0].name) > 18
+
+
+def _kind(value: object) -> str:
+    """Return ClickHouse's type for a bound value."""
+    if isinstance(value, list | tuple):
+        kinds = {_kind(each) for each in value if each is not None} or {"String"}
+        return f"Array(Nullable({max(kinds, key=len)}))"
+    if isinstance(value, Decimal):
+        scale = max(0, -int(value.as_tuple().exponent))
+        return f"Decimal(38, {scale})"
+    found = {bool: "Bool", int: "Int128", float: "Float64", datetime: "DateTime64(6)", date: "Date32", time: "String"}
+    return found.get(type(value), "String")
+
+
+RULES: Mapping[type[exp.Expr], Any] = {
+    **common_rules("upperUTF8", "lowerUTF8", "translateUTF8", lambda value: call("anyOrNull", value), PERIODS),
+    **{kind: named(name) for kind, name in PARTS.items()},
+    exp.Count: lambda node: call("count") if isinstance(node.this, exp.Star) else node,  # `*` takes no FILTER in 25.8
+    exp.Grouping: as_it_is,
+    **dict.fromkeys((exp.Min, exp.Max), floats.extreme),
+    **dict.fromkeys(COMPARISONS, floats.compare),
+    exp.Between: floats.between,
+    exp.Nullif: floats.null_if,
+    exp.ArgMin: floats.at_extreme("argMinOrNull"),
+    exp.ArgMax: floats.at_extreme("argMaxOrNull"),
+    exp.ArrayAgg: _listed,
+    exp.Select: _select,
+    exp.Exists: _among_paths,
+    exp.ApproxDistinct: named("uniqCombined64"),
+    exp.Median: _quantile,
+    exp.PercentileCont: _quantile,
+    exp.PercentileDisc: discrete_quantile(_nth_value),
+    exp.StddevSamp: _spread("stddevSampStable", None),
+    exp.Stddev: _spread("stddevSampStable", None),
+    exp.Variance: _spread("varSampStable", None),
+    exp.StddevPop: _spread("stddevPopStable", 0),
+    exp.VariancePop: _spread("varPopStable", 0),
+    exp.Cast: _number(_cast),
+    exp.Column: _number(_column),
+    exp.Filter: filtered,
+    exp.Sum: _sum,
+    exp.Avg: _average,
+    exp.In: _included,
+    **dict.fromkeys((exp.Add, exp.Sub, exp.Mul), _number(_calculated)),
+    exp.Neg: _number(_negative),
+    exp.Div: _number(_quotient),
+    exp.Mod: _remainder,
+    exp.Abs: _number(as_it_is),
+    **dict.fromkeys((exp.Coalesce, exp.Is), _never_null),
+    exp.Case: lambda node: _never_null(floats.check_case(node)),
+    **dict.fromkeys((exp.NullSafeEQ, exp.NullSafeNEQ), _is_same),
+    exp.DateFromParts: _date,
+    exp.Monthname: lambda node: call("dateName", "month", node.this),
+    exp.Dayname: lambda node: call("dateName", "weekday", node.this),
+    exp.Explode: _unnested,
+}
+FUNCTIONS: Mapping[str, Any] = {
+    "isoyear": lambda node: call("toISOYear", *node.expressions),
+    "row": lambda node: call("tuple", *map(floats.sort_key, node.expressions)),
+}
+TRANSLATOR = Translator("clickhouse", RULES, _kind, FUNCTIONS)
