@@ -2,32 +2,37 @@
 
 from __future__ import annotations
 
+import hashlib
 import shutil
 import urllib.error
-import urllib.request
+import weakref
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from http.client import HTTPException, InvalidURL
 from pathlib import Path
+from tempfile import mkdtemp
 from typing import IO, TYPE_CHECKING, Any, cast
 from urllib.parse import parse_qsl, unquote, urlsplit
 from urllib.request import getproxies, proxy_bypass
 
 from app_framework.database.files.compression import DISK_SHARE, PIECE_BYTES
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.source_file import folder_values
+from app_framework.database.files.source_file import folder_values, has_cut_password, is_job_file, shown_address
+from app_framework.database.files.web_address import open_address
 
 if TYPE_CHECKING:
     from pyarrow.fs import S3FileSystem
 
 TIMEOUT_S = 30.0
+NAME_CHARS_MAX = 60
+"""The length of the name of a local copy. File systems allow 255 bytes."""
 ATTEMPTS_MAX = 10
 """The largest number of attempts of a request to S3. The time between them doubles, up to 20 s."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, weakref_slot=True)
 class RemoteFile:
     """A remote file that exists."""
 
@@ -42,7 +47,7 @@ class RemoteFile:
         Raises:
             FileRefusedError: it cannot be fetched, or is larger than half of the free disk.
         """
-        target = folder / (Path(urlsplit(self.address).path).name or "file")
+        target = folder / (Path(urlsplit(self.address).path).name[-NAME_CHARS_MAX:] or "file")
         limit = shutil.disk_usage(folder).free // DISK_SHARE
         try:
             with self.open() as source, target.open("wb") as copy:
@@ -58,32 +63,42 @@ class RemoteFile:
 
 
 def find_remote(address: str) -> list[RemoteFile]:
-    """Return the files at an address. Addresses of S3 may be patterns with ``*`` and ``[…]``.
+    """Return the files at an address. Addresses of S3 may be folders, or patterns with ``*`` and ``[…]``.
 
     Options for the connection to S3 follow a question mark: ``s3://bucket/key?region=eu-west-1``.
 
     Raises:
         FileRefusedError: there is none, or the server does not answer.
     """
+    if has_cut_password(address):
+        text, advice = "the password in the address has a /, ? or #", "Write them as %2F, %3F and %23"
+        raise FileRefusedError(text, file=shown_address(address), advice=advice)
     try:
         return _in_bucket(address) if address.startswith("s3://") else [_on_web_server(address)]
     except InvalidURL:  # its text contains the whole address with passwords and signatures
         text = "the address has a space or a control character"
-        raise FileRefusedError(text, file=_shown(address), advice="Write a space as %20") from None
-    except (OSError, HTTPException) as error:
+        raise FileRefusedError(text, file=shown_address(address), advice="Write a space as %20") from None
+    except (OSError, HTTPException, UnicodeError) as error:
         if isinstance(error, urllib.error.HTTPError):
             error.close()  # it is also the open answer
-        raise FileRefusedError(f"it cannot be found: {error}", file=_shown(address)) from None
+        raise FileRefusedError(f"it cannot be found: {error}", file=shown_address(address)) from None
 
 
 def _on_web_server(address: str) -> RemoteFile:
-    def opened() -> Any:
-        request = urllib.request.Request(address, headers={"User-Agent": "app-framework"})  # noqa: S310
-        return urllib.request.urlopen(request, timeout=TIMEOUT_S)  # noqa: S310 - the scheme is one of SCHEMES
-
-    with opened() as answer:  # addresses that were signed for reading refuse HEAD
-        state = [answer.headers.get(name, "") for name in ("ETag", "Last-Modified", "Content-Length")]
-    return RemoteFile(_shown(address), " ".join(state), opened)
+    """Return the file at an address. Without an ETag, only its content tells whether it has changed."""
+    shown = shown_address(address)
+    with open_address(address, TIMEOUT_S) as answer:  # addresses that were signed for reading refuse HEAD
+        if answer.headers.get("ETag"):
+            state = [answer.headers.get(name, "") for name in ("ETag", "Last-Modified", "Content-Length")]
+            return RemoteFile(shown, " ".join(state), lambda: open_address(address, TIMEOUT_S))
+        with ExitStack() as kept:
+            folder = Path(mkdtemp(prefix="app-framework-"))
+            kept.callback(shutil.rmtree, folder, ignore_errors=True)
+            copy = RemoteFile(shown, "", lambda: answer).fetch(folder)
+            with copy.open("rb") as content:
+                file = RemoteFile(shown, hashlib.file_digest(content, "sha256").hexdigest(), lambda: copy.open("rb"))
+            weakref.finalize(file, kept.pop_all().close)  # a load takes this copy, so the server sends it only once
+    return file
 
 
 def open_bucket(address: str) -> S3FileSystem:
@@ -118,24 +133,26 @@ def _in_bucket(address: str) -> list[RemoteFile]:
         text = "S3 URLs require pyarrow"
         raise FileRefusedError(text, advice="Install it with: pip install pyarrow") from None
     place, question, options = address.removeprefix("s3://").partition("?")
-    names = place.split("/")
+    names = place.rstrip("/").split("/")
     fixed = next((number for number, name in enumerate(names) if "*" in name or "[" in name), len(names))
     try:
         bucket = open_bucket(f"s3://{names[0]}{question}{options}")
     except ValueError as error:
         reason = str(error).partition(": 's3://")[0]  # without the address, which may have a password
-        raise FileRefusedError(f"the address cannot be used: {reason}", file=_shown(address)) from None
+        raise FileRefusedError(f"the address cannot be used: {reason}", file=shown_address(address)) from None
     names[0] = names[0].rpartition("@")[2]
-    if fixed == len(names):
-        found = [bucket.get_file_info("/".join(names))]
-    else:
-        found = bucket.get_file_info(fs.FileSelector("/".join(names[:fixed]), recursive=True))
+    found = [bucket.get_file_info("/".join(names))] if fixed == len(names) else []
+    if found and found[0].type == fs.FileType.Directory:
+        names.append("**")
+    if fixed < len(names):
+        listed = bucket.get_file_info(fs.FileSelector("/".join(names[:fixed]), recursive=True))
+        found = [each for each in listed if not is_job_file(each.path.split("/")[fixed:])]
     files = sorted(
         (each for each in found if each.type == fs.FileType.File and _matches(each.path.split("/"), names)),
         key=lambda each: str(each.path),
     )
     if not files:
-        raise FileRefusedError("there is no such file", file=_shown(address))
+        raise FileRefusedError("there is no such file", file=shown_address(address))
 
     def opening(path: str) -> Callable[[], AbstractContextManager[IO[bytes]]]:
         return lambda: cast("AbstractContextManager[IO[bytes]]", bucket.open_input_stream(path))
@@ -158,10 +175,3 @@ def _matches(path: Sequence[str], pattern: Sequence[str]) -> bool:
     if pattern[0] == "**":
         return any(_matches(path[start:], pattern[1:]) for start in range(len(path) + 1))
     return bool(path) and fnmatchcase(path[0], pattern[0]) and _matches(path[1:], pattern[1:])
-
-
-def _shown(address: str) -> str:
-    """Return an address without passwords and signatures."""
-    scheme, _, rest = address.partition("://")
-    host, slash, path = rest.partition("/")
-    return f"{scheme}://{host.rpartition('@')[2]}{slash}{path.partition('?')[0]}"

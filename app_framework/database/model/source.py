@@ -12,7 +12,7 @@ from typing import Literal
 
 from app_framework.database.files.formats import SOURCES, FileFormat
 from app_framework.database.files.settings import RECOGNISED, FileSettings
-from app_framework.database.files.source_file import LOCK, SourceFile, folder_values, is_remote
+from app_framework.database.files.source_file import LOCK, SourceFile, folder_values, is_job_file, is_remote
 from app_framework.database.model.quoting import literal
 from app_framework.errors import near_matches
 
@@ -147,13 +147,19 @@ def shown(path: Path) -> str:
 
 def _matches(pattern: str) -> list[Path]:
     paths = map(Path, glob.glob(pattern, recursive=True))  # noqa: PTH207 - the pattern may be absolute
-    return sorted(path for path in paths if not path.name.startswith(LOCK) and path.is_file())
+    fixed = _fixed_parts(pattern)
+    files = (path for path in paths if not path.name.startswith(LOCK) and not is_job_file(path.parts[fixed:]))
+    return sorted(path for path in files if path.is_file())
+
+
+def _fixed_parts(pattern: str) -> int:
+    """Return the number of names at the beginning of a pattern that stand for themselves."""
+    return next(place for place, part in enumerate(Path(pattern).parts) if glob.has_magic(_ESCAPED.sub("", part)))
 
 
 def _partition(pattern: str, path: Path) -> dict[str, str]:
     """Return the values in the names of a file's folders, from the first folder matched by a pattern."""
-    fixed = next(place for place, part in enumerate(Path(pattern).parts) if glob.has_magic(_ESCAPED.sub("", part)))
-    return folder_values(path.parts[fixed:-1])
+    return folder_values(path.parts[_fixed_parts(pattern) : -1])
 
 
 def _existing(path: Path) -> Path:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import gzip
 import os
 import subprocess
@@ -17,7 +18,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from app_framework.database import Database, ModelError, Source, Table
+from app_framework.database import Database, Insert, ModelError, Source, Table
 from tests.acceptance.trouble import free_port
 
 
@@ -100,9 +101,51 @@ def test_an_address_needs_no_file_name(files: Path, tmp_path: Path) -> None:
         assert rows(f"{web}/?export=csv", tmp_path) == [(6, "Lienz")]
 
 
+def exporting(requests: list[tuple[str, str]], answer: Callable[[str], dict[str, str]]) -> type[_Quiet]:
+    """Return a handler that notes paths and passwords. `answer` returns the headers for a path, and `Content`."""
+
+    class Export(_Quiet):
+        def do_GET(self) -> None:
+            requests.append((self.path, base64.b64decode(self.headers.get("Authorization", "")[6:]).decode()))
+            headers = answer(self.path)
+            content = headers.pop("Content", "")
+            self.send_response(302 if "Location" in headers else 200)
+            for name, value in headers.items():
+                self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(content.encode())
+
+    return Export
+
+
+@pytest.mark.parametrize("headers", [{}, {"Last-Modified": "Thu, 01 Jan 2026 00:00:00 GMT", "Content-Length": "5"}])
+def test_without_an_etag_the_content_tells_whether_a_file_has_changed(tmp_path: Path, headers: dict[str, str]) -> None:
+    requests, served = list[tuple[str, str]](), {**headers, "Content": "id\n1\n"}
+    with serving(exporting(requests, lambda _: dict(served))) as web:
+        assert rows(f"{web}/a.csv", tmp_path, reload="if-changed") == [(1,)]
+        with Database.open(tmp_path / "shop.duckdb", tables=[Table("sales", columns={"id": "bigint"})]) as database:
+            database.commit([Insert("sales", [{"id": 7}])])
+        assert rows(f"{web}/a.csv", tmp_path, reload="if-changed") == [(1,), (7,)]
+        served["Content"] = "id\n2\n"
+        assert rows(f"{web}/a.csv", tmp_path, reload="if-changed") == [(2,)]
+    assert len(requests) == 3
+
+
+def test_an_address_can_have_umlauts_and_a_password_that_only_its_server_gets(tmp_path: Path) -> None:
+    requests = list[tuple[str, str]]()
+    with serving(exporting(requests, lambda _: {"Content": "id\n1\n"})) as other:
+        moved = exporting(requests, lambda path: {"Location": f"{other}/last" if path == "/next" else "/next"})
+        with serving(moved) as web:
+            address = web.replace("//", "//jörg:p%2Fa@ß@")
+            assert rows(f"{address}/Umsätze%202026.csv?ort=Köln", tmp_path) == [(1,)]
+    first = "/Ums%C3%A4tze%202026.csv?ort=K%C3%B6ln"
+    assert requests == [(first, "jörg:p/a@ß"), ("/next", "jörg:p/a@ß"), ("/last", "")]
+
+
 @pytest.mark.parametrize(
     ("address", "reason"),
     [
+        ("http://ana:top/secret@127.0.0.1/all.csv", "Write them as %2F"),
         ("http://127.0.0.1/all sales.csv?signature=secret", "Write a space as %20"),
         ("s3://key:secret@sales/all.csv?regin=eu", "Unexpected query parameter in S3 URI: 'regin'"),
         ("s3://key:secret word@sales/all.csv", "the address cannot be used: Cannot parse URI"),
@@ -154,3 +197,14 @@ def test_files_of_a_bucket_are_found_by_a_pattern(bucket: str, tmp_path: Path) -
     assert rows(f"s3://key:secret@sales/all.csv.gz{bucket}", tmp_path / "other") == [(3, "Linz")]
     with pytest.raises(ModelError, match="there is no such file"):
         rows(f"s3://sales/none.csv{bucket}", tmp_path / "third")
+
+
+def test_the_files_of_a_job_beside_its_rows_are_left_out(bucket: str, files: Path, tmp_path: Path) -> None:
+    folder = files / "sales" / "Ausfuhr März"
+    written = {"day=1/part-0": "id\n1\n", "day=2/_part-1": "id\n2\n", "_temporary/0/part-0": "id\n1\n"}
+    for name, content in (written | {"_SUCCESS": "", "day=1/_SUCCESS": "{}", "day=1/.part-0.crc": "crc"}).items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(content)
+    addresses = [f"s3://sales/Ausfuhr März{end}{bucket}" for end in ("", "/", "/**", "/*/*")]
+    for number, address in enumerate([*addresses, f"{folder}/**"]):
+        assert rows(address, tmp_path / str(number)) == [(1, 1), (2, 2)], address
