@@ -14,6 +14,7 @@ from app_framework.sql_endpoint.syntax.column_names import MARKERS
 from app_framework.sql_endpoint.syntax.syntax_tree import CHECKED, Node, arguments_of, name_of, nodes, uncast
 from app_framework.sql_endpoint.translation.aggregates import SAME_KINDS
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
+from app_framework.sql_endpoint.translation.cube_question import is_beyond_cubes
 from app_framework.sql_endpoint.translation.cube_reads import CubeRead, MeasureRead
 from app_framework.sql_endpoint.translation.filters import parts_of
 from app_framework.sql_endpoint.translation.level_aggregates import OF_MEMBERS, ROWS
@@ -82,7 +83,7 @@ def _take_conditions(select: Node, alias: str) -> tuple[Node, ...]:
     own, others = list[Node](), list[Node]()
     for condition in parts_of(select["where_clause"]):
         parts = [*nodes(condition)]
-        is_plain = not any(each.get("class") == "SUBQUERY" or each.get("function_name") in RANDOM for each in parts)
+        is_plain = not any(each.get("class") == "SUBQUERY" or is_beyond_cubes(each) for each in parts)
         (own if is_plain and {table_of(each) for each in parts} - {""} == {alias} else others).append(condition)
     select["where_clause"] = tree.all_of(others) if others else None
     return tuple(with_columns(own, alias, lambda column: tree.column(column["column_names"][-1])))

@@ -8,13 +8,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from app_framework.sql_endpoint.errors import DIVISION_BY_ZERO, OUT_OF_RANGE, SqlError
+from app_framework.sql_endpoint.errors import DIVISION_BY_ZERO, OUT_OF_RANGE, TOO_LARGE, SqlError
 from app_framework.sql_endpoint.syntax import syntax_tree as tree
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, arguments_of, key_of, name_of, uncast
 from app_framework.sql_endpoint.translation.constants import reads_columns
 from app_framework.sql_endpoint.translation.cube_reads import CubeRead
 from app_framework.sql_endpoint.translation.filters import parts_of
 from app_framework.sql_endpoint.typing.function_rules import HAS_DOMAIN
+
+CHECKS_MAX = 200
+"""The most possible errors of a read. Each is a query of its own."""
 
 _DIVISIONS = ("//", "%")
 
@@ -35,15 +38,30 @@ class RowError:
 
 
 def find_row_errors(read: CubeRead) -> list[RowError]:
-    """Return the errors that the expressions of a read can have. Most reads have none."""
-    found = [*_of_conditions(read.conditions, ())]
+    """Return the errors that the expressions of a read can have. Most reads have none.
+
+    Raises:
+        SqlError: there are too many.
+    """
+    found: dict[str, RowError] = {}
+    for each in _of_read(read):
+        found.setdefault(key_of([*each.conditions]), each)
+        if len(found) > CHECKS_MAX:
+            text = (
+                f"A query of a cube has at most {CHECKS_MAX} divisions, roots and logarithms that can fail for a row."
+            )
+            raise SqlError(text, TOO_LARGE, "Divide by nullif(divisor, 0), which cannot fail.")
+    return [*found.values()]
+
+
+def _of_read(read: CubeRead) -> Iterator[RowError]:
+    yield from _of_conditions(read.conditions, ())
     for group in read.groups.values():
-        found += _of_value(group, read.conditions)
+        yield from _of_value(group, read.conditions)
     for where in (*(each.where for each in read.measures), *(each.where for each in read.levels)):
-        found += _of_conditions(parts_of(where), read.conditions)
+        yield from _of_conditions(parts_of(where), read.conditions)
     for level in read.levels:
-        found += _of_value(level.argument, (*read.conditions, *parts_of(level.where)))
-    return list({key_of([*each.conditions]): each for each in found}.values())
+        yield from _of_value(level.argument, (*read.conditions, *parts_of(level.where)))
 
 
 def _of_conditions(conditions: Sequence[Node], reached: tuple[Node, ...]) -> Iterator[RowError]:

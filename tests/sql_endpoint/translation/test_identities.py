@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from psycopg.errors import DivisionByZero, FeatureNotSupported
+from psycopg.errors import DivisionByZero, FeatureNotSupported, ProgramLimitExceeded
 
 from tests.examples import sample
 from tests.sql_endpoint.differential.comparison import EQUAL, INVALID, REFUSED, Comparison
@@ -51,11 +51,12 @@ def test_a_division_by_zero_in_a_row_of_the_cube_is_an_error(comparison: Compari
     "text",
     [
         "SELECT count(*) FROM sales WHERE qty <> 0 AND 10 / qty > 1",
+        "SELECT sum(units) FROM sales WHERE (string_to_array(city, ' '))[2] = 'York' AND qty > 0",
         "SELECT coalesce(price, -1.5)::text, count(*) FROM sales GROUP BY 1",
         "WITH s AS (SELECT * FROM sales) SELECT year, sum(revenue) FROM s JOIN targets USING (country) GROUP BY 1",
     ],
 )
-def test_guarded_divisions_mixed_scales_and_joins_are_answered(comparison: Comparison, text: str) -> None:
+def test_guarded_divisions_arrays_mixed_scales_and_joins_are_answered(comparison: Comparison, text: str) -> None:
     assert comparison.compare(Statement(sql(text))).kind == EQUAL
 
 
@@ -73,6 +74,18 @@ def test_a_join_refuses_measures_that_groups_do_not_add_up_to(comparison: Compar
 def test_a_quotient_is_not_rounded_to_digits_that_it_does_not_have(comparison: Comparison, value: str) -> None:
     with pytest.raises(FeatureNotSupported, match="15 significant digits"):
         comparison.endpoint.execute(f"SELECT {value}")
+
+
+def test_a_measure_of_interval_groups_is_put_together_from_levels(comparison: Comparison) -> None:
+    text = "SELECT paid - placed, {}(revenue), {}(peak) FROM sales GROUP BY 1 ORDER BY 1"
+    expected = comparison.reference.execute(text.format("sum", "max")).fetchall()
+    assert comparison.endpoint.execute(text.format("MEASURE", "MEASURE")).fetchall() == expected
+
+
+def test_the_checks_for_divisions_by_zero_are_limited(comparison: Comparison) -> None:
+    conditions = " AND ".join(f"1 / (qty + {number}) < 9" for number in range(201))
+    with pytest.raises(ProgramLimitExceeded, match="at most 200 divisions"):
+        comparison.endpoint.execute(f"SELECT count(*) FROM sales WHERE {conditions}")
 
 
 def test_the_text_of_a_quotient_is_refused_because_its_digits_would_differ(comparison: Comparison) -> None:
