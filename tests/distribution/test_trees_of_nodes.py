@@ -10,10 +10,12 @@ import pytest
 
 from app_framework.distribution.published_model import PublishedModel
 from app_framework.olap import CubeQuery, QueryError
-from app_framework.security.cube_rules import CubeRule, CubeRules
+from app_framework.security.cube_rules import CubeRule, CubeRules, ReadablePart
 from app_framework.security.principal import Principal
 from app_framework.testing import DistributionTestHelper
 from tests.olap.trees.books import LEVELS, MODEL, RESULTS, SHAPES, Chart, accounts, by_node, fill, postings
+
+pytestmark = pytest.mark.slow
 
 ALL = ("booked", "vouchers", "result")
 SPENT = """\
@@ -32,7 +34,7 @@ def nodes() -> Iterator[tuple[Any, Any, Any]]:
 @pytest.mark.parametrize(
     ("shape", "seed"),
     [
-        pytest.param("ragged", 0, marks=pytest.mark.acceptance),
+        ("ragged", 0),
         *(pytest.param(shape, seed, marks=pytest.mark.soak) for shape in SHAPES for seed in range(1, 6)),
     ],
 )
@@ -70,16 +72,8 @@ def test_filters_and_signs_work_in_measures_of_the_model_and_of_queries(nodes: A
     ("row", "told"),
     [
         ((66, 1, "Travel", "+"), "node 'Travel' is below 'Expenses' on 'a/books' and below 'Profit' on 'b/books'"),
-        pytest.param(
-            (60, 1, "Expenses", "+"),
-            "node 'Expenses' has the sign -1 on 'a/books' and 1 on 'b/books'",
-            marks=pytest.mark.acceptance,
-        ),
-        pytest.param(
-            (67, 60, "Rent", "+"),
-            r"node 65 is called 'Rent' on 'a/books' and 'Rent \(65\)' on 'b/books'",
-            marks=pytest.mark.acceptance,
-        ),
+        ((60, 1, "Expenses", "+"), "node 'Expenses' has the sign -1 on 'a/books' and 1 on 'b/books'"),
+        ((67, 60, "Rent", "+"), r"node 65 is called 'Rent' on 'a/books' and 'Rent \(65\)' on 'b/books'"),
     ],
 )
 def test_different_trees_are_refused_until_they_agree(nodes: Any, row: tuple[object, ...], told: str) -> None:
@@ -101,7 +95,6 @@ def test_different_trees_are_refused_until_they_agree(nodes: Any, row: tuple[obj
     assert world.query(["booked"], LEVELS[:1]).table == {"Profit": 1700}
 
 
-@pytest.mark.acceptance
 def test_a_tree_with_more_levels_on_one_node_is_refused_as_a_whole() -> None:
     with DistributionTestHelper() as helper:
         fill(helper.data_node("a", yaml=MODEL + SPENT, cube="books"), "a")
@@ -113,7 +106,6 @@ def test_a_tree_with_more_levels_on_one_node_is_refused_as_a_whole() -> None:
                 world.query(**{"measures": ["booked"], **query})
 
 
-@pytest.mark.acceptance
 def test_a_rule_follows_the_tree_and_names_no_node_of_others(nodes: Any) -> None:
     _, b, world = nodes
     user = Principal.of("ana", ["reader"], attributes={"accounts": [60]})
@@ -125,12 +117,16 @@ def test_a_rule_follows_the_tree_and_names_no_node_of_others(nodes: Any) -> None
     assert ask(where={"Account": "Goods"}) == [(370,)]
     with pytest.raises(QueryError, match="has no node 'Revenue' with rows that you may read"):
         ask(where={"Account": "Revenue"})
+    upper = world.cube.readable(ReadablePart(({},), frozenset({"account_4"})))
+    for name in ("Rebates", "Rebate"):
+        with pytest.raises(QueryError, match="has no node") as refused:
+            world._wait(upper.query(CubeQuery(["booked"], where={"Account": name})))
+        assert "Rebates" not in refused.value.problems[0].near
     b.add("accounts", accounts((41, 1, "Sales", "+")))
     with pytest.raises(QueryError, match=r"differs between data cubes 'a/books' and 'b/books'\. It"):
         ask()
 
 
-@pytest.mark.acceptance
 def test_measures_that_need_trees_are_concealed_from_the_last_release(nodes: Any) -> None:
     (outline, _) = nodes[2].cube.published
     sent: Any = outline.to_json()

@@ -133,6 +133,14 @@ def test_mistakes_are_explained_at_the_start(tables: Client) -> None:
     assert "fligts" in str(in_engine(ADDRESS, **missing).fails().analysis)
 
 
+def test_a_tree_is_refused(tables: Client) -> None:
+    tree = {"tree": "airlines", "parent": "name", "levels": 2}
+    runner = in_engine(
+        ADDRESS, **{f"schemas.Ops.cubes.flights.dimensions.owner.{key}": each for key, each in tree.items()}
+    )
+    assert "tree 'owner' needs a recursive query" in str(runner.fails().analysis)
+
+
 def test_health_tells_whether_the_engine_answers(clickhouse: ApplicationContext) -> None:
     assert clickhouse.call(clickhouse[EngineHealth].health()).status == Status.UP
 

@@ -13,7 +13,7 @@ from app_framework.testing import ContextRunner
 from tests.mcp.test_mcp import AUTO, ask
 from tests.olap.trees.books import ACCOUNTS, LEVELS, MODEL, POSTINGS, accounts, postings
 
-pytestmark = pytest.mark.acceptance
+pytestmark = pytest.mark.slow
 TOKEN = "the-token-of-the-board-0123456789"
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from contextlib import closing
 
+import pytest
+
 from app_framework.olap import Catalog, Manager
 from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog
 from app_framework.sql_endpoint.translation.cube_statements import CubeStatements
@@ -24,6 +26,7 @@ ANSWERS = {
 }  # fmt: skip
 
 
+@pytest.mark.slow
 def test_sql_reads_levels_and_signs() -> None:
     async def ask(statements: CubeStatements, text: str) -> list[tuple[object, ...]]:
         table = await (await statements.read(f"SELECT {text}", settings={})).run(())

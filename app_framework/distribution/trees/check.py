@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from itertools import combinations
 from typing import TYPE_CHECKING
 
@@ -12,7 +12,7 @@ from app_framework.distribution.trees.shape_reader import LONG_NODES, TreeReader
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.execution.tree_nodes import list_node_filters, list_signed, refuse_missing, with_depths
 from app_framework.olap.long_queries import run_aside
-from app_framework.olap.model.dimension import Condition, levels_of, place_of
+from app_framework.olap.model.dimension import Condition, Subtrees, levels_of, place_of
 from app_framework.olap.partial.tree_shapes import TreeNode, TreeShape
 
 if TYPE_CHECKING:
@@ -63,16 +63,17 @@ class TreeCheck:
                 continue
             shapes = await reader.read_all(asked, tree)
             await self._compare(tree, shapes, names_node=not registry.is_restricted)
+            is_complete = {*having} <= registry.usable and not view.undiscovered  # a missing one may have any node
             for each in own:
-                depths[each] = {n: one.nodes[n].depth for one in shapes.values() for n in each.nodes if n in one.nodes}
-                # A data cube that does not answer may have the node.
-                if (
-                    (rule or len(depths[each]) < len(each.nodes))
-                    and {*having} <= registry.usable
-                    and not view.undiscovered
-                ):
-                    nodes = await (reader.list_readable(asked, each) if rule else reader.list_all(having, tree))
-                    refuse_missing(each, filters[each], nodes, nodes, is_part=rule is not None)
+                found = {n: one.nodes[n] for one in shapes.values() for n in each.nodes if n in one.nodes}
+                depths[each] = _list_visible(found, each)
+                if not is_complete or (rule is None and len(depths[each]) == len(each.nodes)):
+                    continue
+                if rule is None:
+                    nodes: Collection[object] = _list_visible(await reader.list_all(having, tree), each)
+                else:
+                    nodes = await reader.list_readable(asked, each)
+                refuse_missing(each, filters[each], nodes, nodes, is_part=rule is not None)
         return with_depths(plan, depths)
 
     async def list_nodes(
@@ -105,6 +106,11 @@ class TreeCheck:
             )
             raise QueryError.of([QueryProblem(INVALID_QUERY, "levels", text)])
         self._equal.keep(key, True)
+
+
+def _list_visible(nodes: Mapping[object, TreeNode], filter_: Subtrees) -> dict[object, int]:
+    """Return the depths of nodes, without those on levels that cube rules hide."""
+    return {member: node.depth for member, node in nodes.items() if node.depth <= len(filter_.levels)}
 
 
 def _list_trees(plan: QueryPlan, rule: Condition | None) -> set[str]:

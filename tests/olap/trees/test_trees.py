@@ -141,7 +141,7 @@ def test_nodes_are_looked_up_in_the_version_and_branch_of_the_query(books: CubeT
     ("shape", "seed"),
     [
         ("wide", 0),
-        *(pytest.param(shape, 0, marks=pytest.mark.acceptance) for shape in ("deep", "ragged")),
+        *(pytest.param(shape, 0, marks=pytest.mark.slow) for shape in ("deep", "ragged")),
         *(pytest.param(shape, seed, marks=pytest.mark.soak) for shape in SHAPES for seed in range(1, 20)),
     ],
 )

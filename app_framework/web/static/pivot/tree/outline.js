@@ -40,3 +40,10 @@ export const lineageOf = (member) => {
 
 // Returns the names along the path of a member, without repetitions. `write` gets each node and its position.
 export const namesOf = (member, write) => lineageOf(member).flatMap((each, at) => (each.isRepeated ? [] : [nameInOutline(each, write(each.member, at))]));
+
+// Returns the heading of some levels, in which several levels of a tree have its name once.
+export const captionOfLevels = (levels, fields) => {
+  const trees = levels.map((name) => fields.get(name).tree);
+  const isShared = (at) => trees[at] !== undefined && trees.indexOf(trees[at]) !== trees.lastIndexOf(trees[at]);
+  return levels.flatMap((name, at) => (!isShared(at) ? [fields.get(name).caption] : trees[at] === trees[at - 1] ? [] : [fields.get(trees[at]).caption])).join(" \u203a ");
+};
