@@ -196,6 +196,13 @@ class PostgresQuery(TableQuery):
         connection.rollback()
         self._begin(connection)
 
+    def read_row(self, connection: Connection, sql: str) -> tuple[object, ...]:
+        """Return the row of a statement that scans the query. Like a copy, it is not logged as a slow statement."""
+        with _driver_cursor(connection) as cursor:
+            row = tuple(cursor.execute(sql).fetchone())
+        self.relations_read(connection)
+        return row
+
     def relations_read(self, connection: Connection) -> Sequence[int]:
         """Return the tables and views that the transaction has read.
 

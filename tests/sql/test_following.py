@@ -17,7 +17,7 @@ import psycopg
 import pytest
 from alembic.migration import MigrationContext
 from alembic.operations import Operations
-from sqlalchemy import Engine, create_engine, text
+from sqlalchemy import Engine, create_engine
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.pool import NullPool
 
@@ -27,6 +27,7 @@ from app_framework.sql import Migrations, follow, table_feed, unfollow
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.sql.database import read_address
 from app_framework.sql.following import feed as following_feed
+from app_framework.sql.following.checksum import ChecksumQueries
 from app_framework.sql.following.feed import FollowingFeed
 from app_framework.sql.health import SqlTablesHealth
 from app_framework.sql.table_query import PostgresQuery
@@ -191,6 +192,7 @@ def writes_of(source: Source) -> list[str]:
 
 
 @pytest.mark.parametrize(("shape", "seed"), sample(1, [(shape, seed) for seed in (1, 2, 3) for shape in SHAPES]))
+@pytest.mark.slow
 def test_every_visible_change_arrives_without_a_comparison(source: Source, shape: str, seed: int) -> None:
     source.create(SHAPES[shape])
     source.run(SAVE_TRIGGERS)
@@ -202,6 +204,7 @@ def test_every_visible_change_arrives_without_a_comparison(source: Source, shape
 
 
 @pytest.mark.parametrize(("shape", "seed"), sample(1, [(shape, 4) for shape in reversed(SHAPES)]))
+@pytest.mark.slow
 def test_with_triggers_off_the_table_agrees_after_one_comparison(source: Source, shape: str, seed: int) -> None:
     source.create(SHAPES[shape])
     with started(source.application(compare_every="100ms")) as context:
@@ -336,7 +339,7 @@ def test_a_comparison_that_fails_stops_no_changes(source: Source, monkeypatch: p
     source.create()
     with started(source.application(compare_every="100ms")) as context:
         with monkeypatch.context() as broken:
-            broken.setattr(following_feed, "plain_text", lambda _: text("SELECT 1 / 0"))
+            broken.setattr(following_feed, "write_checksums", lambda *_: ChecksumQueries("SELECT 1 / 0", ""))
             until(lambda: "the comparison with the source has failed: division by zero" in str(health(context).details))
             source.run("DELETE FROM orders WHERE id = 1")
             until(lambda: source.is_copied(context))

@@ -10,7 +10,7 @@ from pathlib import Path
 from app_framework.database.errors import ModelProblem
 from app_framework.database.files.formats import FORMATS, FileFormat
 from app_framework.database.files.settings import FileSettings
-from app_framework.database.files.source_file import is_remote
+from app_framework.database.files.source_file import is_remote, shown_address
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError, Source, shown
@@ -28,7 +28,7 @@ def check_source(table: Table, declared: Iterable[DataType] | None = None) -> li
     source = table.source
     if source is None:
         return []
-    files = ", ".join(each if is_remote(each) else shown(Path(each)) for each in source.files)
+    files = ", ".join(shown_address(each) if is_remote(each) else shown(Path(each)) for each in source.files)
     return check_settings((*table.path, "source"), source.settings, source.format, files, declared)
 
 

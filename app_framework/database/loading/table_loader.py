@@ -19,7 +19,7 @@ from app_framework._internal.progress import progress
 from app_framework.database.errors import DatabaseError, ExpressionError, ModelProblem
 from app_framework.database.expressions.parser import ExpressionParser, Name, UnresolvedNameError
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.source_file import SourceFile
+from app_framework.database.files.source_file import SourceFile, is_remote, shown_address
 from app_framework.database.loading.setting_checks import check_source, missing_file
 from app_framework.database.model.datatype import DataType, UnknownTypeError
 from app_framework.database.model.quoting import quote
@@ -369,7 +369,8 @@ class TableLoader:
 
     def _refuse_load(self, table: Table, error: DatabaseError) -> None:
         source = table.source
-        files = ", ".join(source.files) if source else "its columns"
+        names = [shown_address(each) if is_remote(each) else each for each in source.files] if source else []
+        files = ", ".join(names) or "its columns"
         path = (*table.path, "source", source.format) if source else table.path
         text = f"table {table.name!r} cannot be loaded from {files}: {error.reason}"
         self._add(path, "SOURCE_UNREADABLE", text)

@@ -28,7 +28,6 @@ from app_framework.sql.following.records import (
     read_position,
     remove_old_records,
 )
-from app_framework.sql.plain_text import plain_text
 from app_framework.sql.table_feed import SqlTableFeed
 from app_framework.sql.table_query import OutdatedSnapshotError, PostgresQuery, SourceUnavailableError
 
@@ -151,8 +150,7 @@ class FollowingFeed(SqlTableFeed):
                     elif compared and (
                         checksums := write_checksums(self._query.sql, self._query.columns(connection), table)
                     ):
-                        expected = tuple(connection.execute(plain_text(checksums.source)).one())
-                        self._query.relations_read(connection)
+                        expected = self._query.read_row(connection, checksums.source)
                 if keys and changed is not None:
                     outdated = Delete(self.table, with_keys(table, [(key,) for key in keys]))
                     self._commit([[outdated, *changed.inserts()]], self._position(state, self.last_agreement or began))

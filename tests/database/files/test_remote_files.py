@@ -19,6 +19,7 @@ import httpx
 import pytest
 
 from app_framework.database import Database, Insert, ModelError, Source, Table
+from app_framework.database.files.settings import FileSettings
 from tests.acceptance.trouble import free_port
 
 
@@ -208,3 +209,11 @@ def test_the_files_of_a_job_beside_its_rows_are_left_out(bucket: str, files: Pat
     addresses = [f"s3://sales/Ausfuhr März{end}{bucket}" for end in ("", "/", "/**", "/*/*")]
     for number, address in enumerate([*addresses, f"{folder}/**"]):
         assert rows(address, tmp_path / str(number)) == [(1, 1), (2, 2)], address
+
+
+def test_no_refusal_shows_the_password_of_an_address(web: str, tmp_path: Path) -> None:
+    address = f"{web.replace('//', '//ana:secret@')}/sales/all.csv.gz"
+    for settings in (FileSettings(), FileSettings(delimiter=";")):
+        with pytest.raises(ModelError) as refused:
+            Database.open(tables=[Table("sales", Source.of(parquet=address, settings=settings))])
+        assert "secret" not in str(refused.value)
