@@ -77,6 +77,7 @@ def test_a_time_axis_has_every_day_in_its_order_whatever_the_table_sorts_by(page
     assert list(zip(trace["x"], trace["y"], strict=True)) == sorted(amounts.items())
 
 
+@pytest.mark.slow
 def test_a_member_keeps_its_colour_when_others_are_filtered_out(page: Page, url: str) -> None:
     def colours(**layout: object) -> dict[str, str]:
         figure = draw(page, url, columns=["channel"], values=["amount"], **layout)
@@ -128,6 +129,7 @@ def test_a_chart_has_a_mark_for_each_cell_and_none_for_a_total(page: Page, url: 
     expect(page.get_by_test_id("chart").locator(".point")).to_have_count(marks)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("chart", "rows", "columns", "values"),
     [
@@ -174,6 +176,7 @@ def test_a_member_is_text_on_the_page_and_in_a_picture(page: Page, url: str) -> 
     expect(page.get_by_test_id("chart").locator("a")).to_have_count(0)
 
 
+@pytest.mark.slow
 def test_a_picture_says_what_it_leaves_out(page: Page, url: str) -> None:
     amounts: Counter[str] = Counter()
     for sale in SALES:

@@ -45,6 +45,7 @@ def choose(page: Page, button: str, choice: str) -> None:
     page.get_by_role("menuitem", name=choice, exact=True).click()
 
 
+@pytest.mark.slow
 def test_a_dashboard_is_built_named_found_again_and_deleted(page: Page, url: str) -> None:
     name = "Monday <b>& more/less"
     page.goto(f"{url}/studio/dashboards")
@@ -97,6 +98,7 @@ def test_a_card_says_which_shared_filters_its_cube_lacks(page: Page, url: str) -
     expect(card(page, "lines")).to_contain_text("Not filtered by channel or the period")
 
 
+@pytest.mark.slow
 def test_an_overview_becomes_a_dashboard(page: Page, url: str) -> None:
     page.goto(f"{url}/studio/cubes/sales/overview")
     page.get_by_role("button", name="pot").click()

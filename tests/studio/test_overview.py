@@ -17,6 +17,12 @@ from tests.studio.pivot_page import Pivot
 from tests.studio.store import MARKUP, SALES, Sale, run_store
 
 pytestmark = [pytest.mark.browser, needs_chromium]
+TIPS = """(trend, count) => Array.from({length: count}, (_, at) => {
+  const {left, width} = trend.getBoundingClientRect();
+  trend.dispatchEvent(new PointerEvent("pointermove", {clientX: left + width * at / (count - 1)}));
+  return trend.querySelector(".tip").textContent;
+})"""
+"""Points at each period of a trend, and returns what it says there."""
 
 
 @pytest.fixture(scope="module")
@@ -50,23 +56,25 @@ def in_month(year: int, month: int) -> Callable[[Sale], bool]:
 def test_a_cube_begins_with_an_overview_from_one_request(page: Page, url: str) -> None:
     """January 2026 has only eight days, so the change is that of December."""
     sent: list[str] = []
-    page.route("**/cubes/**query", lambda route: (sent.append(route.request.url), route.continue_()))
+    page.on("request", lambda request: sent.append(request.url))
     page.goto(f"{url}/studio")
     page.get_by_role("link", name="sales", exact=True).click()
     expect(tile(page, "amount").get_by_test_id("number")).to_have_text(f"{amount(bool):,}")
     change = amount(in_month(2025, 12)) / amount(in_month(2025, 11)) - 1
     expect(tile(page, "amount")).to_contain_text(f"{change:+.1%} Dec 2025 vs. Nov 2025")
     expect(tile(page, "customers").get_by_test_id("number")).to_have_text("40")
-    expect(page.locator(".trend[aria-busy=false] .js-plotly-plot")).to_have_count(4)
-    trend = tile(page, "amount").locator(".js-plotly-plot").evaluate("plot => plot.data[0].y")
-    assert trend == [amount(in_month(2024 + at // 12, at % 12 + 1)) for at in range(25)]
+    expect(page.get_by_role("img", name="from January 2024 to January 2026")).to_have_count(4)
+    trend = tile(page, "amount").locator(".trend > div").evaluate(TIPS, 25)
+    months = [date(2024 + at // 12, at % 12 + 1, 1) for at in range(25)]
+    names = [f"{month:%B %Y}{' (incomplete)' if month in (months[0], months[-1]) else ''}" for month in months]
+    totals = [amount(in_month(month.year, month.month)) for month in months]
+    assert trend == [f"{name}{total:,}" for name, total in zip(names, totals, strict=True)]
     items: Counter[str] = Counter()
     for sale in SALES:
         items[sale.item] += sale.amount
     bars = [f"{item} {value:,} {value / items.total():.0%}" for item, value in items.most_common()]
     expect(tile(page, "item").get_by_role("button")).to_have_text(bars)
-    page.unroute("**/cubes/**query")
-    assert sent == [f"{url}/cubes/query"]
+    assert [each for each in sent if each.endswith(("/query", "plotly.min.js"))] == [f"{url}/cubes/query"]
 
 
 def test_a_click_filters_everything_else_and_the_pivot_table_has_the_same_numbers(page: Page, url: str) -> None:
@@ -83,6 +91,7 @@ def test_a_click_filters_everything_else_and_the_pivot_table_has_the_same_number
     )
     page.get_by_role("link", name="Pivot table").click()
     expect(Pivot(page, url).table.locator("tbody tr").first).to_contain_text(f"Total{total}")
+    expect(page.locator("[data-pivot][data-ready]")).to_have_count(1)
     page.get_by_role("link", name="Overview").click()
     expect(tile(page, "amount").get_by_test_id("number")).to_have_text(total)
     page.get_by_role("button", name="Clear all").click()

@@ -13,7 +13,7 @@ const [GRID, EDGE] = [withAlpha(NEUTRAL, 0.22), withAlpha(NEUTRAL, 0.7)];
 
 export class UndrawableError extends Error {}
 
-export const baseLayout = (width, height) => ({
+const baseLayout = (width, height) => ({
   width,
   height,
   font: { family: 'system-ui, -apple-system, "Segoe UI", Roboto, sans-serif', size: 12, color: "#55647a" },
@@ -32,7 +32,7 @@ const largest = ({ values }) => values.reduce((most, value) => Math.max(most, Ma
 const unitOf = ({ format }) => (format ?? "").replace(/[#0.,]+/, "#").replace(/^#$/, "");
 const titleOf = (text) => ({ text: escapeText(text), standoff: 8, font: { size: 12 } });
 
-export const valueAxis = (field, values = []) => {
+const valueAxis = (field, values = []) => {
   const [before, after = ""] = unitOf(field).split("#").map(escapeText);
   const unit = (before + after).includes("%") ? { tickformat: ",.2~%" } : { tickprefix: values.some((value) => value < 0) ? "" : before, ticksuffix: after }; // not "$-5"
   return { ...unit, type: "linear", gridcolor: GRID, zerolinecolor: EDGE, automargin: true, fixedrange: true, separatethousands: true };
@@ -64,7 +64,7 @@ const pointAxis = ({ names, dates, numbers }, width) => {
   const letters = Math.floor((width - 70) / names.length / LETTER_PX) - 1;
   const wrapped = labelsOf(names, 60).map((label) => wrap(label, letters));
   const labels = wrapped.includes(null) ? labelsOf(names, 20) : wrapped;
-  return [labels, { ...categoryAxis(labels), ...(labels === wrapped ? { tickangle: 0 } : { autotickangles: [0, -45, -90] }) }];
+  return [labels, { ...categoryAxis(labels), ...(labels === wrapped ? { tickangle: 0 } : { tickangle: letters < 3 ? -90 : -40 }) }];
 };
 
 // Measures share a panel if they have one unit and a similar size, and if colours are not needed for members.
@@ -135,7 +135,7 @@ const drawPanels = (kind, chart, width, least) => {
     const start = (isHorizontal ? at : panels.length - 1 - at) * (size + gap);
     const domain = [start, Math.min(1, start + size)];
     const caption = [...new Set(panel.map(({ base }) => base.caption))].join(", ");
-    const letters = Math.floor((isHorizontal ? size * width * 0.7 : width - 60) / LETTER_PX);
+    const letters = Math.max(4, Math.floor((isHorizontal ? size * (width - Math.max(...labels.map(({ length }) => length)) * LETTER_PX) : width - 60) / (1.15 * LETTER_PX)));
     if (hasTitles) layout.annotations.push({ text: escapeText(shorten(caption, letters)), xref: "paper", yref: "paper", x: isHorizontal ? start : 0, y: isHorizontal ? 1 : domain[1], xanchor: "left", yanchor: "bottom", yshift: 4, showarrow: false, font: { weight: 600 } });
     const all = panel.flatMap(({ values }) => values);
     const nticks = isHorizontal ? Math.max(2, Math.floor((size * width) / 110)) : Math.max(4, Math.floor((size * height) / 45));

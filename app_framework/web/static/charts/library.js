@@ -28,7 +28,7 @@ const load = () => new Promise((resolve, reject) => {
   document.head.append(marker, script);
 });
 
-export const afterPaint = () => new Promise((resolve) => (document.hidden ? resolve() : requestAnimationFrame(() => setTimeout(resolve))));
+const afterPaint = () => new Promise((resolve) => (document.hidden ? resolve() : requestAnimationFrame(() => setTimeout(resolve))));
 
 let loading = null;
 // Returns the library. It is large, so what the page already has is painted first.

@@ -55,6 +55,9 @@ const collect = ({ grid }, rows, columns, places, others) => {
   return [[...points.values()], [...groups.values()].filter(({ cells }) => cells.size)];
 };
 
+// The members of a slicing level are never added up, nor are the closing balances of several months.
+const addsUp = ({ additive, derived, like }, levels) => Boolean(additive) && !derived && !levels.some(({ slicing, date }) => slicing || (like && date));
+
 const describeTop = ({ rows, layout, fields, grid }, measure) => {
   const cut = rows.filter(({ isMore }) => isMore);
   if (!cut.length) return [];
@@ -118,7 +121,7 @@ export const readSeries = (kind, table) => {
     const base = comparisons[measure] ? fields.get(layout.values[measure - 1]) : field;
     return kept.filter(({ cells }) => cells.has(measure)).map(({ path, cells }) => {
       const exact = points.map((point) => cells.get(measure).get(point) ?? null);
-      return { name: nameOfGroup(path) || field.caption, path, field, base, exact, values: exact.map((value) => (value === null ? null : Number(value))), addsUp: Boolean(base.additive && !base.derived) };
+      return { name: nameOfGroup(path) || field.caption, path, field, base, exact, values: exact.map((value) => (value === null ? null : Number(value))), addsUp: addsUp(base, levels) };
     });
   });
   const nameOfPoint = namerOf(along);

@@ -18,7 +18,7 @@ const dateOfParts = ({ year, quarter = 1, monthname: name, month = name ? MONTH_
 };
 
 // Times are drawn as the clocks of the table's zone show them.
-export const readDate = (text) => Date.parse(text.includes("T") ? `${text.replace(/(Z|[+-]\d\d:\d\d)$/, "")}Z` : text);
+const readDate = (text) => Date.parse(text.includes("T") ? `${text.replace(/(Z|[+-]\d\d:\d\d)$/, "")}Z` : text);
 
 // Returns {places, dateOf} if some of the levels tell a date together, or null. `places` are their positions, and `dateOf` gives the
 // milliseconds for their members, NaN if these are not a date.

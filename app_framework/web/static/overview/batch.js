@@ -4,8 +4,8 @@ import { request } from "../request.js";
 
 const SAME_VERSION_TRIES = 3;
 
-const send = async (queries, more, signal) => {
-  const body = `[${queries.map(({ cube, query }) => toJson({ cube: cube.name, ...query, ...more }, cube)).join(",")}]`;
+const send = async (queries, signal) => {
+  const body = `[${queries.join(",")}]`;
   const headers = { "Content-Type": "application/json", Accept: "application/json; numbers=text" };
   const answer = await request("/cubes/query", { method: "POST", headers, body, signal }).catch((error) => {
     throw error.name === "AbortError" ? error : new RefusedError({ detail: "The node cannot be reached.", retryable: true }, 0);
@@ -15,13 +15,23 @@ const send = async (queries, more, signal) => {
 };
 
 // Returns the answer to each {cube, query}, or a `RefusedError` in its place. All answers are of one version of the data.
-export const askAll = async (queries, signal) => {
-  let more = {};
+// `known` keeps the last answers: a click on a member does not change the list that it is in, so that is not read again.
+export const askAll = async (queries, signal, known = new Map()) => {
+  const write = (more) => queries.map(({ cube, query }) => toJson({ cube: cube.name, ...query, ...more }, cube));
+  const keys = write({});
+  let texts = keys;
   for (let tries = 0; tries < SAME_VERSION_TRIES; tries += 1) {
-    const answers = await send(queries, more, signal);
+    const kept = keys.map((key) => (tries ? undefined : known.get(key)));
+    const fresh = kept.every(Boolean) ? [] : await send(texts.filter((_, at) => !kept[at]), signal);
+    const answers = kept.map((answer) => answer ?? fresh.shift());
     const found = answers.filter(({ rows }) => rows);
-    if (new Set(found.map(({ versions, missing }) => JSON.stringify([Object.entries(versions).sort(), missing]))).size <= 1) return answers;
-    more = found[0].partial ? {} : { version: found[0].versions };
+    if (new Set(found.map(({ versions, missing }) => JSON.stringify([Object.entries(versions).sort(), missing]))).size <= 1) {
+      known.clear();
+      // A relative period moves on at midnight, without a new version.
+      answers.forEach((answer, at) => answer.rows && !answer.periods && known.set(keys[at], answer));
+      return answers;
+    }
+    texts = found[0].partial || kept.some(Boolean) ? keys : write({ version: found[0].versions });
   }
   throw new RefusedError({ detail: "The data changes faster than it can be read.", retryable: true }, 0);
 };

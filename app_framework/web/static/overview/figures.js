@@ -56,14 +56,14 @@ const split = ({ rows, grouping }, hasTrend) => {
   return { total: rows.find(isTotal)?.slice(first) ?? [], byDay: new Map(rows.filter((row, at) => !isTotal(row, at)).map((row) => [row[0], row.slice(1)])) };
 };
 
-// Returns each day, week or month of a trend, also those without rows: {day, name, isComplete}.
-const listPeriods = (span, range, grain, write) => {
+// Returns each day, week or month of a trend, also those without rows: {day, name, isComplete}. Times may end in the middle of a day.
+const listPeriods = (span, range, grain, write, hasTimes) => {
   if (!span) return [];
   const [from, to] = [[span.from, range?.from].filter(Boolean).sort().at(-1), [span.to, range?.to].filter(Boolean).sort()[0]];
   const covers = (days, day) => !days || (days.from <= day && endOf(day, grain) <= days.to);
   const periods = [];
   for (let day = beginningOf(to, grain); from <= to && endOf(day, grain) >= from && periods.length < PERIODS_MAX; day = move(day, grain, -1)) {
-    periods.push({ day, name: write(day), isComplete: covers(span.complete, day) && covers(range, day) });
+    periods.push({ day, name: write(day), isComplete: covers(span.complete, day) && covers(range, day) && !(hasTimes && grain === "day" && day === span.to) });
   }
   return periods.reverse();
 };
@@ -79,7 +79,7 @@ const findLatest = (periods, grain, compare) => {
 };
 
 // Returns {queries, read} for the values of a layout in a period. `read` takes the answers, and returns {figures, days, earlierDays}.
-// A figure is {field, total, periods, values, earlierValues, change}, and its change is {now, before, name, earlierName}.
+// A figure is {field, total, grain, periods, values, earlierValues, change}, and its change is {now, before, name, earlierName}.
 export const planFigures = (model, wanted, period) => {
   const cube = cubeFor(model, wanted);
   const layout = withTrend(cube, wanted, period);
@@ -91,13 +91,14 @@ export const planFigures = (model, wanted, period) => {
     if (refusal) throw refusal;
     const [now, before] = answers.map((answer) => split(answer, Boolean(grain)));
     const [days, earlierDays] = [daysIn(answers[0], cube, layout.period, layout.where), earlier && daysIn(answers[1], cube, earlier.period, earlier.where)];
-    const periods = grain ? listPeriods(cube.spans[dateOf(cube, period).name], days, grain, writerOf(cube.fields.get(layout.rows[0]))) : [];
+    const date = grain && cube.fields.get(dateOf(cube, period).name);
+    const periods = date ? listPeriods(cube.spans[date.name], days, grain, writerOf(cube.fields.get(layout.rows[0])), date.type.startsWith("timestamp")) : [];
     const latest = !days && period.compare && findLatest(periods, grain, period.compare);
     const short = ({ day }) => (grain === "month" ? new Date(day).toLocaleDateString(undefined, { timeZone: "UTC", month: "short", year: "numeric" }) : /day|week/.test(grain) ? writeDays({ from: day, to: endOf(day, grain) }) : null);
     const figures = layout.values.map((name, at) => {
       const field = { ...cube.fields.get(name), type: answers[0].columns[at + (grain ? 1 : 0)].type };
-      // A sum without rows is 0, a mean without rows is none.
-      const empty = field.additive || /count/.test(field.kind) ? 0 : null;
+      // A sum without rows is 0. A mean has no value there, and a closing balance has one that the answer lacks.
+      const empty = (field.additive && !field.like && !field.formula) || /count/.test(field.kind) ? 0 : null;
       const valuesOf = ({ byDay }) => periods.map(({ day }) => byDay.get(day)?.[at] ?? empty);
       const [total, values] = [now.total[at] ?? empty, valuesOf(now)];
       let change = before ? { now: total, before: before.total[at] ?? empty, earlierName: `the ${COMPARISONS[period.compare]}` } : null;
@@ -105,7 +106,7 @@ export const planFigures = (model, wanted, period) => {
         const [own, earlierName] = latest.map((place) => short(periods[place]) ?? periods[place].name);
         change = { now: values[latest[0]], before: values[latest[1]], name: own, earlierName };
       }
-      return { field, total, periods, values, earlierValues: before?.byDay.size ? valuesOf(before) : null, change };
+      return { field, total, grain, periods, values, earlierValues: before?.byDay.size ? valuesOf(before) : null, change };
     });
     return { figures, days, earlierDays };
   };

@@ -1,8 +1,7 @@
 // Shows a key figure: its number, its change, and its trend.
-import { afterPaint, plot } from "../charts/library.js";
-import { buildTrend } from "../charts/trend.js";
 import { el } from "../pivot/dom.js";
 import { subtract, writerOf } from "../pivot/model/format.js";
+import { drawTrend } from "./trend.js";
 
 const TENTHS = { minimumFractionDigits: 1, maximumFractionDigits: 1, signDisplay: "exceptZero" };
 const [PERCENT, POINTS] = [{ ...TENTHS, style: "percent" }, TENTHS].map((options) => new Intl.NumberFormat(undefined, options));
@@ -19,48 +18,28 @@ const describeChange = ({ now, before, name, earlierName }, field) => {
 };
 
 export class KeyFigure {
-  #figure = null;
-
   constructor() {
     this.number = el("p", { class: "figure-number", "data-testid": "number" }, "\u00a0");
-    this.change = el("p", { class: "figure-change", "data-testid": "change-of-figure" });
-    this.canvas = el("div", { "aria-hidden": "true" });
-    this.trend = el("div", { class: "plot trend", role: "img", "aria-label": "Trend", hidden: true }, this.canvas);
+    this.change = el("p", { class: "figure-change" });
+    this.trend = el("div", { class: "trend", role: "img", hidden: true });
     this.element = el("div", { class: "figure" }, this.number, this.change, this.trend);
-    new ResizeObserver(() => this.#figure && this.width !== this.trend.clientWidth && this.#draw()).observe(this.trend);
   }
 
-  // Shows a figure of `planFigures`. The number is there at once, and the trend follows.
+  // Shows a figure of `planFigures`.
   show(figure) {
     const { field, total, change, periods } = figure;
-    this.#figure = figure;
     this.number.textContent = writerOf(field)(total) || "\u2013";
     this.number.style.setProperty("--letters", Math.max(8, this.number.textContent.length));
     this.change.replaceChildren(...(change ? describeChange(change, field) : []));
     this.trend.hidden = periods.length < 2;
-    if (!this.trend.hidden) this.trend.setAttribute("aria-label", `${field.caption} from ${periods[0].name} to ${periods.at(-1).name}`);
-    this.#draw();
+    if (this.trend.hidden) return;
+    this.trend.setAttribute("aria-label", `${field.caption} from ${periods[0].name} to ${periods.at(-1).name}`);
+    this.trend.replaceChildren(drawTrend(figure));
   }
 
   clear() {
-    this.#figure = null;
     this.number.textContent = "\u2013";
     this.change.replaceChildren();
     this.trend.hidden = true;
-  }
-
-  async #draw() {
-    const [figure, mine] = [this.#figure, (this.drawing = {})];
-    this.width = this.trend.clientWidth;
-    this.trend.setAttribute("aria-busy", "true");
-    await afterPaint();
-    if (mine !== this.drawing) return;
-    try {
-      if (this.trend.clientWidth) await plot(this.canvas, buildTrend(figure, this.trend.clientWidth, this.trend.clientHeight));
-    } catch (error) {
-      this.trend.hidden = true;
-      this.change.append(" ", error.message);
-    }
-    if (mine === this.drawing) this.trend.setAttribute("aria-busy", "false");
   }
 }

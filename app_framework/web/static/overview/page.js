@@ -1,5 +1,4 @@
 // The overview of a cube: key figures with their trends, and the top members of its main levels. One request has all its numbers.
-import { loadPlotly } from "../charts/library.js";
 import { copyText, el, one, openForm, openMenu } from "../pivot/dom.js";
 import { isNumeric, writeDays } from "../pivot/model/format.js";
 import { EMPTY, toHash } from "../pivot/model/layout.js";
@@ -24,6 +23,7 @@ const DEFAULTS = { where: {}, period: cube.dates.length ? COMPARED : {}, ...cube
 const measures = cube.measures.filter(({ visible, type }) => visible && isNumeric(type));
 const levels = [...cube.fields.values()].filter(({ role, visible, slicing, measured }) => role === "level" && visible && !slicing && !measured);
 const [figures, rankings] = [new Map(), new Map()];
+const known = new Map(); // the answers on the page
 let state = DEFAULTS;
 
 const say = (name, text, ...more) => {
@@ -51,17 +51,17 @@ const describeDates = ({ days, earlierDays }) => {
 };
 
 const load = async (signal, hasNewData) => {
-  if (hasNewData) await refreshSpans(cube, signal);
+  if (hasNewData) {
+    known.clear();
+    await refreshSpans(cube, signal);
+  }
   const [layout, ranked, lists] = [layoutOf(state.measures), layoutOf([rankedBy()]), [...rankings.values()]];
   const { queries, read } = planFigures(cube, layout, state.period);
-  const asking = askAll([...queries, ...lists.map((each) => ({ cube, query: each.queryFor(ranked) }))], signal);
-  if (cube.dates.length) loadPlotly().catch(() => {}); // while the node works; a trend reports the error
-  const answers = await asking;
+  const answers = await askAll([...queries, ...lists.map((each) => ({ cube, query: each.queryFor(ranked) }))], signal, known);
   signal.throwIfAborted();
   const found = read(answers.slice(0, queries.length));
   for (const each of found.figures) figures.get(each.field.name).figure.show(each);
-  const { total } = found.figures.find(({ field }) => field.name === rankedBy());
-  lists.forEach((each, at) => each.show(answers[queries.length + at], ranked, total));
+  lists.forEach((each, at) => each.show(answers[queries.length + at], ranked));
   one("dates").textContent = describeDates(found);
   say("problem", describeLeftOut(answers[0]));
   root.dataset.ready = "";
@@ -146,7 +146,7 @@ const copyLink = async () => {
 };
 const acts = {
   customize,
-  more: (button) => openMenu(button, "More", [["Copy link", copyLink], ["Turn into a dashboard", toDashboard], ["Print", () => print()], null, ["Reset", () => change(DEFAULTS)]]),
+  more: (button) => openMenu(button, "More", [["Customize\u2026", customize], ["Copy link", copyLink], ["Turn into a dashboard", toDashboard], ["Print", () => print()], null, ["Reset", () => change(DEFAULTS)]]),
   save: async () => (await import("../pivot/views/application.js")).saveAsApplication(cube, (text) => say("told", text)),
 };
 document.addEventListener("click", ({ target }) => {
@@ -162,8 +162,8 @@ const open = () => {
   let [found, problem] = [DEFAULTS, ""];
   try {
     const read = readState(location.hash, DEFAULTS);
-    const known = (names, fields, most) => [...new Set(names)].filter((name) => fields.some((field) => field.name === name)).slice(0, most);
-    found = { ...read, measures: known(read.measures, measures, MEASURES_MAX), levels: known(read.levels, levels, LEVELS_MAX) };
+    const keep = (names, fields, most) => [...new Set(names)].filter((name) => fields.some((field) => field.name === name)).slice(0, most);
+    found = { ...read, measures: keep(read.measures, measures, MEASURES_MAX), levels: keep(read.levels, levels, LEVELS_MAX) };
     if (found.measures.length < read.measures.length || found.levels.length < read.levels.length) problem = "Some fields in this link are not in this cube, or there are too many.";
     if (!found.measures.length) found.measures = DEFAULTS.measures;
   } catch {

@@ -25,19 +25,18 @@ export class Ranking {
 
   // Returns the query for the first value of a layout. One more row tells that there are more.
   queryFor(layout) {
-    const { [this.field.name]: own, ...where } = layout.where;
+    const { [this.field.name]: _, ...where } = layout.where;
     const [measure] = layout.values;
-    // Without a filter of its own, the total of the list is the key figure.
-    const totals = own !== undefined && this.cube.fields.get(measure).additive ? { totals: "grand" } : {};
+    const totals = this.cube.fields.get(measure).additive ? { totals: "grand" } : {};
     return { measures: [measure], levels: [this.field.name], order: [{ by: measure, descending: true }], limit: TOP + 1, ...totals, ...sharedBy({ ...layout, where }, this.cube) };
   }
 
-  // Shows an answer or an error. `total` is the measure with the filters of the page, if the page knows it.
-  show(answer, layout, total) {
+  // Shows an answer or an error.
+  show(answer, layout) {
     const focused = [...this.list.querySelectorAll("button")].find((each) => each === document.activeElement)?.value;
     const measure = this.cube.fields.get(layout.values[0]);
     const rows = answer.rows?.filter((_, at) => !answer.grouping?.[at]) ?? [];
-    const whole = Number(answer.rows?.find((_, at) => answer.grouping?.[at])?.[1] ?? total);
+    const whole = Number(answer.rows?.find((_, at) => answer.grouping?.[at])?.[1]);
     const values = rows.slice(0, TOP).map(([, value]) => Number(value));
     const [least, most] = [Math.min(0, ...values), Math.max(0, ...values)];
     // With losses among the members, shares would not add up to the whole.
@@ -53,7 +52,7 @@ export class Ranking {
       return el("li", {}, el("button", attributes, label, " ", el("span", { class: "value" }, write(value) || "\u2013"), " ", share));
     }));
     this.list.classList.toggle("has-choice", chosen.length > 0);
-    this.note.textContent = answer.message ?? (rows.length ? "" : "No rows match the filters.");
+    this.note.textContent = answer.message ?? (rows.length ? "" : Object.keys(layout.where).length || layout.period ? "No rows match the filters." : "This cube has no rows yet.");
     this.more.hidden = rows.length <= TOP;
     [...this.list.querySelectorAll("button")].find(({ value }) => value === focused)?.focus();
   }
