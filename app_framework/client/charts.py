@@ -45,7 +45,7 @@ class ChartModel:
 
 
 @dataclass(slots=True)
-class _Series:
+class _ChartSeries:
     name: str
     path: Key  # the members that tell it apart
     measure: Column
@@ -139,7 +139,7 @@ class _Chart:
             return None
         return day.date().isoformat() if all(members) else None
 
-    def _read_series(self) -> tuple[list[Key], list[_Series]]:
+    def _read_series(self) -> tuple[list[Key], list[_ChartSeries]]:
         answer = self._answer
         place = {column: at for at, column in enumerate(answer.columns)}
         groups: dict[Key, dict[Key, Key]] = {}
@@ -164,7 +164,7 @@ class _Chart:
             self._notes.append(f"Showing the {SERIES_MAX} largest of {len(paths):,} values of {of}.")
             paths = [path for path in paths if path in kept]
         series = [
-            _Series(
+            _ChartSeries(
                 self._name(self._others, path) or self._caption(measure),
                 path,
                 measure,
@@ -180,23 +180,23 @@ class _Chart:
         known = self._model.list_members(level.name) if level.name in self._model.fields else self._answer[level.name]
         return [member for member in dict.fromkeys(known) if member is not None]
 
-    def _hover_texts(self, series: _Series) -> list[str]:
+    def _hover_texts(self, series: _ChartSeries) -> list[str]:
         own = [series.name] if series.path else []
         return [
             "<br>".join(map(_escape, [name, *own, f"{self._caption(series.measure)}: {series.measure.text(value)}"]))
             for name, value in zip(self._names, series.exact, strict=True)
         ]
 
-    def _split_into_panels(self) -> list[list[_Series]]:
+    def _split_into_panels(self) -> list[list[_ChartSeries]]:
         """Measures share a panel if they have one unit and a similar size, and colours are not needed for members."""
 
-        def is_alike(one: _Series, other: _Series) -> bool:
+        def is_alike(one: _ChartSeries, other: _ChartSeries) -> bool:
             if self._others or self._kind == "histogram":
                 return one.measure == other.measure
             least, most = sorted([one.largest, other.largest])
             return _unit_of(one.measure) == _unit_of(other.measure) and most <= SCALE_RATIO_MAX * least
 
-        panels: list[list[_Series]] = []
+        panels: list[list[_ChartSeries]] = []
         for each in self._series:
             panel = next((panel for panel in panels if all(is_alike(each, other) for other in panel)), None)
             if panel is None:
@@ -204,7 +204,7 @@ class _Chart:
             panel.append(each)
         return panels
 
-    def _is_stacked(self, panel: Sequence[_Series]) -> bool:
+    def _is_stacked(self, panel: Sequence[_ChartSeries]) -> bool:
         has_losses = any(value is not None and value < 0 for each in panel for value in each.values)
         if not self._others or self._kind not in ("stacked", "area") or (self._kind == "area" and has_losses):
             return False
@@ -257,7 +257,7 @@ class _Chart:
                 data.append({**trace, **bar, "type": "bar", "orientation": "h" if is_horizontal else "v"})
         return data, layout
 
-    def _line_style(self, series: _Series, *, is_stacked: bool) -> Settings:
+    def _line_style(self, series: _ChartSeries, *, is_stacked: bool) -> Settings:
         has_markers = (len(series.exact) <= MARKERS_MAX or None in series.exact) and not is_stacked
         area = {} if self._kind != "area" else {"stackgroup": "all"} if is_stacked else {"fill": "tozeroy"}
         mode = "lines+markers" if has_markers else "lines"

@@ -10,7 +10,7 @@ from datetime import date
 from urllib.parse import urlencode
 
 import pytest
-from playwright.sync_api import Browser, Locator, Page, expect
+from playwright.sync_api import Browser, Locator, Page, Route, expect
 
 from tests.chromium import needs_chromium, window
 from tests.studio.pivot_page import Pivot
@@ -105,6 +105,22 @@ def test_a_period_is_compared_across_the_end_of_a_year(
     open_overview(page, url, period={"range": {"from": "2025-01-01", "to": "2025-01-31"}, "compare": compare})
     now, before = amount(in_month(2025, 1)), amount(in_month(*earlier))
     expect(tile(page, "amount")).to_contain_text(f"{now:,}{now / before - 1:+.1%} vs. {before:,}")
+
+
+def test_the_key_figures_of_a_slow_cube_do_not_wait_for_the_members(page: Page, url: str) -> None:
+    def answer(route: Route) -> None:
+        if not all("limit" in query for query in route.request.post_data_json or ()):  # the lists get no answer yet
+            route.fulfill(json=[{**each, "elapsed_ms": 1_000} for each in route.fetch().json()])
+
+    page.goto("about:blank")
+    page.route("**/cubes/query", answer)
+    open_overview(page, url)
+    with page.expect_request(lambda request: "pot" in (body := request.post_data or "") and "limit" in body):
+        tile(page, "item").get_by_role("button", name="pot").click()
+    expect(tile(page, "amount").get_by_test_id("number")).to_have_text(f"{amount(lambda sale: sale.item == 'pot'):,}")
+    page.unroute_all(behavior="ignoreErrors")  # which lets the held request go on
+    web = amount(lambda sale: sale.item == "pot" and sale.channel == "web")
+    expect(tile(page, "channel")).to_contain_text(f"web {web:,}")
 
 
 def test_a_loss_that_shrinks_is_a_rise(page: Page, url: str) -> None:

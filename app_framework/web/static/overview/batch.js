@@ -14,6 +14,8 @@ const send = async (queries, signal) => {
   return (await answer.json()).map((each) => (each.rows ? each : new RefusedError(each, each.status)));
 };
 
+export const areOfOneVersion = (answers) => new Set(answers.filter(({ rows }) => rows).map(({ versions, missing }) => JSON.stringify([Object.entries(versions).sort(), missing]))).size <= 1;
+
 // Returns the answer to each {cube, query}, or a `RefusedError` in its place. All answers are of one version of the data.
 // `known` keeps the last answers: a click on a member does not change the list that it is in, so that is not read again.
 export const askAll = async (queries, signal, known = new Map()) => {
@@ -25,7 +27,7 @@ export const askAll = async (queries, signal, known = new Map()) => {
     const fresh = kept.every(Boolean) ? [] : await send(texts.filter((_, at) => !kept[at]), signal);
     const answers = kept.map((answer) => answer ?? fresh.shift());
     const found = answers.filter(({ rows }) => rows);
-    if (new Set(found.map(({ versions, missing }) => JSON.stringify([Object.entries(versions).sort(), missing]))).size <= 1) {
+    if (areOfOneVersion(found)) {
       known.clear();
       // A relative period moves on at midnight, without a new version.
       answers.forEach((answer, at) => answer.rows && !answer.periods && known.set(keys[at], answer));

@@ -7,7 +7,7 @@ import { PeriodError, dateOf } from "../pivot/period/period.js";
 import { describeAway, describeLeftOut } from "../pivot/query/answer.js";
 import { addressOfPath } from "../request.js";
 import { COMPARED, addressOfPivot, pageOf, readState, writeState } from "./address.js";
-import { askAll } from "./batch.js";
+import { areOfOneVersion, askAll } from "./batch.js";
 import { isHistoric, refreshSpans, withFields } from "./cubes.js";
 import { planFigures, withTrend } from "./figures.js";
 import { FilterBar } from "./filter_bar.js";
@@ -16,6 +16,7 @@ import { LiveLoader } from "./live.js";
 import { Ranking, toggleMember } from "./ranking.js";
 
 const [MEASURES_MAX, LEVELS_MAX] = [8, 12];
+const SLOW_MS = 200; // of one query on the node
 
 const root = document.querySelector("[data-overview]");
 const cube = withFields(JSON.parse(root.dataset.overview));
@@ -25,6 +26,7 @@ const levels = [...cube.fields.values()].filter(({ role, visible, slicing, measu
 const [figures, rankings] = [new Map(), new Map()];
 const known = new Map(); // the answers on the page
 let state = DEFAULTS;
+let isSlow = false;
 
 const say = (name, text, ...more) => {
   one(name).replaceChildren(text, ...more);
@@ -50,6 +52,11 @@ const describeDates = ({ days, earlierDays }) => {
   return [[days ?? span, earlierDays].filter(Boolean).map(writeDays).join(" vs. "), end, ...new Set(fixed.map(({ hierarchy }) => `${hierarchy}: default member`))].filter(Boolean).join(" \u00b7 ");
 };
 
+const showFigures = (found) => {
+  for (const each of found.figures) figures.get(each.field.name).figure.show(each);
+  one("dates").textContent = describeDates(found);
+};
+
 const load = async (signal, hasNewData) => {
   if (hasNewData) {
     known.clear();
@@ -57,12 +64,21 @@ const load = async (signal, hasNewData) => {
   }
   const [layout, ranked, lists] = [layoutOf(state.measures), layoutOf([rankedBy()]), [...rankings.values()]];
   const { queries, read } = planFigures(cube, layout, state.period);
-  const answers = await askAll([...queries, ...lists.map((each) => ({ cube, query: each.queryFor(ranked) }))], signal, known);
+  const ofLists = lists.map((each) => ({ cube, query: each.queryFor(ranked) }));
+  let answers = [];
+  // On a large cube, the key figures of a click do not wait for the lists.
+  if (isSlow && !hasNewData) {
+    const first = await askAll(queries, signal);
+    signal.throwIfAborted();
+    showFigures(read(first));
+    one("figures").classList.add("fresh");
+    answers = [...first, ...await askAll(ofLists, signal, known)];
+  }
+  if (!answers.length || !areOfOneVersion(answers)) answers = await askAll([...queries, ...ofLists], signal, known);
   signal.throwIfAborted();
-  const found = read(answers.slice(0, queries.length));
-  for (const each of found.figures) figures.get(each.field.name).figure.show(each);
+  isSlow = answers.some(({ elapsed_ms: elapsed }) => elapsed > SLOW_MS);
+  showFigures(read(answers.slice(0, queries.length)));
   lists.forEach((each, at) => each.show(answers[queries.length + at], ranked));
-  one("dates").textContent = describeDates(found);
   say("problem", describeLeftOut(answers[0]));
   root.dataset.ready = "";
   return { layout: withTrend(cube, layout, state.period), versions: answers[0].versions };
@@ -109,6 +125,7 @@ const change = (next, { keepAddress = false } = {}) => {
   arrange(one("rankings"), rankings, state.levels, createRanking);
   one("ranked").hidden = !state.levels.length;
   one("by").replaceChildren(...state.measures.map((name) => new Option(cube.fields.get(name).caption, name, false, name === rankedBy())));
+  one("figures").classList.remove("fresh");
   loader.run();
   try {
     for (const [name, { link }] of figures) link.href = addressOfPivot(cube.name, overTime([name]));
