@@ -75,9 +75,10 @@ def with_options(message: str, file: str = "") -> str:
     """Return a message with options in the place of the settings that it advises.
 
     >>> with_options("Set `convert-texts: true`, or keep the texts with `columns: {zip: text}`")
-    "Use --set convert-texts=true, or keep the texts with --set 'columns={zip: text}'"
+    "Use --set convert-texts=true or keep the texts with --set 'columns={zip: text}'"
     """
-    text = _ADVICE.sub(lambda found: _options(found[0], file) or found[0], message)
+    # A comma behind an option would be copied with it.
+    text = re.sub(f"({_ADVICE.pattern}),?", lambda found: _options(found[1], file) or found[0], message.rstrip("."))
     return re.sub(r"\b([Ss])et --set ", lambda found: f"{'U' if found[1] == 'S' else 'u'}se --set ", text)
 
 

@@ -78,7 +78,7 @@ def summary(application: InferredApplication, warnings: Iterable[str] = ()) -> s
     lines.append(description_list([(head, _listed(items)) for head, items in _decisions(application)]))
     if told := [*_unused_tables(application), *warnings]:
         # Not wrapped, so that options can be copied.
-        lines += ["", *(f"warning: {text.rstrip('.')}." for text in told[:WARNINGS_MAX])]
+        lines += ["", *(f"warning: {text}" for text in told[:WARNINGS_MAX])]
         lines += [f"and {len(told) - WARNINGS_MAX:,} more warnings"] * (len(told) > WARNINGS_MAX)
     return "\n".join(lines)
 

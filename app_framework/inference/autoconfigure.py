@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from app_framework._internal.progress import progress
 from app_framework.boot import bean, configuration
 from app_framework.database.database import Database
 from app_framework.database.properties import DatabaseProperties
@@ -16,7 +17,8 @@ class InferenceConfiguration:
     @bean
     async def inferred_application(self, database: Database, properties: DatabaseProperties) -> InferredApplication:
         """The tables and the cube."""
-        return await infer_application(database, properties.declared())
+        with progress("Finding levels and measures"):
+            return await infer_application(database, properties.declared())
 
     @bean
     def inferred_cube(self, inferred_application: InferredApplication) -> CubeDefinition:

@@ -32,12 +32,13 @@ ROW_NUMBERS = frozenset({(), ("column", "0"), ("unnamed", "0"), ("index",), ("ro
 """The names that programs give to a first column with the numbers of rows."""
 STATISTICS = _words(
     "average avg mean median min max minimum maximum std stdev sd variance pct percent percentage perc per rate ratio"
-    " share proportion prop fraction index rank percentile cumulative cum running ytd mtd growth margin log ln unit"
+    " rates ratios share proportion prop fraction index rank percentile cumulative cum running ytd mtd"
+    " growth margin log ln"
     " durchschnitt mittelwert anteil quote prozent pro moyenne moyen taux pourcentage promedio tasa porcentaje"
 )
 """Words of numbers that cannot be added up, whatever the other words are."""
-STATISTIC_STARTS = ("avg", "average", "mean", "median", "pct", "percent", "perc", "durchschnitt", "cumul")
-NOT_COUNTED = _words("years months weeks days hours minutes seconds degrees stars series species points")
+STATISTIC_STARTS = ("avg", "average", "mean", "median", "pct", "percent", "perc", "durchschnitt", "cumul", "ln")
+NOT_COUNTED = _words("years months weeks days hours minutes seconds degrees stars series species points times")
 """Plurals that are no counts of things."""
 PERIODS = _words("date day dt month period yyyymm yyyymmdd datum tag monat fecha data")
 PLACES = _words("lat lon lng latitude longitude")
@@ -56,7 +57,7 @@ TOTALS = (
         " precipitation precip rain rainfall snow generation production consumption invest investment balance bal"
         " votes deaths births passengers menge betrag anzahl kosten gewinn"
         " paid sold spent expense expenses expenditure subtotal debit credit refund freight charge charges"
-        " population pop cases freq frequency steps orders summe gesamt erlös montant quantité ventes"
+        " population cases freq frequency steps orders summe gesamt erlös montant quantité ventes"
         " importe cantidad ventas importo bedrag aantal omzet"
     )
 )
@@ -113,10 +114,15 @@ def is_statistic(name: str) -> bool:
     """
     words = split_name(name)
     is_quotient = re.search(r"[%\u2030\u00d8\u2300]|\w ?/ ?\w", name) is not None
-    return is_quotient or any(
-        word in STATISTICS or word.startswith(STATISTIC_STARTS) or word.endswith(("pct", "rate", "ratio", "anteil"))
-        for word in words
-        if word not in ("corporate", "separate")
+    is_of_unit = "unit" in words and has_word(words, PRICES)
+    return (
+        is_quotient
+        or is_of_unit
+        or any(
+            word in STATISTICS or word.startswith(STATISTIC_STARTS) or word.endswith(("pct", "rate", "ratio", "anteil"))
+            for word in words
+            if word not in ("corporate", "separate")
+        )
     )
 
 
@@ -126,7 +132,7 @@ def is_count(words: Sequence[str]) -> bool:
     >>> is_count(["n", "clicks"]), is_count(["accidents"]), is_count(["years"]), is_count(["status"])
     (True, True, False, False)
     """
-    if not words or set(words) & NOT_COUNTED:
+    if not words or words[-1].endswith(tuple(NOT_COUNTED)) or has_word([singular(words[-1])], RATES):
         return False
     is_plural = len(words[-1]) > 4 and words[-1].endswith("s") and not words[-1].endswith(("ss", "us", "is", "as"))
     return is_plural or words[0] in ("n", "num", "number")

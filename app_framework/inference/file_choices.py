@@ -46,6 +46,7 @@ def settings_for(written: FileFormat, given: FileSettings, others: Iterable[File
     """
     own = FORMATS[written].settings
     foreign = {name for other in others for name in FORMATS[other].settings} - own
-    usual = FileSettings(convert_texts=True, flatten=True, null_words=True if written == "csv" else None).chosen()
+    # With `null_words`, NaN is a missing value, too, and not a number that spoils every sum.
+    usual = FileSettings(convert_texts=True, flatten=True, null_words=True).chosen()
     chosen = {name: value for name, value in given.chosen().items() if name not in foreign}
     return replace(RECOGNISED, **{name: value for name, value in usual.items() if name in own} | chosen)

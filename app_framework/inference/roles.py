@@ -154,6 +154,8 @@ def _code(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> Colu
     if not is_count and is_named and (last in w.CODES or not is_amount) and "per" not in words:
         return ColumnRole(column, Use.ID, "its name suggests an identifier")
     low, high = column.range
+    if last in ("date", "datum", "timestamp", "at") and low > 10_000 and not is_amount:
+        return ColumnRole(column, Use.ID, "a date that is written as a number of days or seconds")
     is_unnamed = words in w.ROW_NUMBERS and low >= 0 and "column1" not in table.columns
     is_index = is_unnamed and (column.is_unique if words == ("x",) else True)
     if is_first and (is_index or (column.is_unique and high - low + 1 == column.rows)):

@@ -288,8 +288,9 @@ def _start(
         return top, False, ()  # there are more titles than rows, or the first column has no name
     if are_single and first in head and (settings.header is not None or not width(rows[first - 1])):
         return first, False, ()
-    if settings.header is not None:
-        return top, False, ()
+    lacks_name = first == top + 1 and len(rows[first]) == len(rows[top]) + 1 > 2 and not has_texts_only(rows[first])
+    if settings.header is not None or lacks_name:
+        return top, lacks_name, ()
     reason = f"`{', '.join(rows[first])}` may name the columns, or be a row of values below `{', '.join(rows[top])}`"
     other = '`delimiter: "\\t"` if each line is one value' if are_single else "`skip-rows: 0`"
     if comment := COMMENT.match(rows[top][0]):
@@ -326,7 +327,7 @@ def _rows_of_names(
     shared = (
         place
         for place, names in last.items()
-        if {*map(kind_of, rows[place])} <= {"text", ""} and (names > 1 or not re.search("[0-9]", "".join(rows[place])))
+        if has_texts_only(rows[place]) and (names > 1 or not re.search("[0-9]", "".join(rows[place])))
     )
     return min(found, default=None), min(shared, default=None)
 
@@ -344,7 +345,12 @@ def _names_above(rows: Sequence[Sequence[str]], place: int, gap: int) -> int | N
     wide = (at for at in range(place) if counts[at] >= max(2, below[len(below) // 2]))
     first = next(wide, None)
     is_joined = first is not None and all(counts[first:place])
-    return first if first is not None and is_joined and {*map(kind_of, rows[first])} <= {"text", ""} else None
+    return first if first is not None and is_joined and has_texts_only(rows[first]) else None
+
+
+def has_texts_only(row: Sequence[str]) -> bool:
+    """Return whether a row may have names or notes."""
+    return {*map(kind_of, row)} <= {"text", ""}
 
 
 def _joined_names(groups: Sequence[str], names: Sequence[str]) -> list[str]:

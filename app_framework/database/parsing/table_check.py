@@ -109,7 +109,7 @@ class _Check:
             return
         below = sum(1 for each in (*above, *self._records.all()) if each.line > rows[-1].line and width(each.cells))
         upper = f"`skip-rows: {above.index(rows[0])}` and {_leaving_out(below + layout.last_rows)}"
-        advice = f"Set `skip-rows: {layout.titles}` for the lower table, or {upper} for the upper one"
+        advice = f"Set {upper} for this table, or `skip-rows: {layout.titles}` for the one below it"
         problem = self._problem(rows[0].line, f"`{_shown(rows[0])}` may begin another table", advice)
         if width(rows[0].cells) > 2:
             raise problem

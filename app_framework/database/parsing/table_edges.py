@@ -6,7 +6,7 @@ from collections import Counter, deque
 from collections.abc import Iterable, Sequence
 from itertools import groupby, takewhile
 
-from app_framework.database.parsing.csv_layout import column_name, width
+from app_framework.database.parsing.csv_layout import column_name, has_texts_only, width
 from app_framework.database.parsing.notation import kind_of
 from app_framework.database.parsing.total_rows import CsvRecord
 
@@ -74,7 +74,8 @@ class TableEdges:
         kinds = [{kind_of(row[place]) for row in above if place < len(row)} - {""} for place in range(len(cells))]
         has_values = [bool(found) and found <= _VALUES for found in kinds]
         is_named = any(has and kind_of(cell) == "text" for has, cell in zip(has_values, cells, strict=True))
-        is_header = _has_texts_only(cells) and (is_named or 2 * self._same_names(cells) >= len(self._names))
+        has_name = any(column_name(cell).casefold() in self._names for cell in cells if cell.strip())
+        is_header = has_texts_only(cells) and (is_named or has_name)
         return last[start][0].line if is_header else 0
 
     def _notes(self) -> int:
@@ -84,7 +85,7 @@ class TableEdges:
         for start in dict.fromkeys(begins[:1] + begins[-2:]):
             is_narrow = all(width(each.cells) < len(self._names) for each in rows[start:])
             has_values = any(kind_of(cell) in _VALUES for each in rows[:start][-20:] for cell in each.cells)
-            is_text = _has_texts_only(rows[start].cells) if start == begins[0] else is_note(rows[start].cells)
+            is_text = has_texts_only(rows[start].cells) if start == begins[0] else is_note(rows[start].cells)
             if is_narrow and has_values and is_text:
                 return rows[start].line
         notes = [*takewhile(lambda each: is_note(each.cells), reversed(rows))]
@@ -107,7 +108,7 @@ def table_above(titles: Sequence[CsvRecord]) -> Sequence[CsvRecord]:
         least = 2 if _filled(head.cells) > 2 else 3
         columns = zip(*(each.cells for each in rows), strict=False)
         has_values = any({*map(kind_of, cells)} in ({"number"}, {"date"}) for cells in columns)
-        if len(rows) >= least and _filled(head.cells) > 1 and _has_texts_only(head.cells) and has_values:
+        if len(rows) >= least and _filled(head.cells) > 1 and has_texts_only(head.cells) and has_values:
             return [head, *rows]
     return []
 
@@ -166,7 +167,3 @@ def _beside(
 
 def _filled(cells: Sequence[str]) -> int:
     return sum(bool(cell.strip()) for cell in cells)
-
-
-def _has_texts_only(cells: Sequence[str]) -> bool:
-    return all(kind_of(cell) in ("text", "") for cell in cells)

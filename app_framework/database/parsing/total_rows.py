@@ -9,8 +9,10 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
+from itertools import islice
 from math import isclose, isfinite
 from operator import add, sub
 from typing import Literal, NamedTuple
@@ -25,6 +27,9 @@ NUMBERS_MAX = 12
 ENDS_MAX = 8
 """The most rows with totals above or below a table."""
 GAPS_TRIED = 30
+OUTLINE_ROWS_MAX = 20_000
+"""The most rows among which subtotals without any sign are found."""
+BATCH_ROWS = 500
 SUSPECTS_MAX = 100_000
 COMPARISONS_MAX = 100_000
 """The most groups of rows that are compared with possible totals. With many of those, only near groups are."""
@@ -79,6 +84,7 @@ class _Scan:
     total: Sums  # of all rows without a sign
     suspects: list[_Suspect] = field(default_factory=list)
     ends: list[tuple[CsvRecord, Sums]] = field(default_factory=list)  # the first and the last row without a sign
+    rows: list[tuple[CsvRecord, Sums]] = field(default_factory=list)  # all of them, up to a limit
     largest: list[float] = field(default_factory=list)  # the largest number of each column in those rows
 
 
@@ -133,6 +139,8 @@ class TotalFinder:
             return FoundTotals()
         scan = self._scan(rows, formulas)
         certain = _confirmed(scan)
+        if not certain and (outline := _outline(scan)):
+            return FoundTotals(tuple(sorted(outline)))
         doubtful = (*self._unlabelled(scan), *self._unequal(scan, certain))
         return FoundTotals(tuple(each.record for each in scan.suspects if each in certain), doubtful)
 
@@ -146,7 +154,7 @@ class TotalFinder:
 
     def _scan(self, rows: Iterable[CsvRecord], formulas: Collection[int]) -> _Scan:
         scan = _Scan((0.0,) * (1 + 2 * len(self._numbers)), largest=[0.0] * len(self._numbers))
-        for record in rows:
+        for record in self._rows_to_look_at(rows, formulas, scan):
             cells = record.cells
             numbers = [_number(cells[place], decimal) for place, decimal in self._numbers]
             amounts = [each or 0.0 for each in numbers]
@@ -164,10 +172,31 @@ class TotalFinder:
                 scan.suspects.append(_Suspect(record, sign, places, values, scan.total))
                 continue
             scan.total = tuple(map(add, scan.total, values))
+            if len(scan.rows) < OUTLINE_ROWS_MAX:
+                scan.rows.append((record, values))
             scan.ends[1:] = [(record, values)]
             scan.largest = [*map(max, scan.largest, amounts)]
         scan.suspects = [replace(each, is_end=True) if each.before == scan.total else each for each in scan.suspects]
         return scan
+
+    def _rows_to_look_at(
+        self, rows: Iterable[CsvRecord], formulas: Collection[int], scan: _Scan
+    ) -> Iterator[CsvRecord]:
+        """Yield rows, except batches without any sign in a long table. Those are added up faster by column."""
+        rest = iter(rows)
+        yield from islice(rest, OUTLINE_ROWS_MAX)
+        while batch := [*islice(rest, BATCH_ROWS)]:
+            columns = [*zip(*(each.cells for each in batch[:-1]), strict=True)]
+            texts = {text for place in self._texts for text in columns[place]} if columns else set()
+            has_sign = not columns or any(each.line in formulas for each in batch)
+            has_sign = has_sign or any(self._label(text) for text in texts if not text.isdecimal())
+            if has_sign or any(not _EMPTY.isdisjoint(columns[place]) for place in self._names):
+                yield from batch
+                continue
+            numbers = [_numbers(columns[place], decimal) for place, decimal in self._numbers]
+            scan.total = tuple(map(add, scan.total, (len(batch) - 1, *map(sum, numbers), *map(len, numbers))))
+            scan.largest = [max(most, *each, 0.0) for most, each in zip(scan.largest, numbers, strict=True)]
+            yield batch[-1]
 
     def _unlabelled(self, scan: _Scan) -> Iterator[tuple[CsvRecord, str]]:
         """Yield the first or the last row if it has the sum of the others, and no other sign."""
@@ -230,6 +259,36 @@ def _confirmed(scan: _Scan) -> set[_Suspect]:
     if any(each.is_end for each in certain):
         certain.update(each for each in suspects if each.is_end and each.sign in ("statistic", "formula"))
     return certain
+
+
+def _outline(scan: _Scan) -> list[CsvRecord]:
+    """Return the totals of a pivot table in compact form, in which only the grand total has a label."""
+    grand = next((each for each in scan.suspects if each.sign == "total" and (each.is_end or not each.before[0])), None)
+    if grand is None or len(scan.rows) < scan.total[0]:
+        return []
+    for at in range(1, 1 + len(scan.total) // 2):
+        # Each level of the pivot table has the whole sum once.
+        levels = round(scan.total[at] / grand.values[at]) if grand.values[at] else 0
+        if 2 <= levels <= 5 and isclose(scan.total[at], levels * grand.values[at], rel_tol=1e-3):
+            for rows in (scan.rows, scan.rows[::-1]):
+                if groups := _group_rows([(record, values[at]) for record, values in rows], levels):
+                    return [grand.record, *groups]
+    return []
+
+
+def _group_rows(rows: Sequence[tuple[CsvRecord, float]], levels: int) -> list[CsvRecord]:
+    """Return the rows that have the sum of the rows after them, or nothing unless all rows fit into such groups."""
+    groups: list[CsvRecord] = []
+    missing: list[tuple[float, float]] = []  # of each open group: the rest of its sum, and the error of rounding
+    for record, value in rows:
+        while value and missing and abs(missing[-1][0]) <= missing[-1][1]:
+            missing.pop()
+        if missing:
+            missing[-1] = missing[-1][0] - value, missing[-1][1] + 0.005
+        if len(missing) < levels - 1:
+            groups.append(record)
+            missing.append((value, 0.005))
+    return groups if all(abs(rest) <= error for rest, error in missing) else []
 
 
 def _is_grand_total(suspect: _Suspect, scan: _Scan, *, is_unique: bool) -> bool:
@@ -297,7 +356,7 @@ def _adds_up(suspect: _Suspect, sums: Sums) -> bool:
         return len(equal) == len(filled)
     if suspect.sign in ("statistic", "formula") and suspect.is_end:
         means = {at: sums[at] / sums[at + count] for at in filled if sums[at + count] > 1}
-        equal += [at for at, mean in means.items() if isclose(values[at], mean, rel_tol=1e-3, abs_tol=0.005)]
+        equal += [at for at, mean in means.items() if isclose(values[at], mean, abs_tol=_last_digit(values[at]) / 2)]
         equal = [*dict.fromkeys(equal)]
     if suspect.sign in ("total", "formula"):
         return bool(equal)
@@ -316,6 +375,19 @@ def _stays_within(numbers: Iterable[float], most: float) -> bool:
         if count > 10 and abs(number if len(signs) > 1 else total) > most:
             return False
     return True
+
+
+def _numbers(cells: Sequence[str], decimal: str) -> list[float]:
+    """Return the numbers in some cells."""
+    if decimal == "." or "".join(cells).isdecimal():
+        with suppress(ValueError):
+            return [*filter(isfinite, map(float, filter(None, cells)))]
+    return [number for cell in cells if (number := _number(cell, decimal)) is not None]
+
+
+def _last_digit(number: float) -> float:
+    """Return the value of the last digit of a rounded number."""
+    return next((10.0**-digits for digits in (0, 1) if round(number, digits) == number), 0.01)
 
 
 def _number(cell: str, decimal: str) -> float | None:

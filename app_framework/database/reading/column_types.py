@@ -278,6 +278,8 @@ class ColumnTypes:
         """Return why a column is text, if that may surprise."""
 
         def converts(texts: Collection[str], lenient: bool) -> bool:
+            if lenient and not self._choice.is_lenient and "fraction" in self._choice.kinds.get(column.name, ()):
+                return all(looks_like(text) == "number" for text in texts)  # its numbers get the notation of its texts
             choice = replace(self._choice, settings=replace(self._settings, convert_texts=lenient))
             other = self._column(column.name, choice, self._nulls or (missing_words(None) if lenient else self._nulls))
             other.add(texts)
