@@ -186,9 +186,8 @@ class TimeStageWriter:
             ]
             is_known = last.carried and {*last.path} <= {key.level for key in keys}  # also in a year without facts
             recurs = any(not last.decides(each) and not divides(each, last.level) for each in read)
-            if recurs and not is_known and not calendar.moves:
-                conditions.append(f"t.{HAS_FACTS}")
-            ends = cell_days.write_ends((days, pairs.get(keys, ""), places, valued), conditions)
+            tables = days, pairs.get(keys, ""), places, valued
+            ends = cell_days.write_ends(tables, conditions, with_facts=recurs and not is_known and not calendar.moves)
             columns = [f"e.{quote(key.name)}" if key in keys else f"NULL AS {quote(key.name)}" for key in times]
             columns += [f"unnest({of}) AS {OF}", *found]
             parts.append(f"SELECT {', '.join(columns)}\nFROM ({ends}) AS e JOIN {days} AS m ON m.{NUMBER} = e.{PLACE}")
@@ -255,8 +254,11 @@ class _CellDays:
     keys: tuple[Key, ...]  # the keys of time, and the accounts
     apart: Sequence[Level]  # the levels of slicing hierarchies whose members have moved days of their own
 
-    def write_ends(self, tables: tuple[str, str, str, str], filters: Sequence[str]) -> str:
-        """Write the place of the last member of each cell, given the calendar, its pairs, places and valued places."""
+    def write_ends(self, tables: tuple[str, str, str, str], filters: Sequence[str], *, with_facts: bool) -> str:
+        """Write the place of the last member of each cell, given the calendar, its pairs, places and valued places.
+
+        With `with_facts`, only days with facts count, except in a cell that `all-members` shows without any.
+        """
         days, pairs, places, valued = tables
         own = self.last.own
         times = [key for key in self.keys if key.level not in own]
@@ -268,6 +270,11 @@ class _CellDays:
                 f"{days} AS t JOIN {pairs} AS p ON p.{NUMBER} = t.{NUMBER} JOIN {places} AS m ON m.{NUMBER} = p.{READ}"
             )
         kept = write_cell_days(self.calendar, [key.level for key in times], filters)
+        if with_facts and self.calendar.asked is None:
+            kept += f" AND t.{HAS_FACTS}"
+        elif with_facts:
+            cell = ", ".join(self.calendar.column(key.level, "t.") for key in times) or "true"
+            kept += f"\nQUALIFY t.{HAS_FACTS} OR NOT bool_or(t.{HAS_FACTS}) OVER (PARTITION BY {cell})"
         read = f"(SELECT {', '.join([*columns, f'm.{PLACE}'])}\nFROM {source}\nWHERE {kept})"
         names = [*(quote(key.name) for key in times), *map(_apart, range(len(self.apart)))]
         accounts = {quote(key.name): quote(f"#own {own.index(key.level)}") for key in self.keys if key.level in own}

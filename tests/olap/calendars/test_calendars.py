@@ -207,3 +207,11 @@ def test_all_members_of_years_and_months_without_a_date_have_no_gaps(period: int
     with CubeTester.of({"sales": rows}, **model_of({"year": "y", "month": "m"}, {"v": MEASURES["v"], **along})) as cube:
         found = cube.query(["v", *along], ["year", "month"], {"month": {"not": [10]}}, all_members=["month"]).rows
         assert found == [(2023, 11, 10, 10, 11), *added, (2024, period, 100, 100, 111)]
+
+
+def test_a_month_without_rows_has_a_balance_beside_a_level_of_another_hierarchy() -> None:
+    model = model_of(SPELLINGS["a table by key"][0], {"v": MEASURES["v"], "stock": {"closing": "v", "level": "month"}})
+    model["dimensions"]["Fiscal"] = {"levels": {"fiscal": "days.fiscal"}}
+    with CubeTester.of(TABLES, **model, **BY_KEY) as cube:
+        where = {"year": 2024, "month": [2, 3]}
+        assert cube.query(["stock"], ["month", "fiscal"], where, all_members=["month"]).column("stock") == [10000] * 2
