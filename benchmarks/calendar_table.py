@@ -36,7 +36,7 @@ TITLES = {"to-date": "Year to date", "last-year": "Last year", "stock": "Closing
 
 @contextlib.contextmanager
 def compare_with_sums(facts: int, clock: Callable[[], float] = time.perf_counter) -> Iterator[Sequence[Case]]:
-    """Yield the comparisons: from rows, from an aggregate, and with ten times as many days."""
+    """Yield the comparisons: from rows, from an aggregate, without a kept calendar, and with ten times as many days."""
     with contextlib.ExitStack() as stack:
         short, long = (stack.enter_context(_open_sales(facts, years)) for years in YEARS)
         rows, kept, longer = _build_cube(short), _build_cube(short), _build_cube(long)
@@ -51,6 +51,8 @@ def compare_with_sums(facts: int, clock: Callable[[], float] = time.perf_counter
                 cases.append(
                     Case(f"calendar-{name}{suffix}", text, _time_query(cube, name, clock), plain, Target(RATIO_MAX))
                 )
+            first, plain = _time_first_query(short, name, clock), {"the sum": _time_query(rows, "amount", clock)}
+            cases.append(Case(f"calendar-{name}-first", "… from the rows, before the calendar is known", first, plain))
             fewer, linear = {f"{YEARS[0]} years": _time_query(rows, name, clock)}, Target(YEARS[1] / YEARS[0])
             cases.append(
                 Case(
@@ -85,6 +87,15 @@ def _open_sales(facts: int, years: int) -> Iterator[Database]:
 def _build_cube(database: Database) -> Cube:
     definition = CubeDefinition.of("sales", base="sales", dimensions=DIMENSIONS, measures=MEASURES, aggregates="none")
     return Cube.of(definition, database)
+
+
+def _time_first_query(database: Database, measure: str, clock: Callable[[], float]) -> Side:
+    """Return a side that has to compute the calendar each time, as the first query after a commit does."""
+
+    def ask_ms() -> float:
+        return _time_query(_build_cube(database), measure, clock)()
+
+    return ask_ms
 
 
 def _time_query(cube: Cube, measure: str, clock: Callable[[], float]) -> Side:
