@@ -121,3 +121,16 @@ def test_a_printed_dashboard_has_every_row_and_no_buttons(page: Page, url: str) 
         assert card(page, "Customers").locator(".sheet").evaluate(hidden) <= 1
     finally:
         page.emulate_media(media="screen")
+
+
+def test_cards_with_the_same_filters_follow_new_rows_through_one_connection(page: Page, url: str) -> None:
+    sockets: list[str] = []
+    page.goto("about:blank")
+    page.on("websocket", lambda socket: sockets.append(socket.url))
+    cards = [{"cube": "timeless", "title": title, "layout": "#values=lines", "as": "figure"} for title in "ABC"]
+    open_dashboard(page, url, cards=cards)
+    expect(page.get_by_test_id("number")).to_have_text([f"{len(SALES):,}"] * 3)
+    row = {**SALES[0]._asdict(), "day": "2024-01-10", "item": "pot", "amount": 0, "profit": 0}  # it changes no sum
+    assert page.request.post(f"{url}/database/tables/sales/rows", data=[row]).ok
+    expect(page.get_by_test_id("number")).to_have_text([f"{len(SALES) + 1:,}"] * 3)
+    assert len(sockets) == 1

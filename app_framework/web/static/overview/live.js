@@ -4,6 +4,9 @@ import { Follower } from "../pivot/query/follow.js";
 const PACE_MS = 250; // the least time between two reads of new data
 const RETRY_MS = 2_000; // until a query is tried again that a node could not answer
 
+// A node has a limit of connections, so the cards that read the same rows share one.
+const streams = new Set(); // {cube, key, follower, loaders}
+
 export class LiveLoader {
   #running = null;
   #isStale = false;
@@ -12,11 +15,7 @@ export class LiveLoader {
   // `load(signal, hasNewData)` shows the numbers, and returns {layout, versions} for what it has read. `fail(error)` shows an error, and
   // `tellAway(isAway)` whether the node can be reached.
   constructor(cube, place, { load, fail, tellAway }) {
-    Object.assign(this, { place, load, fail });
-    this.follower = new Follower(cube, ({ away, versions, isBack }) => {
-      tellAway(Boolean(away) && !this.follower.isOpen);
-      if (!away && (isBack || !versions || Object.entries(versions).some(([node, version]) => !(this.#versions?.[node] >= version)))) this.#refresh();
-    });
+    Object.assign(this, { cube, place, load, fail, tellAway });
     this.onVisible = () => this.#isStale && this.#refresh();
     document.addEventListener("visibilitychange", this.onVisible);
   }
@@ -34,7 +33,7 @@ export class LiveLoader {
       const { layout, versions } = await this.load(mine.signal, this.isBehind);
       if (mine !== this.#running) return;
       [this.#versions, this.isBehind] = [versions, false];
-      this.follower.follow(layout);
+      this.#follow(layout);
     } catch (error) {
       if (mine !== this.#running) return;
       this.#versions = null;
@@ -46,6 +45,37 @@ export class LiveLoader {
     if (this.#isStale || pause) this.later = setTimeout(() => this.#refresh(), pause ?? Math.max(PACE_MS, performance.now() - started));
   }
 
+  #follow(layout) {
+    const { cube } = this;
+    const key = JSON.stringify([layout.where, layout.period, layout.define, layout.zone, layout.branch, layout.partial]);
+    if (this.stream?.key === key) return;
+    let stream = [...streams].find((each) => each.cube === cube && each.key === key);
+    if (stream || this.stream?.loaders.size !== 1) {
+      this.#leave();
+      stream ??= { cube, loaders: new Set(), follower: new Follower(cube, (news) => stream.loaders.forEach((each) => each.#take(news))) };
+      this.stream = stream;
+      streams.add(stream);
+      stream.loaders.add(this);
+    }
+    this.stream.key = key;
+    this.stream.follower.follow(layout);
+    // A stream that is open already has told the others about data that came during this load.
+    if (stream?.versions) this.#take({ versions: stream.versions });
+  }
+
+  #leave() {
+    this.stream?.loaders.delete(this);
+    if (this.stream?.loaders.size === 0 && streams.delete(this.stream)) this.stream.follower.close();
+    this.stream = null;
+  }
+
+  #take({ away, versions, isBack }) {
+    this.tellAway(Boolean(away) && !this.stream.follower.isOpen);
+    if (away) return;
+    this.stream.versions = versions;
+    if (isBack || !versions || Object.entries(versions).some(([node, version]) => !(this.#versions?.[node] >= version))) this.#refresh();
+  }
+
   #refresh() {
     if (this.#running || document.hidden) this.#isStale = true;
     else this.run(true);
@@ -55,7 +85,7 @@ export class LiveLoader {
     clearTimeout(this.later);
     this.#running?.abort();
     this.#running = null;
-    this.follower.close();
+    this.#leave();
     document.removeEventListener("visibilitychange", this.onVisible);
   }
 }
