@@ -115,6 +115,10 @@ class NaiveModel:
         reads: set[str] = set()
 
         def resolve(parts: tuple[str, ...]) -> Name:
+            prefix, _, rest = ".".join(parts).partition(".")
+            if prefix == "row" and (measure := self.measures.get(rest)):
+                reads.update(self.columns_in(measure.argument))
+                return Name(parts, expression=self._parser.read(measure.argument, self._name))
             level = self.level(".".join(parts))
             if level.reason:
                 raise NotVerifiedError(level.reason)

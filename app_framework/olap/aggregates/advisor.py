@@ -204,7 +204,7 @@ class Adviser:
     def note(self, need: AggregateRequirement) -> bool:
         """Record a query. Return False if no aggregate can answer it."""
         beside = [levels for measure in need.measures if (levels := self._required.get(measure.name)) is not None]
-        if len(beside) < len(need.measures):
+        if len(beside) < len(need.measures) or not need.levels <= self._levels.keys():
             return False
         self._log.note(need.levels.union(*beside))
         return True

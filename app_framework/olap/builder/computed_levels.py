@@ -2,7 +2,7 @@
 
 With ``{"decade": {"expression": "year - year % 10"}}``, rows are grouped by decades. The expression reads only the
 members of other levels. So it can be computed over single rows, over the groups of an aggregate, and over the cells
-that several nodes have sent.
+that several nodes have sent. Only ``row.amount``, the value that the measure ``amount`` aggregates, needs single rows.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from app_framework.database.model.quoting import quote
 from app_framework.olap.builder.cube_builder import RESERVED
 from app_framework.olap.calendars.levels import decides, is_in_calendar
 from app_framework.olap.calendars.membership import probe_level
+from app_framework.olap.model.aggregation import COUNTS
 from app_framework.olap.model.calculation import (
     Ancestor,
     AnyCalculation,
@@ -30,7 +31,7 @@ from app_framework.olap.model.calculation import (
     Shift,
     Siblings,
 )
-from app_framework.olap.model.cube_model import CalculatedMeasure, CubeModel, built_on, unknown_level
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, built_on, unknown_level
 from app_framework.olap.model.dimension import (
     MEMBERS,
     Computed,
@@ -48,6 +49,8 @@ if TYPE_CHECKING:
 
 EXPRESSION = "expression"
 """The key of a definition that makes it a level."""
+ROW = "row."
+"""The beginning of a name for the value that a measure has in a single row."""
 
 
 class LevelComputer:
@@ -116,6 +119,8 @@ class LevelComputer:
     def _member(self, name: str, read: dict[str, Level]) -> Name:
         """Return the column with the members of a level, and add the level to `read`."""
         found = self._model.find_levels(name)
+        if not found and name.startswith(ROW):
+            found = (self._read_row_values(name.removeprefix(ROW)),)
         if not found:
             raise UnresolvedNameError(*unknown_level(self._model, name), name)
         if len(found) > 1:
@@ -126,6 +131,23 @@ class LevelComputer:
             raise UnresolvedNameError(f"level {name!r} has no members of its own to compute with")
         read[level.full_name] = level
         return Name(level.full_name, (MEMBERS, level.full_name), level.type)
+
+    def _read_row_values(self, name: str) -> Level:
+        """Return a level whose members are the values that a measure aggregates. No aggregate has it."""
+        measure = self._model.measures.get(name)
+        if not isinstance(measure, AggregateMeasure) or not has_row_values(measure):
+            known = tuple(ROW + each.name for each in self._model.measures.values() if has_row_values(each))
+            raise UnresolvedNameError(f"{name!r} is not a measure over one column of numbers on this node", known[:3])
+        (argument,) = measure.arguments
+        expression = self._database.expressions.read(quote(name), lambda parts: Name(parts, parts))
+        return Level(name, f"#{ROW}{name}", name, 0, argument.type, argument.sql, measure.joins, expression)
+
+
+def has_row_values(measure: object) -> bool:
+    """Return whether a measure aggregates one number of each row, and these rows are not on other nodes."""
+    if not isinstance(measure, AggregateMeasure) or measure.applications or measure.kind in COUNTS:
+        return False
+    return len(measure.arguments) == 1 and measure.arguments[0].type.family in ("integer", "decimal", "float")
 
 
 def with_computed(model: CubeModel, dimensions: Sequence[Dimension]) -> CubeModel:

@@ -130,3 +130,14 @@ def test_a_wrong_expression_is_refused_once_at_its_place(places: dict[str, Ask],
         with pytest.raises(QueryError, match=f"(?s){reason}") as refused:
             ask(measures=["units"], levels=["own"], define={"own": {"expression": expression}})
         assert [problem.field.partition(".")[0] for problem in refused.value.problems] == ["define"]
+
+
+def test_rows_are_grouped_by_their_value_of_a_measure(places: dict[str, Ask]) -> None:
+    """No aggregate has these values, and other nodes do not send them."""
+    query = {"measures": ["lines"], "levels": ["own"], "define": {"own": {"expression": "row.units > 2"}}}
+    numbers = [row["n"] for row in sales(3) if row["n"] is not None]
+    large = sum(number > 2 for number in numbers)
+    for place in ("rows", "an aggregate"):
+        assert [*places[place](**query).rows] == [(False, len(numbers) - large), (True, large), (None, 0)]
+    with pytest.raises(QueryError, match="'units' is not a measure over one column of numbers on this node"):
+        places["two nodes"](**query)
