@@ -115,6 +115,7 @@ def test_bytes_are_not_poured_on_a_terminal(af: Af, url: str, monkeypatch: pytes
             ["sales", "--measure", "lines", "--where", "day=2013-01-01", "--where", "day>=2013-01-01"],
             "cannot be combined",
         ),
+        (["sales", "--measure", "lines", "--branch", "dearer"], "no branch 'dearer'"),
         (["sales", "--measure", "lines", "--order", "lines:down"], "'down' is not a direction."),
         (["sales", "--measure", "lines", "--by", "city", "--top", "1"], "--top and --per must be used together."),
         (["sales", "--measure", "lines", "--top", "1", "--per", "city"], "is not among the `levels` of the query"),

@@ -43,7 +43,7 @@ TIMEOUT_S = 30.0
 MEASURES_SHOWN = 20
 QUERY_PARTS = (
     *("cube", "measures", "levels", "filters", "others", "having", "define", "all_members", "totals", "order", "limit"),
-    *("top", "per", "partial", "prove", "cell", "follow"),
+    *("top", "per", "partial", "prove", "cell", "follow", "branch"),
 )
 """The options that a statement in SQL replaces."""
 
@@ -109,6 +109,7 @@ EXAMPLE = "Example: af query flights --by carrier --measure flights,delay --wher
     shell_complete=completes("levels"),
 )
 @click.option("--time-zone", metavar="ZONE", help="Time zone for timestamps, such as Europe/Vienna. Default: UTC.")
+@click.option("--branch", metavar="NAME", help="The branch of the data to read. Default: master.")
 @click.option("--totals", type=click.Choice(["none", "grand", "all"]), default="none", help="Which totals to show.")
 @click.option(
     "--order",
@@ -151,6 +152,7 @@ def command(
     define: tuple[str, ...],
     all_members: tuple[str, ...],
     time_zone: str | None,
+    branch: str | None,
     totals: str,
     order: tuple[str, ...],
     limit: int | None,
@@ -195,6 +197,7 @@ def command(
     query |= {"define": definitions(define)} if define else {}
     query |= {"all-members": names(all_members)} if all_members else {}
     query |= {"time-zone": time_zone} if time_zone is not None else {}
+    query |= {"branch": branch} if branch is not None else {}
     with cluster_call(), connection.client() as client:
         target = client.cubes[cube]
         if not query["measures"]:
