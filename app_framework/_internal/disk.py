@@ -229,6 +229,12 @@ def replace_file(path: Path, content: bytes, *, is_durable: bool = True) -> None
         sync(path.parent)
 
 
+def find_state_folder() -> Path:
+    """Return the folder in which commands keep what belongs to this user. It may not exist yet."""
+    base = os.environ.get("XDG_STATE_HOME") or ""
+    return (Path(base) if Path(base).is_absolute() else Path.home() / ".local" / "state") / "app-framework"
+
+
 def sync(path: Path) -> None:
     """Wait until a file, or the names in a folder, are on the disk. Only POSIX systems can do that for folders."""
     if os.name != "posix" and path.is_dir():

@@ -12,6 +12,7 @@ from app_framework.errors import UserError
 from app_framework.inference.application import InferredApplication
 
 FILE = "application.yml"
+VIEWS_FILE = "views.json"
 SCHEMA = "Data"
 
 
@@ -58,8 +59,12 @@ def folder_below(root: Path, name: str) -> Path:
     return root.resolve() / folder.relative_to(root.resolve())
 
 
-def save_application(application: InferredApplication, folder: Path, *, overwrite: bool = False) -> Path:
+def save_application(
+    application: InferredApplication, folder: Path, *, overwrite: bool = False, views: Path | None = None
+) -> Path:
     """Write the application into a folder, which is created if it does not exist, and return the file.
+
+    It gets a copy of the file `views` with saved views, if there is one.
 
     Raises:
         ApplicationExistsError: the folder has an application, and `overwrite` is false.
@@ -67,11 +72,18 @@ def save_application(application: InferredApplication, folder: Path, *, overwrit
     file = folder / FILE
     folder.mkdir(parents=True, exist_ok=True)
     text = application_text(application, folder)
+    saved_views = views.read_bytes() if views is not None and views.exists() else None
+    if saved_views is not None:
+        if (folder / VIEWS_FILE).exists() and not overwrite:
+            raise ApplicationExistsError(file if file.exists() else folder / VIEWS_FILE)
+        text += configuration({"studio": {"views-file": VIEWS_FILE}}, {})
     try:
         with file.open("w" if overwrite else "x", encoding="utf-8") as opened:
             opened.write(text)
     except FileExistsError:
         raise ApplicationExistsError(file) from None
+    if saved_views is not None:
+        (folder / VIEWS_FILE).write_bytes(saved_views)
     return file
 
 

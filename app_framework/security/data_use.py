@@ -76,6 +76,7 @@ _DECLARED = {
         GET /studio/openapi.json
         GET /studio/status
         POST /studio/views
+        GET,POST /studio/views/file
         POST /tables
         GET /tables/_system._clusternodes/entries
         GET /tables/_system._clusternodes/entries/{id*}

@@ -57,7 +57,7 @@ def json_text(text: str | None) -> object:
     return None if text is None else orjson.Fragment(text)
 
 
-def loads(body: bytes) -> object:
+def loads(body: bytes, values_max: int = VALUES_MAX) -> object:
     """Return the parsed JSON.
 
     Raises:
@@ -65,8 +65,8 @@ def loads(body: bytes) -> object:
         TooManyValuesError: if it contains more values than the limit.
     """
     # This also counts characters inside of texts. The limit is high enough for that.
-    if len(body) > VALUES_MAX and body.count(b",") + body.count(b"[") + body.count(b"{") > VALUES_MAX:
-        raise TooManyValuesError(VALUES_MAX)
+    if len(body) > values_max and body.count(b",") + body.count(b"[") + body.count(b"{") > values_max:
+        raise TooManyValuesError(values_max)
     value: object = orjson.loads(body)
     if body.count(b"[") + body.count(b"{") > NESTING_MAX and _is_deeper(value, NESTING_MAX):
         raise ValueError(f"it is nested more than {NESTING_MAX} deep")

@@ -13,6 +13,7 @@ from http.server import SimpleHTTPRequestHandler
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
 import xlsxwriter
 
@@ -72,6 +73,25 @@ def test_a_file_opens_with_a_first_view(
     saved = ContextRunner().installed().directory(folder / "my shop").properties({"server.port": 0})
     with saved.run() as context:
         assert read(f"{context.addresses['http']}/studio/cubes/sales?format=json")["first"] == page["first"]
+
+
+@pytest.mark.processes
+def test_a_saved_view_is_there_when_the_file_is_opened_again(
+    folder: Path, environ: Callable[..., dict[str, str]], tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    """Also by another spelling of its path, and in the application that is saved then."""
+    (folder / "sales.csv").write_text(SALES, encoding="utf-8")
+    server = environ("server") | {"XDG_STATE_HOME": str(tmp_path_factory.mktemp("state"))}
+    view = {"cube": "sales", "name": "By city", "layout": "#rows=city&values=amount"}
+    with node(folder, server, "sales.csv", "--no-browser", "--port", "0", command="open") as (_, facts):
+        httpx.post(f"{facts['http']}/studio/views/file", json=view, timeout=DEADLINE_S).raise_for_status()
+    (folder / "ready.json").unlink()
+    line = (str(folder / "sales.csv"), "--no-browser", "--port", "0", "--save", "shop")
+    with node(folder, server, *line, command="open") as (process, facts):
+        assert read(f"{facts['http']}/studio/views/file") == [view]
+        process.send_signal(signal.SIGINT)
+        process.communicate(timeout=DEADLINE_S)
+    assert json.loads((folder / "shop" / "views.json").read_text()) == [view]
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,6 @@ from datetime import UTC, date, datetime, timedelta
 from pathlib import Path
 
 from app_framework.boot import ApplicationContext, Clock
-from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
 from app_framework.testing import ContextRunner
 from tests.olap.test_relative_dates import SetClock
 from tests.studio.shop import AUTO
@@ -19,8 +18,12 @@ from tests.studio.shop import AUTO
 MONDAY = datetime(2026, 2, 9, 8, tzinfo=UTC)
 """The time of the node. The orders end a few days before it."""
 MODEL = """
-database: {tables: {orders: {source: {csv: orders.csv}, columns: {sold: timestamptz}}}}
+database:
+  tables:
+    orders: {source: {csv: orders.csv}, columns: {sold: timestamptz}}
+    many: {source: {csv: many.csv}}
 schemas:
+  Many: {base: many, cubes: {many: {dimensions: {Code: [code]}, measures: {rows: {count: "*"}}}}}
   Shop:
     base: orders
     cubes:
@@ -101,7 +104,8 @@ def run_shop(folder: Path) -> Iterator[ApplicationContext]:
     """Run a node with the orders."""
     with (folder / "orders.csv").open("w", newline="") as file:
         csv.writer(file).writerows([[each.name for each in fields(Order)], *map(astuple, ORDERS)])
-    runner = ContextRunner([*AUTO, DocumentsAutoConfiguration]).directory(folder).yaml(MODEL)
-    runner = runner.properties({"server.port": 0, "app.data-dir": folder / "data"})
+    (folder / "many.csv").write_text("code,n\n" + "".join(f"C{number:04},1\n" for number in range(3_000)))
+    runner = ContextRunner(AUTO).directory(folder).yaml(MODEL)
+    runner = runner.properties({"server.port": 0, "studio.views-file": folder / "views.json"})
     with runner.override(Clock, SetClock(MONDAY)).run() as context:
         yield context

@@ -327,7 +327,7 @@ def test_a_filter_offers_the_members(pivot: Pivot) -> None:
     expect(pivot.place("Filters")).to_contain_text("city: Rome")
     pivot.place("Filters").get_by_role("button", name="city: Rome").click()
     page.get_by_role("checkbox", name="N/A").check()
-    page.get_by_role("radio", name="All but these").check()
+    page.get_by_role("radio", name="Exclude").check()
     page.get_by_role("button", name="Apply").click()
     pivot.shows(("Total", "3"), ("cup", "2"), ("tea", "1"))
     pivot.place("Filters").get_by_role("button", name="Remove").click()

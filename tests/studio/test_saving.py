@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import httpx
@@ -10,6 +11,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from app_framework.inference.autoconfigure import InferenceConfiguration
+from app_framework.olap import CubeQuery, Manager
 from app_framework.testing import ContextRunner
 from tests.chromium import needs_chromium
 from tests.studio.pivot_page import Pivot
@@ -23,7 +25,8 @@ def url(tmp_path: Path) -> Iterator[str]:
     folder.mkdir()
     (folder / "sales.csv").write_text(ROWS)
     runner = ContextRunner(AUTO, [InferenceConfiguration]).directory(folder)
-    runner = runner.yaml("database: {tables: {sales: {source: {csv: sales.csv}}}}").properties({"server.port": 0})
+    runner = runner.yaml("database: {tables: {sales: {source: {csv: sales.csv}}}}")
+    runner = runner.properties({"server.port": 0, "studio.views-file": tmp_path / "state" / "views.json"})
     with runner.run() as context:
         yield context.addresses["http"]
 
@@ -39,6 +42,42 @@ def test_a_folder_is_below_the_one_of_the_start(url: str, tmp_path: Path) -> Non
     assert (
         httpx.post(address, json={"folder": "apps/there"}).json()["file"].endswith("/here/apps/there/application.yml")
     )
+
+
+def test_a_view_in_the_file_is_replaced_only_by_somebody_who_has_seen_it(url: str) -> None:
+    address, view = f"{url}/studio/views/file", {"cube": "sales", "name": "Mine", "layout": "#values=sales"}
+    changes = [view, view | {"layout": "#a"}, view | {"layout": "#b", "before": view["layout"]}]
+    assert [httpx.post(address, json=change).status_code for change in changes] == [200, 409, 200]
+    assert httpx.get(address).json() == [view | {"layout": "#b"}]
+    httpx.post(address, json={**view, "layout": None, "overwrite": True}).raise_for_status()
+    assert httpx.get(address).json() == []
+
+
+def test_a_saved_application_has_the_formulas_ranges_and_views(url: str, tmp_path: Path) -> None:
+    view = {"cube": "*", "name": "Board", "layout": "#show=sales/Mine"}
+    httpx.post(f"{url}/studio/views/file", json=view).raise_for_status()
+    address = f"{url}/studio/cubes/sales/application"
+    assert httpx.post(address, json={"folder": "app", "define": {"x": {"formula": "nothing"}}}).status_code == 400
+    define = {
+        "Per sale": {"formula": "amount / sales", "format": "0.0%"},
+        "Amount ranges": {"ranges": "amount", "width": 2},
+        "size": {"ranges": "amount", "bounds": [2, 4.5]},
+    }
+    httpx.post(address, json={"folder": "app", "define": define}, timeout=60).raise_for_status()
+    with ContextRunner(AUTO).directory(tmp_path / "here" / "app").properties({"server.port": 0}).run() as context:
+        ask = partial(context[Manager].query_sync, "sales")
+        equal, custom = (ask(CubeQuery(["Per sale"], [level])).rows for level in ("amount_ranges", "size_"))
+        assert httpx.get(f"{context.addresses['http']}/studio/views/file").json() == [view]
+    assert dict(equal) == {"0 \u2013 1": 1, "2 \u2013 3": 2.5, "4 \u2013 5": 4.5, "6 \u2013 7": 7}
+    assert [*custom] == [("< 2", 1), ("2 \u2013 4.5", 3), ("\u2265 4.5", 6)]
+
+
+@pytest.mark.acceptance
+def test_a_workbook_has_a_table_of_50_000_rows(url: str) -> None:
+    columns = [{"role": "level", "type": "string"}, {"role": "measure", "type": "int64"}]
+    rows = [{"isTotal": False, "values": [f"C{number}", number]} for number in range(50_001)]
+    table = {"name": "sales", "columns": columns, "heads": [["customer", "amount"]], "rows": rows, "about": {}}
+    assert httpx.post(f"{url}/studio/cubes/sales/workbook", json=table, timeout=120).status_code == 200
 
 
 @pytest.mark.browser

@@ -75,7 +75,7 @@ def command(
     sizes = _sizes(tables)
     with TemporaryDirectory(prefix="af-open-") as folder, collected_warnings(opened) as warnings:
         config = Path(folder) / "application.yml"
-        config.write_text(_configuration(tables, Path(folder), port), encoding="utf-8")
+        config.write_text(_configuration(tables, Path(folder), port, _find_views(files)), encoding="utf-8")
         run_in_foreground(
             Selection(settings=options, config=config, debug=debug),
             ready_file,
@@ -94,7 +94,7 @@ def _application(opened: OpenedTables) -> Application:
     return Application("application", [InferenceConfiguration, explaining_configuration(opened)])
 
 
-def _configuration(tables: list[Table], folder: Path, port: int | None) -> str:
+def _configuration(tables: list[Table], folder: Path, port: int | None, views: Path) -> str:
     """Return the configuration of the node. Its data folder is temporary, and its log has warnings only."""
     from app_framework._internal.yaml_text import configuration
     from app_framework.inference.saved_application import declaration
@@ -103,11 +103,22 @@ def _configuration(tables: list[Table], folder: Path, port: int | None) -> str:
         {
             "app": {"name": tables[0].name, "data-dir": str(folder / "data")},
             "server": {"port": _free_port() if port is None else port},
+            "studio": {"views-file": str(views)},
             "logging": {"level": {"root": "warn"}},
             "database": {"tables": {table.name: declaration(table) for table in tables}},
         },
         {},
     )
+
+
+def _find_views(files: Iterable[str]) -> Path:
+    """Return the file with the saved views of some files, which the next `af open` of the same ones finds again."""
+    from hashlib import sha256
+
+    from app_framework._internal.disk import find_state_folder
+
+    names = sorted({name if "://" in name else os.path.realpath(name) for name in files})
+    return find_state_folder() / "views" / f"{sha256(repr(names).encode()).hexdigest()[:32]}.json"
 
 
 def _free_port() -> int:
@@ -135,13 +146,14 @@ def _announce_when_ready(
     from app_framework.cli.opened_files import summary
     from app_framework.inference.application import InferredApplication
     from app_framework.inference.saved_application import save_application
+    from app_framework.web.studio.properties import StudioProperties
     from app_framework.web.studio.section import cube_url
 
     def announce(_: Ready) -> None:
         application = context[InferredApplication]
         lines = [summary(application, warnings)]
         if save is not None:
-            file = save_application(application, save, overwrite=overwrite)
+            file = save_application(application, save, overwrite=overwrite, views=context[StudioProperties].views_file)
             lines += ["", f"Saved as {file}. Start it with: cd {shlex.quote(str(save))} && af run"]
         if changed := [file for file, size in _sizes(application.tables).items() if size != sizes.get(file)]:
             lines += ["", f"{', '.join(changed)} changed while it was read. Open it again to see all of it."]

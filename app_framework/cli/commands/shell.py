@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import signal
 import sys
 from collections.abc import Callable, Iterable
@@ -113,8 +112,9 @@ def _words() -> dict[str, dict[str, None] | None]:
 
 def _history_file() -> Path:
     """Return a history file that only this user can read, because it may contain data."""
-    base = os.environ.get("XDG_STATE_HOME") or ""
-    folder = (Path(base) if Path(base).is_absolute() else Path.home() / ".local" / "state") / "app-framework"
+    from app_framework._internal.disk import find_state_folder
+
+    folder = find_state_folder()
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     path = folder / "shell_history"
     path.touch(mode=0o600, exist_ok=True)

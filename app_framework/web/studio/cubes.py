@@ -25,11 +25,12 @@ from app_framework.web.encoding import dumps
 from app_framework.web.pages import json_page, redirect, render
 from app_framework.web.request_body import JsonBody
 from app_framework.web.studio.assets import list_modules
-from app_framework.web.studio.field_traits import FieldTraits, find_traits
+from app_framework.web.studio.field_traits import FieldTraits, find_traits, list_branches
 from app_framework.web.studio.overview import choose_fields, find_spans
 from app_framework.web.studio.perspective_layout import describe_columns, level_names, named_levels, read_queries
 from app_framework.web.studio.properties import StudioProperties
 from app_framework.web.studio.routes import Format, describe_node
+from app_framework.web.studio.saving import ApplicationToSave
 from app_framework.web.studio.section import (
     CUBES_PAGE,
     DASHBOARDS_PAGE,
@@ -40,6 +41,7 @@ from app_framework.web.studio.section import (
 )
 from app_framework.web.studio.shown_table import ShownTable
 from app_framework.web.studio.views import create_views
+from app_framework.web.studio.views_file import add_file_routes
 from app_framework.web.workbook import XLSX
 
 DATABASES: Any = "app_framework.documents.databases:DocumentDatabases"
@@ -56,9 +58,6 @@ MEMBERS_FIRST_MAX = 200
 LAYOUTS_MAX = 1_000
 """The number of first layouts that are kept, one for each model that some user sees."""
 
-FOLDER_CHARS_MAX = 1_000
-"""The longest path of a folder for a saved application."""
-
 TIMEOUT_DEFAULT_S = 30.0
 """The time limit of a query that names none."""
 
@@ -66,6 +65,7 @@ TIMEOUT_DEFAULT_S = 30.0
 def cubes_router(context: ApplicationContext, properties: StudioProperties) -> APIRouter:
     """Return the routes of the pages and their JSON forms."""
     router = APIRouter(include_in_schema=False)
+    add_file_routes(router, properties.views_file)
     first = RecentValues[object, dict[str, object]](LAYOUTS_MAX)  # by the fingerprint of the model
 
     async def first_layout(manager: Manager, cube: str, described: Mapping[str, Any]) -> dict[str, object]:
@@ -91,6 +91,7 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
             **describe_fields(described, find_traits(manager, cube)),
             **_settings(context, properties),
             "first": await first_layout(manager, cube, described),
+            "branches": list_branches(manager, cube, access_of(request)),
         }
         if form == "json":
             url = cube_url(cube)
@@ -175,17 +176,19 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
         return Response(await asyncio.to_thread(table.to_workbook), media_type=XLSX)
 
     @router.post(CUBES_PAGE + "/{cube}/application")
-    async def save(
-        cube: str, folder: Annotated[str, Body(max_length=FOLDER_CHARS_MAX)], overwrite: Annotated[bool, Body()] = False
-    ) -> Response:
+    async def save(cube: str, wanted: JsonBody[ApplicationToSave], manager: Autowired[Manager]) -> Response:
         """Save the cube of opened files as an application in a folder, and return the file."""
         application = next((each for each in context.all(INFERRED) if each.cube.name == cube), None)
         if application is None:
             raise HTTPException(404, f"Cube {cube!r} is not that of opened files.")
         from app_framework.inference.saved_application import folder_below, save_application
 
-        root = context.environment.directory
-        file = await asyncio.to_thread(save_application, application, folder_below(root, folder), overwrite=overwrite)
+        folder = folder_below(context.environment.directory, wanted.folder)
+        file = await asyncio.to_thread(
+            lambda: save_application(
+                wanted.extend(application, manager), folder, overwrite=wanted.overwrite, views=properties.views_file
+            )
+        )
         return json_page({"file": str(file), "folder": str(file.parent)})
 
     return router
@@ -258,6 +261,7 @@ def _settings(context: ApplicationContext, properties: StudioProperties) -> dict
     records = [each.records[VIEWS_DATABASE] for each in databases if VIEWS_DATABASE in each.records]
     return {
         "application": context.application_name,
+        "has_views_file": properties.views_file is not None,
         "keeps_views": is_late or bool(databases),
         "has_views": any(not record.is_deleted for record in records),
         "cells_max": properties.max_cells,

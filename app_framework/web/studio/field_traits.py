@@ -7,10 +7,13 @@ from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework.database.model.quoting import quote
 from app_framework.errors import ServiceUnavailableError, UserError
+from app_framework.olap import Cube
+from app_framework.olap.builder.computed_levels import has_row_values
 from app_framework.olap.model.calendar import PARTS, read_part
 from app_framework.olap.relative_dates import dates_of
 
@@ -19,7 +22,9 @@ if TYPE_CHECKING:
     from app_framework.olap.date_levels import DateLevels, DayLevels
     from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.model.dimension import Level
+    from app_framework.web.access import AccessCheck
 
+BRANCHES = "/database/branches"
 UNITS = ("day", "week", "month", "quarter", "year")
 KEEP_SUMS = frozenset({"filter", "date_shift", "closing", "opening"})
 """The calculations that add up if the measure does that they read."""
@@ -121,11 +126,20 @@ def _number_names(level: str, part: str) -> str:
 
 
 def _find_sources(model: CubeModel) -> dict[str, dict[str, object]]:
-    """Return for each measure the keys from which the page tells whether it adds up."""
+    """Return for each measure the keys from which the page tells whether it adds up, and whether it has ranges."""
     found: dict[str, dict[str, object]] = {}
     for measure in model.definition.measures if model.definition else ():
         if measure.kind in KEEP_SUMS:
             found[measure.name] = {"like": measure.argument}
         elif measure.kind == "per" and measure.options.get("aggregate") == "sum":
             found[measure.name] = {"additive": True}
+        if has_row_values(model.measures.get(measure.name)):
+            found[measure.name] = {"has_rows": True}
     return found
+
+
+def list_branches(manager: Manager, cube: str, access: AccessCheck) -> list[str]:
+    """Return the branches beside master that a user may read. Those of a query cube are on other nodes."""
+    found = manager.cube(cube)
+    names = sorted(found.database.branches) if isinstance(found, Cube) and found.outside is None else []
+    return [name for name in names if all(map(partial(access.allows, "GET"), (BRANCHES, f"{BRANCHES}/{name}")))]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from app_framework.boot import ConfigProperties, DataSize, Duration, Field
+from app_framework.boot import ConfigPath, ConfigProperties, DataSize, Duration, Field
 from app_framework.boot.config.properties import Deprecated
 
 _SHARED = "open pages are followers of queries like all others"
@@ -21,6 +21,9 @@ class StudioProperties(ConfigProperties, prefix="studio"):
         default=500, ge=1, description="Maximum number of columns in a pivot table, including totals."
     )
     query_timeout: Duration = Field(default="30s", description="Timeout for each query of a pivot table.")
+    views_file: ConfigPath | None = Field(
+        default=None, description="JSON file that keeps saved views and dashboards, instead of the database `Studio`."
+    )
     max_connections: Annotated[int | None, Deprecated("server.streams.max-connections", "0.1", reason=_SHARED)] = Field(
         default=None, ge=1, description="Most browser windows with a pivot at a time."
     )

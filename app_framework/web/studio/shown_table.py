@@ -14,12 +14,16 @@ from decimal import Decimal
 from typing import Literal
 
 from pydantic import Field
+from typing_extensions import override
 
 from app_framework.olap.cellset import CellColumn
-from app_framework.web.errors import InvalidBodyError
+from app_framework.web.encoding import loads
+from app_framework.web.errors import InvalidBodyError, NotInWorkbookError, TooManyValuesError
 from app_framework.web.request_body import RequestBody
 from app_framework.web.workbook import workbook_of_table
 
+VALUES_MAX = 2_000_000
+"""The most values in the JSON of a table. That is more than other bodies have, because it cannot come in parts."""
 _NUMBER = re.compile(r"-?\d{1,400}(\.\d{1,400})?")
 
 
@@ -47,6 +51,14 @@ class ShownTable(RequestBody):
     heads: list[list[str]]
     rows: list[ShownRow]
     about: dict[str, str]
+
+    @staticmethod
+    @override
+    def parse(body: bytes, /) -> object:
+        try:
+            return loads(body, VALUES_MAX)
+        except TooManyValuesError:
+            raise NotInWorkbookError(f"it has more than {VALUES_MAX:,} cells and names") from None
 
     def to_workbook(self) -> bytes:
         """Return the workbook.

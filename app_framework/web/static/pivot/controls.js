@@ -7,6 +7,7 @@ import { FieldPanel } from "./panel/fields.js";
 import { PeriodControl } from "./period/control.js";
 import { periodOf, withPeriod } from "./period/in_layout.js";
 import { Follower } from "./query/follow.js";
+import { printWhole } from "./table/print.js";
 import { OpenView } from "./views/open_view.js";
 
 const TOPS = [5, 10, 20, 50];
@@ -24,7 +25,13 @@ export class Controls {
       prove: async (cell) => (await import("./table/export_menu.js")).saveProof(cell, tell),
       explain: async (...question) => (await import("./drill/change.js")).explainChange(...question),
     });
-    this.panel = new FieldPanel(cube, one("fields"), one("shelves"), { change, filter: (name) => this.#filter(name) });
+    this.panel = new FieldPanel(cube, one("fields"), one("shelves"), {
+      change,
+      filter: (name) => this.#filter(name),
+      measure: (name) => this.#editMeasure(name),
+      ranges: async (name) => (await import("./own/ranges_dialog.js")).editRanges(cube, page.layout, name, change),
+      deleteField: (name) => import("./own/changes.js").then(({ deleteField }) => change(deleteField(page.layout, name))).catch((error) => tell(error.message)),
+    });
     this.period = new PeriodControl(cube, (next) => change(withPeriod(page.layout, next, cube)));
     one("time").replaceWith(this.period.element);
     this.openView = new OpenView(cube, {
@@ -35,6 +42,7 @@ export class Controls {
     this.lastSeen = new Date();
     this.follower = new Follower(cube, (news) => this.#takeNews(news));
     this.#connectTools();
+    printWhole(table, one("printed"));
   }
 
   update(layout) {
@@ -44,10 +52,18 @@ export class Controls {
     one("to-overview").hash = toHash({ ...EMPTY, where: layout.where, period: layout.period && { compare: "previous", ...layout.period } });
     select(one("top"), layout.top ?? "", `Top ${layout.top}`);
     one("charts").value = layout.chart ?? "";
+    select(one("branch"), layout.branch ?? "", `Branch: ${layout.branch}`);
+    one("branch").hidden = one("branch").length < 2;
+    one("branch").classList.toggle("chosen", layout.branch !== null);
   }
 
   follow(layout) {
     this.follower.follow(layout);
+  }
+
+  async #editMeasure(name) {
+    const { editMeasure } = await import("./own/measure_dialog.js");
+    editMeasure(this.page.cube, this.page.layout, name, this.page.change);
   }
 
   async #filter(name) {
@@ -77,6 +93,7 @@ export class Controls {
     openMenu(button, "More", [
       ["Swap rows and columns", () => change({ ...layout, rows: columns, columns: rows, sort: null, toggled: [], depth: null })],
       [totals ? "Hide totals" : "Show totals", () => change({ ...layout, totals: !totals })],
+      ["New measure\u2026", () => this.#editMeasure()],
       ["Show query", async () => (await import("./query/query_dialog.js")).showQuery(cube, this.page.shown?.grid, layout).catch((error) => say(error.message))],
       null,
       ["Reset", () => change(first)],
@@ -92,7 +109,7 @@ export class Controls {
       export: async (button) => page.shown && (await import("./table/export_menu.js")).openExports(button, page),
       skip: () => table.focus(),
       more: (button) => this.#openMore(button),
-      save: async () => (await import("./views/application.js")).saveAsApplication(cube, tell),
+      save: async () => (await import("./views/application.js")).saveAsApplication(cube, page.layout, tell),
       tab: ({ value }) => {
         one("stage").dataset.tab = value;
         for (const tab of document.querySelectorAll("[data-act=tab]")) tab.setAttribute("aria-pressed", tab.value === value);
@@ -115,6 +132,8 @@ export class Controls {
     const onChoice = (name, changed) => one(name).addEventListener("change", ({ target }) => change({ ...page.layout, ...changed(target.value || null, page.layout) }));
     onChoice("top", (top, { sort, values }) => ({ top: top && Number(top), sort: top && !sort && values.length ? { by: values[0], at: [], descending: true } : sort }));
     onChoice("charts", (chart) => ({ chart }));
+    onChoice("branch", (branch) => ({ branch }));
+    one("branch").append(...cube.branches.map((name) => new Option(`Branch: ${name}`, name)));
     onChoice("zone", (zone) => ({ zone }));
     one("top").append(...TOPS.map((top) => new Option(`Top ${top}`, top)));
     one("charts").append(...Object.entries(CHARTS).map(([kind, name]) => new Option(name, kind)));

@@ -182,6 +182,7 @@ const refuse = (error) => {
   const unknown = [...layout.rows, ...layout.columns, ...layout.values, ...Object.keys(layout.where), ...Object.keys(layout.having)].filter((name) => !cube.fields.has(name));
   const help = unknown.map((name) => action(`Remove ${name}`, () => change(withFilter(withFilter(remove(refused, name), name), name, undefined, "having"))));
   help.push(...others);
+  if (error.code === "UNKNOWN_BRANCH") help.push(action("Show master", () => change({ ...refused, branch: null })));
   if (error instanceof PeriodError) help.push(action("Show all time", () => change({ ...refused, period: null })));
   if (error.code === "TOO_LARGE") {
     const last = layout.columns.at(-1) ?? layout.rows.at(-1);
@@ -223,6 +224,12 @@ const open = async () => {
   } catch (error) {
     if (!(error instanceof UnreadableLayoutError || error instanceof RefusedError)) throw error;
     about = "The layout in this link cannot be read; showing the default layout.";
+  }
+  // Addresses of the API name a branch before the #.
+  const search = new URLSearchParams(location.search);
+  if (search.has("branch")) {
+    found = { ...(found ?? first), branch: found?.branch ?? (search.get("branch") || null) };
+    history.replaceState(null, "", location.pathname + toHash(found));
   }
   change(found ?? first, { keepAddress: true, about });
 };

@@ -24,11 +24,17 @@ export class Cell {
     return place && new Cell(this.cube, this.grid.earlier, ...place, this.versions);
   }
 
+  // Returns the number that a value has in this cell; undefined if the table does not show the value.
+  numberOf(value) {
+    const measure = this.layout.values.indexOf(value);
+    return measure < 0 ? undefined : this.grid.value(this.row, { ...this.column, measure });
+  }
+
   // The number that the rows of the cell have, and its members. A share or a change is computed from this number.
   get title() {
     const { fields } = this.cube;
     const value = versusOf(this.value)?.kind === "before" ? this.value : this.measure.name;
-    const number = this.layout.values.includes(value) ? writerOf(this.measure)(this.grid.value(this.row, { ...this.column, measure: this.layout.values.indexOf(value) })) : "";
+    const number = writerOf(this.measure)(this.numberOf(value));
     return [`${fields.get(value).caption} ${number}`.trim(), nameOfMembers(fields, this.members)].filter(Boolean).join(": ");
   }
 

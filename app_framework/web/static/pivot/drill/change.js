@@ -6,7 +6,8 @@ import { post } from "../query/queries.js";
 const signed = (write) => (value) => `${Number(value) > 0 ? "+" : ""}${write(value)}`;
 
 // Explains the number of a `Cell`. The question has the filters of the periods, `from` and `to`, their names, and the scope of both.
-export const explainChange = async ({ cube, measure: field, versions }, { names: [from, to], ...question }) => {
+export const explainChange = async (cell, { names: [from, to], ...question }) => {
+  const { cube, measure: field, versions } = cell;
   const [write, change] = [writerOf(field), signed(writerOf(field))];
   const closed = new AbortController();
   const note = el("p", { role: "status" }, "Running query\u2026");
@@ -22,6 +23,8 @@ export const explainChange = async ({ cube, measure: field, versions }, { names:
   try {
     const ask = async (more) => (await post(cube, "explain-change", { measure: field.name, ...question, version: versions, ...more }, { signal: closed.signal, accept: "application/json" })).json();
     const answer = await ask();
+    const own = Number(cell.numberOf(field.name) ?? 0);
+    if (Math.abs(answer.after - own) > 1e-9 * Math.abs(own)) throw new Error(`${field.caption} also depends on rows outside of this cell, as a share or a running total does, so its change cannot be broken down.`);
     note.replaceChildren(`${from}: `, el("strong", {}, write(answer.before) || "none"), ` \u2192 ${to}: `, el("strong", {}, write(answer.after) || "none"), `. Change: ${change(answer.change)}. The effect of a member is its contribution to this change.`);
     const line = (name, { before, after, effect }) => el("tr", {}, el("th", { scope: "row" }, name), [before === undefined ? "" : write(before), after === undefined ? "" : write(after), change(effect)].map((text) => el("td", { class: "number" }, text)));
     const tables = ({ levels }) => levels.filter(({ members }) => members.length).map(({ level, members, rest }) => {

@@ -1,18 +1,18 @@
 // Values that show a measure as something else: `flights~total` is its share of the total. The cube computes them;
 // a query defines them in the measure language of models.
 import { COMPARISONS } from "../period/period.js";
-import { isNumeric, nameOfLast } from "./format.js";
+import { nameOfLast } from "./format.js";
 import { quoted } from "./formula.js";
 
-const SHARES = { total: "% of total", parent: "% of parent", row: "% of row total", column: "% of column total" };
+export const SHARES = { total: "% of total", parent: "% of parent", row: "% of row total", column: "% of column total" };
 // Measures along the dates of a cube: the caption, and the definition.
-const ALONG = {
+export const ALONG = {
   running: ["running total", (of, level) => ({ cumulative: of, level })],
   week: ["last 7 days", (of, level) => ({ cumulative: of, level, window: "P7D" })],
   closing: ["on the last day", (of, level) => ({ closing: of, level })],
 };
 // Numbers of a measure that is an array, such as the result in each scenario.
-const OF_ARRAYS = { lowest: ["mean of lowest 5%", (of) => `array_avg(array_lowest(${of}, 0.05))`] };
+export const OF_ARRAYS = { lowest: ["mean of lowest 5%", (of) => `array_avg(array_lowest(${of}, 0.05))`] };
 // `flights~from:{"month":1}` is the difference from January, `flights~change:{"month":1}` the same in percent.
 const SPLIT = /^(.+?)~(total|parent|row|column|rank|lowest|(previous|running|week|closing|from|change|before|delta|growth):(.+))$/s;
 const VERSUS = { from: "difference from", change: "% change from" };
@@ -83,40 +83,6 @@ export const isTime = (field) => field?.role === "level" && !field.measured && !
 
 export const baseOf = (name) => SPLIT.exec(name)?.[1] ?? name;
 
-// Returns the values along time, by the date that the table shows. Without a level of dates, a total runs along the finest time.
-const alongTime = (base, layout, fields) => {
-  const times = [...layout.columns, ...layout.rows].map((level) => fields.get(level)).filter(isTime);
-  const shown = times.at(-1);
-  const dates = [...fields.values()].filter(({ role, type, visible, span }) => role === "level" && type === "date" && visible && (span ?? "day") === "day");
-  const isOwn = (level) => (level.date ? level.date === shown.date : level.id === shown.id);
-  const date = shown ? dates.find(({ name }) => name === shown.name) ?? dates.find(isOwn) : dates.find((level) => level.date === layout.period?.date) ?? dates[0];
-  const kinds = date ? Object.keys(ALONG) : shown ? ["running"] : [];
-  return kinds.map((kind) => [`Add ${ALONG[kind][0]}`, `${base}~${kind}:${(date ?? shown).name}`]);
-};
-
-// Only a measure that adds up has shares. The different customers of a year are a part of those of all years, too: their retention.
-const sharesOf = (base, { rows, columns }, fields) => {
-  const { additive, kind } = fields.get(base);
-  const [down, across] = [rows, columns].map((levels) => hierarchiesOf(levels, fields));
-  const isCrossed = down.length > 0 && across.length > 0 && !down.some((each) => across.includes(each));
-  if (additive) return ["total", "parent", ...(isCrossed ? ["row", "column"] : [])].map((each) => [`Add ${SHARES[each]}`, `${base}~${each}`]);
-  return isCrossed && kind.endsWith("count_distinct") ? [[`Add retention (${SHARES.row})`, `${base}~row`]] : [];
-};
-
-// Returns what a value can also be shown as: [[caption, name]].
-export const derivationsOf = (name, layout, fields) => {
-  const base = baseOf(name);
-  const type = fields.get(base)?.type ?? "";
-  const along = alongTime(base, layout, fields);
-  const asked = ([, each]) => !layout.values.includes(each);
-  const last = along.filter(([, each]) => each.startsWith(`${base}~closing:`));
-  if (type.endsWith("[]")) return [...Object.entries(OF_ARRAYS).map(([kind, [caption]]) => [`Add ${caption}`, `${base}~${kind}`]), ...last].filter(asked);
-  if (!isNumeric(type)) return last.filter(asked);
-  const levels = [...layout.rows, ...layout.columns].filter((level) => isTime(fields.get(level)));
-  const previous = levels.map((level) => [`Add change since previous ${fields.get(level).caption}`, `${base}~previous:${level}`]);
-  return [...sharesOf(base, layout, fields), ["Add rank", `${base}~rank`], ...previous, ...along].filter(asked);
-};
-
 // Returns the measures for the rows that a group at a depth does not show, one for each value; null where the rest of a group has
 // no such value, as it has no rank.
 export const othersOf = (layout, { fields }, depth) => {
@@ -153,7 +119,7 @@ export const isPossible = (name, { rows, columns }) => {
 // The members with which a value compares, null if it does not.
 export const comparisonOf = (name, fields) => read(name, fields)?.members ?? null;
 
-const hierarchiesOf = (levels, fields) => [...new Set(levels.filter((level) => !fields.get(level)?.slicing).map((level) => fields.get(level)?.id))].filter(Boolean);
+export const hierarchiesOf = (levels, fields) => [...new Set(levels.filter((level) => !fields.get(level)?.slicing).map((level) => fields.get(level)?.id))].filter(Boolean);
 
 // Returns the measures to query, their definitions, and for each value the position of its measure by the depth of a row:
 // the parent and the siblings of a row depend on its level. The names are the headings of data links.

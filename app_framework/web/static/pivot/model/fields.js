@@ -1,6 +1,7 @@
 // The fields of a cube by name: those of its model, the grains of its dates, and those that a layout defines.
 import { grainsOf, nameOfGrain, truncate } from "../period/period.js";
 import { Fields } from "./derived.js";
+import { isNumeric } from "./format.js";
 import { isLinear, namesIn } from "./formula.js";
 import { expressionOfRanges, typeOfRanges } from "./ranges.js";
 
@@ -32,7 +33,7 @@ const definedField = (name, body, fields) => {
   if (body.formula !== undefined) return { ...own, role: "measure", kind: "formula", type: "double", format: body.format, formula: body.formula, definition: { formula: body.formula } };
   if (body.like !== undefined) return definedLevel(name, body.expression, { ...fields.get(body.like), visible: false });
   const isWhole = /int/.test(fields.get(body.ranges)?.type ?? "");
-  return definedLevel(name, expressionOfRanges(body), { ...own, dimension: "", type: typeOfRanges(body), ranges: body, isWhole });
+  return definedLevel(name, expressionOfRanges(body, fields.get(body.ranges) ?? { name: body.ranges }), { ...own, dimension: "", type: typeOfRanges(body), ranges: body, isWhole });
 };
 
 // A measure adds up if its total is the sum of its cells, which is also true of `revenue - cost`.
@@ -54,6 +55,9 @@ export const fieldsOf = ({ dimensions, measures, dates = [] }, define = {}) => {
   findSums(fields);
   return fields;
 };
+
+// Whether a field has numbers that can be grouped into ranges.
+export const hasRanges = (field) => (field.role === "measure" ? Boolean(field.has_rows) : isNumeric(field.type) && !field.measured && !field.definition && !field.part);
 
 // Returns a cube with the fields of a layout.
 export const cubeFor = (cube, layout) => ({ ...cube, fields: fieldsOf(cube, layout.define) });

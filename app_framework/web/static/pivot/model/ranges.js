@@ -3,7 +3,7 @@
 import { quoted } from "./formula.js";
 
 export const BOUNDS_MAX = 100;
-const PLACES_MAX = 9;
+const PLACES_MAX = 6;
 
 const placesOf = (number) => String(number).split(".")[1]?.length ?? 0;
 const isBound = (number) => typeof number === "number" && Math.abs(number) < 1e15 && !String(number).includes("e") && placesOf(number) <= PLACES_MAX;
@@ -17,10 +17,13 @@ export const areRanges = ({ ranges, width, bounds }) => {
 
 export const typeOfRanges = (ranges) => (scaleOf(ranges) ? `decimal(38,${scaleOf(ranges)})` : "int64");
 
+// Returns the number of a row in an expression: the member of a level, or the value that a measure aggregates.
+export const numberOf = ({ name, role }) => quoted(role === "measure" ? `row.${name}` : name);
+
 // Returns the expression of the level. Rounding keeps 0.3 out of the range from 0.2, where a division of doubles puts it.
-export const expressionOfRanges = (ranges) => {
+export const expressionOfRanges = (ranges, field) => {
   const { width, bounds } = ranges;
-  const [number, scale] = [quoted(ranges.ranges), scaleOf(ranges)];
+  const [number, scale] = [numberOf(field), scaleOf(ranges)];
   const cases = () => bounds.toReversed().map((bound) => `WHEN ${number} >= ${bound} THEN ${bound}`).join(" ");
   const lower = bounds ? `CASE ${cases()} WHEN ${number} < ${bounds[0]} THEN ${bounds[0]} - 1 END` : `floor(round(${number} / ${width}, 12)) * ${width}`;
   return `TRY_CAST(${lower} AS ${scale ? `DECIMAL(38, ${scale})` : "BIGINT"})`;

@@ -1,19 +1,19 @@
 // The fields of a cube as a tree, and the places where a reader puts them: by click, by dragging and by keyboard.
-import { derivationsOf } from "../model/derived.js";
+import { derivationsOf } from "./derivations.js";
 import { el, openMenu, rove } from "../dom.js";
 import { isNumeric } from "../model/format.js";
 import { describeFilter, describeOnly } from "../model/filter.js";
-import { PLACES, move, placeOf, put, remove, withFilter } from "../model/layout.js";
+import { hasRanges } from "../model/fields.js";
+import { PLACES, STYLES, move, placeOf, put, remove, withFilter } from "../model/layout.js";
 
-const HINTS = { rows: "Drop or click a field", columns: "Drop a field", values: "Drop or click a measure" };
+const HINTS = { rows: "Drop or click a field", columns: "Drop a field here", values: "Drop or click a measure" };
 const FEW_FIELDS = 40;
 
-export { fieldsOf } from "../model/fields.js";
-
-const kindOf = ({ type }) => (isNumeric(type) ? "123" : /^(date|time)/.test(type) ? "date" : type === "boolean" ? "y/n" : "abc");
+const kindOf = ({ type, role, part, formula }) => (role === "measure" ? (formula ? "formula" : "sum") : part || /^(date|time)/.test(type) ? "date" : isNumeric(type) ? "number" : "text");
 
 export class FieldPanel {
-  // `act.change(layout)` shows another layout, `act.filter(level)` edits a filter.
+  // `act.change(layout)` shows another layout, `act.filter(name)` edits a filter. `act.measure(name)` and `act.ranges(name)`
+  // edit or add a field of the reader, and `act.deleteField(name)` deletes one.
   constructor(cube, tree, shelves, act) {
     Object.assign(this, { cube, tree, shelves, act });
     this.#build();
@@ -25,19 +25,27 @@ export class FieldPanel {
   #build() {
     const { dimensions, measures, fields } = this.cube;
     const search = el("input", { type: "search", placeholder: "Search fields", "aria-label": "Search fields", autocomplete: "off", oninput: () => this.#search(search.value) });
-    const isOpen = fields.size <= FEW_FIELDS;
+    const isOpen = [...fields.values()].filter(({ visible }) => visible).length <= FEW_FIELDS;
     const shown = measures.filter(({ visible }) => visible);
     const folders = new Map();
     for (const measure of shown) folders.set(measure.folder ?? "", [...(folders.get(measure.folder ?? "") ?? []), measure.name]);
     const groups = [this.#group("Measures", [...folders].map(([folder, names]) => [folder, names]), true)];
+    const singles = []; // dimensions with one level need no heading each
     for (const dimension of dimensions) {
       const hierarchies = dimension.hierarchies.filter(({ visible }) => visible);
       const lists = hierarchies.map(({ caption, levels }) => [caption, levels.filter(({ visible }) => visible).map(({ name }) => name)]);
-      if (lists.some(([, names]) => names.length)) groups.push(this.#group(dimension.caption, lists, isOpen, dimension.description));
+      const names = lists.flatMap(([, each]) => each);
+      if (names.length === 1 && fields.get(names[0]).caption.toLowerCase() === dimension.caption.toLowerCase()) singles.push(names[0]);
+      else if (names.length) groups.push(this.#group(dimension.caption, lists, isOpen, dimension.description));
     }
+    if (singles.length) groups.splice(1, 0, this.#group("Dimensions", [["", singles]], true));
     this.nothing = el("p", { class: "small", hidden: true }, "No matching fields.");
-    this.tree.replaceChildren(search, ...groups, this.nothing);
-    rove(this.tree, "summary, .pick, .how");
+    this.own = this.#group("My fields", [], true);
+    groups[0].classList.add("measures");
+    const adder = (text, act) => el("button", { type: "button", onclick: act }, text);
+    const adders = el("div", { class: "adders" }, adder("New measure\u2026", () => this.act.measure()), [...fields.values()].some(hasRanges) && adder("New ranges\u2026", ({ currentTarget }) => this.#chooseNumber(currentTarget)));
+    this.tree.replaceChildren(search, el("div", { class: "tree" }, ...groups.toSpliced(1, 0, this.own), this.nothing), adders);
+    rove(this.tree, "summary, .pick, .how, .adders button");
     rove(this.shelves, "button");
     search.addEventListener("keydown", (event) => {
       if (event.key !== "ArrowDown") return;
@@ -48,7 +56,8 @@ export class FieldPanel {
 
   #group(caption, lists, isOpen, description = null) {
     const parts = lists.flatMap(([heading, names]) => {
-      const isNamed = heading && heading !== caption && (lists.length > 1 || names.length > 1);
+      const isOnlyField = names.length === 1 && this.cube.fields.get(names[0]).caption === heading;
+      const isNamed = heading && names.length > 0 && (lists.length > 1 ? !isOnlyField : heading !== caption && names.length > 1);
       return [isNamed && el("h3", {}, heading), el("ul", {}, names.map((name) => this.#field(name)))];
     });
     return el("details", { open: isOpen }, el("summary", { title: description }, caption), parts);
@@ -56,10 +65,30 @@ export class FieldPanel {
 
   #field(name) {
     const field = this.cube.fields.get(name);
-    const button = el("button", { type: "button", class: "pick", "aria-pressed": "false", "data-field": name, draggable: "true", title: field.description || null, onclick: () => this.#click(name) }, el("span", { class: "kind", "aria-hidden": "true" }, kindOf(field)), el("span", {}, field.short));
+    const button = el("button", { type: "button", class: "pick", "aria-pressed": "false", "data-field": name, draggable: "true", title: field.description || null, onclick: () => this.#click(name) }, el("span", { class: `kind is-${kindOf(field)}`, "aria-hidden": "true" }), el("span", {}, field.short));
     button.addEventListener("dragstart", (event) => drag(event, name));
     const more = el("button", { type: "button", class: "how", "aria-label": `Where to put ${field.caption}`, "aria-haspopup": "menu", onclick: ({ currentTarget }) => this.#choose(currentTarget, name) }, "\u22ee");
     return el("li", { "data-text": `${field.caption} ${name} ${field.dimension ?? ""}`.toLowerCase() }, button, more);
+  }
+
+  #showOwn() {
+    const names = [...this.cube.fields.values()].filter(({ isOwn }) => isOwn).map(({ name }) => name);
+    this.own.hidden = !names.length;
+    if (JSON.stringify(names) === this.own.dataset.names) return;
+    this.own.dataset.names = JSON.stringify(names);
+    this.own.replaceChildren(this.own.firstChild, el("ul", {}, names.map((name) => this.#field(name))));
+  }
+
+  #chooseNumber(button) {
+    const numbers = [...this.cube.fields.values()].filter((field) => field.visible && hasRanges(field));
+    openMenu(button, "Group into ranges", numbers.map(({ caption, name }) => [caption, () => this.act.ranges(name)]));
+  }
+
+  // The choices that make a field of the reader from a field, or edit it.
+  #ownChoices(name) {
+    const field = this.cube.fields.hasPlain(name) && this.cube.fields.get(name);
+    if (field.isOwn) return [["Edit\u2026", () => this.act[field.ranges ? "ranges" : "measure"](name)]];
+    return field && hasRanges(field) ? [["Group into ranges\u2026", () => this.act.ranges(name)]] : [];
   }
 
   #click(name) {
@@ -89,7 +118,8 @@ export class FieldPanel {
     const { role, caption } = this.cube.fields.get(name);
     const places = role === "measure" ? ["values"] : ["rows", "columns"];
     const choices = places.map((place) => [`Add to ${place}`, () => this.act.change(put(this.layout, name, place))]);
-    choices.push(["Filter\u2026", () => this.act.filter(name)]);
+    choices.push(["Filter\u2026", () => this.act.filter(name)], ...this.#ownChoices(name));
+    if (this.cube.fields.get(name).isOwn) choices.push(["Delete", () => this.act.deleteField(name)]);
     if (placeOf(this.layout, name)) choices.push(null, ["Remove", () => this.act.change(remove(this.layout, name))]);
     openMenu(button, caption, choices);
   }
@@ -99,6 +129,7 @@ export class FieldPanel {
   update(layout) {
     const focus = this.shelves.contains(document.activeElement) ? document.activeElement.closest("[data-chip]")?.dataset.chip : null;
     this.layout = layout;
+    this.#showOwn();
     for (const button of this.tree.querySelectorAll("[data-field]")) button.setAttribute("aria-pressed", placeOf(layout, button.dataset.field) !== undefined);
     for (const place of PLACES) {
       const names = place === "filters" ? [...Object.keys(layout.where), ...Object.keys(layout.having)] : layout[place];
@@ -128,7 +159,7 @@ export class FieldPanel {
     const text = isFilter ? `${field.caption}: ${describeFilter(this.layout.where[name] ?? this.layout.having[name], field)}` : field.caption;
     const button = el("button", { type: "button", class: "name", "aria-haspopup": isFilter ? "dialog" : "menu", title: isFilter ? text : null, onclick: ({ currentTarget }) => (isFilter ? this.act.filter(name) : this.#change(currentTarget, place, name, at, count)) }, text);
     const close = el("button", { type: "button", class: "close", "aria-label": `Remove ${field.caption} from ${place}`, onclick: takeAway }, "\u00d7");
-    const chip = el("li", { class: "chip", "data-chip": `${place}/${name}`, draggable: isFilter ? null : "true" }, button, close);
+    const chip = el("li", { class: `chip in-${place}`, "data-chip": `${place}/${name}`, draggable: isFilter ? null : "true" }, button, close);
     chip.addEventListener("dragstart", (event) => drag(event, name));
     chip.addEventListener("keydown", (event) => {
       const by = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
@@ -144,7 +175,7 @@ export class FieldPanel {
   #chipOfCells() {
     const text = `Only ${describeOnly(this.layout.only, this.cube.fields)}`;
     const close = el("button", { type: "button", class: "close", "aria-label": `Remove the filter \u201c${text}\u201d`, onclick: () => this.act.change({ ...this.layout, only: [] }) }, "\u00d7");
-    return el("li", { class: "chip", "data-chip": "filters/" }, el("span", { class: "name", title: text }, text), close);
+    return el("li", { class: "chip in-filters", "data-chip": "filters/" }, el("span", { class: "name", title: text }, text), close);
   }
 
   #change(button, place, name, at, count) {
@@ -157,7 +188,8 @@ export class FieldPanel {
       const other = place === "rows" ? "columns" : "rows";
       const isAll = this.layout.all.includes(name);
       const all = isAll ? this.layout.all.filter((each) => each !== name) : [...this.layout.all, name];
-      choices.push([isAll ? "Hide items with no data" : "Show items with no data", change({ ...this.layout, all })]);
+      const { definition, measured } = this.cube.fields.get(name) ?? {};
+      if (!definition && !measured) choices.push([isAll ? "Hide items with no data" : "Show items with no data", change({ ...this.layout, all })]);
       choices.push([`Move to ${other}`, change(put(this.layout, name, other))], ["Filter\u2026", () => this.act.filter(name)]);
     }
     if (place === "rows" && at < count - 1) choices.push(["Collapse all groups", change({ ...this.layout, depth: at + 1, toggled: [] })]);
@@ -167,9 +199,13 @@ export class FieldPanel {
       for (const [text, derived] of derivationsOf(name, this.layout, this.cube.fields)) {
         choices.push([text, () => this.act.change(put(this.layout, derived, "values", values[at + 1] ?? null))]);
       }
+      const { [name]: style, ...others } = this.layout.styles;
+      const styles = Object.entries(STYLES).map(([kind, text]) => [`${kind === style ? "Hide" : "Show"} ${text}`, change({ ...this.layout, styles: kind === style ? others : { ...others, [name]: kind } })]);
+      if (isNumeric(this.cube.fields.get(name).type)) choices.push(null, ...styles, null);
       if (this.cube.fields.hasPlain(name)) choices.push(["Filter\u2026", () => this.act.filter(name)]);
     }
-    openMenu(button, caption, [...choices, ...(choices.length ? [null] : []), ["Remove", change(remove(this.layout, name))]]);
+    choices.push(...this.#ownChoices(name));
+    openMenu(button, caption, [...choices, ...(choices.at(-1) ? [null] : []), ["Remove", change(remove(this.layout, name))]]);
   }
 
   #acceptDrops(place) {

@@ -3,10 +3,9 @@ import { el, openForm, radio } from "../dom.js";
 import { membersOf } from "../model/filter.js";
 import { compare, editable, isNumeric, readNumber, writerOf } from "../model/format.js";
 import { relativeFieldOf } from "../period/relative_field.js";
-import { post } from "../query/queries.js";
-import { scopeOf } from "../query/scope.js";
+import { MEMBERS_MAX, MemberSearch, namesOfList } from "./member_search.js";
 
-const MEMBERS_MAX = 1_000;
+const MISSING_NAMED = 5;
 
 // The input for a bound, and the function that reads it. Numbers are typed as the page writes them.
 const boundOf = (before, field) => {
@@ -35,13 +34,12 @@ export const editFilter = async (cube, layout, name, done) => {
   const before = layout.where[name];
   const { members, isExcluded } = before === undefined ? { members: [], isExcluded: false } : membersOf(before);
   const chosen = new Map(members.map((member) => [JSON.stringify(member), member]));
-  const canRange = isNumeric(field.type) || /^(date|time)/.test(field.type);
-  const measure = cube.measures.find(({ kind }) => kind === "count") ?? cube.measures[0];
+  const canRange = (isNumeric(field.type) && !field.ranges) || /^(date|time)/.test(field.type);
   const range = canRange ? rangeOf(before, field) : null;
 
   const list = el("ul", { class: "members", "aria-label": "Members" });
   const note = el("p", { class: "small", role: "status" });
-  const search = el("input", { type: "search", placeholder: "Search members", "aria-label": "Search members", autocomplete: "off" });
+  const search = el("input", { type: "search", placeholder: "Search, or paste a list", "aria-label": "Search members", autocomplete: "off" });
   let shown = [];
   const all = el("button", { type: "button", onclick: () => {
     const isFull = shown.every((member) => chosen.has(JSON.stringify(member)));
@@ -49,10 +47,8 @@ export const editFilter = async (cube, layout, name, done) => {
     draw();
   } }, "Select all matches");
 
-  let [found, isCut] = [[], false];
+  let about = "";
   const draw = () => {
-    const words = search.value.toLowerCase();
-    shown = found.filter((member) => `${write(member)}\n${member ?? ""}`.toLowerCase().includes(words));
     list.replaceChildren(...shown.map((member) => {
       const key = JSON.stringify(member);
       const box = el("input", { type: "checkbox", checked: chosen.has(key), onchange: () => (box.checked ? chosen.set(key, member) : chosen.delete(key), count()) });
@@ -62,35 +58,45 @@ export const editFilter = async (cube, layout, name, done) => {
   };
   const count = () => {
     all.textContent = shown.length && shown.every((member) => chosen.has(JSON.stringify(member))) ? "Deselect all matches" : "Select all matches";
-    const about = isCut ? `The first ${MEMBERS_MAX.toLocaleString()} members are shown. Search by prefix to find others.` : shown.length ? "" : "No member matches.";
     note.textContent = [chosen.size ? `${chosen.size.toLocaleString()} selected.` : "", about].filter(Boolean).join(" ");
   };
 
-  // Members that other filters leave, with those of this filter.
-  let asked = null;
-  const load = async (prefix) => {
-    asked?.abort();
-    asked = new AbortController();
-    const { [name]: _, ...others } = layout.where;
-    const where = prefix ? { ...others, [name]: { prefix } } : others;
-    const query = { measures: [measure.name], levels: [name], ...scopeOf({ ...layout, rows: [name], columns: [], values: [], having: {}, where }, cube), limit: MEMBERS_MAX + 1 };
+  // A list that comes at once is selected. One that is typed is only shown, because its last name may not be complete.
+  const source = new MemberSearch(cube, layout, name);
+  let searches = 0;
+  let searching = null;
+  const load = async (text, isPasted = false) => {
+    const mine = (searches += 1);
     try {
-      const { rows } = await (await post(cube, "query", query, { signal: asked.signal })).json();
-      found = [...new Set([...rows.slice(0, MEMBERS_MAX).map(([member]) => member), ...found])];
-      isCut = rows.length > MEMBERS_MAX;
+      const found = /[\t\r\n]/.test(text.trim()) ? { members: [] } : await source.find(text);
+      const names = namesOfList(text);
+      const listed = !found.members.length && names.length > 1 ? await source.findListed(names) : null;
+      if (mine !== searches) return;
+      shown = listed?.members ?? (text ? found.members : [...new Set([...found.members, ...chosen.values()])]);
+      if (listed && isPasted) for (const member of shown) chosen.set(JSON.stringify(member), member);
+      const missing = listed?.missing ?? [];
+      const more = missing.length > MISSING_NAMED ? ` and ${(missing.length - MISSING_NAMED).toLocaleString()} more` : "";
+      about = missing.length ? `Not found: ${missing.slice(0, MISSING_NAMED).join(", ")}${more}.` : found.isCut && !listed ? `The first ${MEMBERS_MAX.toLocaleString()} members are shown. Search to find others.` : shown.length ? "" : "No member matches.";
       draw();
     } catch (error) {
-      if (error.name !== "AbortError") note.textContent = error.message;
+      if (mine === searches) note.textContent = error.message;
     }
   };
-  search.addEventListener("input", () => (isCut && !isNumeric(field.type) && search.value ? load(search.value) : draw()));
+  search.addEventListener("input", ({ inputType = "", data }) => (searching = load(search.value, inputType === "insertFromPaste" || data?.length > 1)));
+  search.addEventListener("paste", (event) => {
+    const text = event.clipboardData.getData("text/plain");
+    if (!/[\t\r\n]/.test(text.trim())) return;
+    event.preventDefault(); // an input would join the lines
+    search.value = namesOfList(text).join(", ");
+    searching = load(text, true);
+  });
   search.addEventListener("keydown", (event) => event.key === "Enter" && event.preventDefault());
 
   const period = field.unit && relativeFieldOf(cube, field, before, layout.zone);
   const isRelative = Boolean(period) && before?.relative !== undefined;
   const isRange = canRange && before !== undefined && !members.length && !isRelative;
   const choose = el("fieldset", { class: "members-part", hidden: isRange || isRelative }, el("legend", { class: "unseen" }, "Members"),
-    el("div", { class: "line" }, radio("kept", "only", "Only these", !isExcluded), radio("kept", "except", "All but these", isExcluded)), search, list, el("div", { class: "line" }, all, note));
+    el("div", { class: "line" }, radio("kept", "only", "Include", !isExcluded), radio("kept", "except", "Exclude", isExcluded)), search, list, el("div", { class: "line" }, all, note));
   const between = canRange && el("fieldset", { hidden: !isRange }, el("legend", { class: "unseen" }, "Range"), range.place);
   const relative = period && Object.assign(period.place, { hidden: !isRelative });
   const parts = [["members", "Members", choose], ["range", "Range", between], ["relative", "Relative dates", relative]].filter(([, , part]) => part);
@@ -99,17 +105,16 @@ export const editFilter = async (cube, layout, name, done) => {
     if (target.value === "relative") period.preview();
   };
   const kind = parts.length > 1 && el("div", { class: "line" }, ...parts.map(([value, text, part]) => radio("kind", value, text, !part.hidden, turn)));
-  const dialog = openForm(`Filter by ${field.caption}`, [kind, between, relative, choose].filter(Boolean), "Apply", () => {
+  const dialog = openForm(`Filter by ${field.caption}`, [kind, between, relative, choose].filter(Boolean), "Apply", async () => {
     if (choose.hidden) return done((relative && !relative.hidden ? period : range).read());
+    await searching;
     const kept = [...chosen.values()];
-    if (!kept.length) throw new Error("Select a member, or choose \u201cNo filter\u201d.");
+    if (!kept.length) throw new Error("Select a member, or choose \u201cClear filter\u201d.");
     return done(choose.querySelector("[value=except]").checked ? { not: kept } : kept.length === 1 ? kept[0] : kept);
-  }, [["No filter", () => done(undefined)]]);
+  }, [["Clear filter", () => done(undefined)]]);
   dialog.classList.add("filter");
-  dialog.addEventListener("close", () => asked?.abort());
   (isRelative ? period.place.querySelector("select") : isRange ? range.place.querySelector("input") : search).focus();
   if (isRelative) period.preview();
-  found = members;
   await load("");
 };
 
@@ -118,5 +123,5 @@ export const editRange = (cube, before, name, done) => {
   const field = cube.fields.get(name);
   const range = rangeOf(before, field);
   const about = el("p", { class: "small" }, "Keeps rows whose value is in this range. Totals still include all rows.");
-  openForm(`Filter by ${field.caption}`, [about, range.place], "Apply", () => done(range.read()), [["No filter", () => done(undefined)]]).classList.add("filter");
+  openForm(`Filter by ${field.caption}`, [about, range.place], "Apply", () => done(range.read()), [["Clear filter", () => done(undefined)]]).classList.add("filter");
 };

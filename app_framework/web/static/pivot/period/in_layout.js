@@ -2,22 +2,27 @@
 import { put, remove } from "../model/layout.js";
 import { dateOf, nameOfGrain } from "./period.js";
 
-const grainIn = ({ rows, columns, period }, cube) => [...rows, ...columns].map((name) => cube.fields.get(name)).findLast((field) => field?.grain && field.date === dateOf(cube, period)?.name);
+const levelsOf = ({ rows, columns }, cube) => [...rows, ...columns].map((name) => cube.fields.get(name));
 
-// Returns the state of the control for a layout.
-export const periodOf = (layout, cube) => ({ ...layout.period, grain: grainIn(layout, cube)?.grain });
+// Returns the state of the control for a layout. Until a period is chosen, its date is the one that the table shows.
+export const periodOf = (layout, cube) => {
+  const shown = cube.dates.length > 1 && levelsOf(layout, cube).findLast((field) => field?.date)?.date;
+  const period = layout.period ?? (shown ? { date: shown } : {});
+  return { ...period, grain: levelsOf(layout, cube).findLast((field) => field?.grain && field.date === dateOf(cube, period)?.name)?.grain };
+};
 
 // Returns a layout with a state of the control. A grain takes the place of the levels of its date; without any, it is the first row.
 export const withPeriod = (layout, { grain, ...period }, cube) => {
-  const before = grainIn(layout, cube);
+  const state = periodOf(layout, cube);
+  const before = state.grain && nameOfGrain(dateOf(cube, state), state.grain);
   const date = dateOf(cube, period);
   const next = { ...layout, period: Object.keys(period).length ? period : null };
   const sort = next.sort?.by && /~(before|delta|growth):/.test(next.sort.by) && period.compare !== layout.period?.compare ? null : next.sort;
   const level = grain ? nameOfGrain(date, grain) : undefined;
-  if (level === before?.name) return { ...next, sort };
+  if (level === before) return { ...next, sort };
   const isReplaced = (name) => {
     const { date: own, part = "" } = cube.fields.get(name) ?? {};
-    return name === before?.name || (level && own === date.name && !/dow|dayofweek|dayname|hour|minute/.test(part));
+    return name === before || (level && own === date.name && !/dow|dayofweek|dayname|hour|minute/.test(part));
   };
   const replaced = [...layout.rows, ...layout.columns].filter(isReplaced);
   const place = layout.columns.includes(replaced[0]) ? "columns" : "rows";

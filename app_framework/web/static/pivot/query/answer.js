@@ -1,8 +1,7 @@
 // Asks a cube for the cells of a layout, and refuses what is too large for a page.
-import { comparisonOf, measuresOf } from "../model/derived.js";
+import { comparisonOf, measuresOf, versusOf } from "../model/derived.js";
 import { cubeFor } from "../model/fields.js";
 import { describeDays } from "../model/filter.js";
-import { earlierLayoutOf, withComparison } from "../period/comparison.js";
 import { COMPARISONS, daysIn } from "../period/period.js";
 import { Grid } from "./grid.js";
 import { RefusedError, ask, keyOf, queriesOf } from "./queries.js";
@@ -25,8 +24,9 @@ const learnTypes = ({ fields }, { columns }) => {
 export const answerOf = async (model, wanted, signal) => {
   const started = performance.now();
   const cube = cubeFor(model, wanted);
-  const layout = withComparison(wanted, cube.fields);
-  const earlier = earlierLayoutOf(layout, cube);
+  const comparison = wanted.period?.compare ? await import("../period/comparison.js") : null;
+  const layout = comparison?.withComparison(wanted, cube.fields) ?? { ...wanted, values: wanted.values.filter((name) => !versusOf(name)) };
+  const earlier = comparison?.earlierLayoutOf(layout, cube) ?? null;
   const earlierCube = earlier && cubeFor(model, earlier);
   const [queries, earlierQueries] = [queriesOf(layout, cube), earlier ? queriesOf(earlier, earlierCube).map((each) => ({ ...each, cube: earlierCube })) : []];
   const all = await ask(cube, [...queries, ...earlierQueries], signal);

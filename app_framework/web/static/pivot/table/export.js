@@ -24,13 +24,15 @@ export const save = (blob, name) => {
 
 // Members in files do not depend on the language of the reader, unless the model has a format for them.
 const exact = (member) => (member === null ? NOT_AVAILABLE : String(member));
-const exactWriterOf = (field) => (field.format ? writerOf(field) : exact);
+const exactWriterOf = (field) => (field.format || field.ranges ? writerOf(field) : exact);
+// A range is exported by its name. Other members keep their types.
+const memberIn = (field, member) => (field.ranges ? writerOf(field)(member) : (member ?? NOT_AVAILABLE));
 
 // ---- the table as values ------------------------------------------------------------------------------------------------
 
 // Returns the rows of a shown table as [{isTotal, values}]. The names of the rows come first, one for each of their levels.
-const valuesOf = ({ rows, columns, grid, layout }) => rows.filter(({ isMore, isBlank, others }) => (!isMore || others) && !isBlank).map(({ row, others }) => {
-  const names = [...lineageOf(row).map((each) => nameInOutline(each, each.member ?? NOT_AVAILABLE)), ...(others ? ["Others"] : [])];
+const valuesOf = ({ rows, columns, grid, layout, fields }) => rows.filter(({ isMore, isBlank, others }) => (!isMore || others) && !isBlank).map(({ row, others }) => {
+  const names = [...lineageOf(row).map((each, at) => nameInOutline(each, memberIn(fields.get(layout.rows[at]), each.member))), ...(others ? ["Others"] : [])];
   const above = layout.rows.slice(names.length).map((_, at) => (at === 0 && !others ? "Total" : ""));
   const outline = row.indent === undefined ? {} : { depth: row.indent + (others ? 1 : 0) };
   return { isTotal: above.length > 0 && !others, ...outline, values: [...names, ...above, ...columns.map((column) => grid.value(others ?? row, column) ?? null)] };
@@ -56,7 +58,7 @@ const remarkOf = (answer) => [answer.partial && `Partial. ${describeMissing(answ
 const aboutOf = ({ cube, layout, answers, at, fields }) => [
   ["cube", cube.caption],
   ["values", layout.values.map((name) => fields.get(name).caption).join("; ")],
-  ...Object.entries({ ...layout.where, ...layout.having }).map(([name, filter]) => [`filter: ${fields.get(name)?.caption ?? name}`, describeFilter(filter, fields.get(name) ?? {}, Infinity, exact)]),
+  ...Object.entries({ ...layout.where, ...layout.having }).map(([name, filter]) => [`filter: ${fields.get(name)?.caption ?? name}`, describeFilter(filter, fields.get(name) ?? {}, Infinity, fields.get(name)?.ranges ? undefined : exact)]),
   ...(layout.only.length ? [["only", describeOnly(layout.only, fields)]] : []),
   ...describePeriods(answers[0]).map((text, number) => [number ? `period ${number + 1}` : "period", text]),
   ...Object.entries(layout.define).filter(([, { formula }]) => formula).map(([name, { formula }]) => [`formula: ${name}`, formula]),
@@ -71,7 +73,7 @@ const aboutOf = ({ cube, layout, answers, at, fields }) => [
 
 // ---- files --------------------------------------------------------------------------------------------------------------
 
-const typeOf = ({ role, type, format }) => ({ role, type, format: format ?? null });
+const typeOf = ({ role, type, format, ranges }) => ({ role, type: ranges ? "string" : type, format: format ?? null });
 
 // Returns the table as a workbook, which the node writes. `shown` is what the page shows.
 export const workbookOf = async (table, shown) => {
@@ -88,7 +90,7 @@ export const workbookOf = async (table, shown) => {
 export const cellsOf = (table, answer) => {
   const { columns, layout, fields, numeric } = table;
   const heads = headsOf({ ...table, layout: { ...layout } });
-  const path = ({ member }) => [...namesOf(member, (each) => each ?? NOT_AVAILABLE), ...(member.depth < layout.columns.length ? ["Total"] : [])];
+  const path = ({ member }) => [...namesOf(member, (each, at) => memberIn(fields.get(layout.columns[at]), each)), ...(member.depth < layout.columns.length ? ["Total"] : [])];
   const isPlain = layout.values.length === 1 && layout.columns.length > 0;
   const names = columns.map((column) => [...(layout.columns.length ? path(column) : []), ...(isPlain ? [] : [fields.get(layout.values[column.measure]).caption])].join(" / "));
   const isNumber = [...layout.rows.map(() => false), ...columns.map(({ measure }) => numeric[measure])];

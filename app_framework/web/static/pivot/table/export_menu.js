@@ -37,6 +37,8 @@ export const openExports = (button, page) => {
     null,
     ["Cells for Excel", () => saveCells(XLSX, "xlsx")],
     ["Cells as Arrow", () => saveCells("application/vnd.apache.arrow.stream", "arrow")],
+    null,
+    ["Print\u2026", () => print()],
   ];
   openMenu(button, "Export", choices.map((each) => each && [each[0], () => Promise.resolve().then(each[1]).catch((error) => tell(error.message))]));
 };

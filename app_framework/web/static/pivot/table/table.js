@@ -4,6 +4,7 @@ import { baseOf, comparisonOf } from "../model/derived.js";
 import { el } from "../dom.js";
 import { putOnClipboard } from "./clipboard.js";
 import { isNumeric, writerOf } from "../model/format.js";
+import { stylersOf } from "./styles.js";
 
 const CELLS_WHOLE = 10_000;
 const CELLS_AT_ONCE = 1_500;
@@ -63,6 +64,8 @@ export class Table {
     this.write = layout.values.map((name) => writerOf(fields.get(name)));
     this.numeric = layout.values.map((name) => isNumeric(fields.get(name).type));
     this.name = [layout.rows, layout.columns].map((names) => names.map((name) => writerOf(fields.get(name))));
+    this.stylers = stylersOf(this);
+    this.changes = layout.values.map((name) => fields.get(name).isChange);
     const cells = this.rows.length * Math.max(1, this.columns.length);
     this.isWide = this.columns.length > COLUMNS_WHOLE && cells > CELLS_AT_ONCE;
     this.isWhole = cells <= CELLS_WHOLE && !this.isWide;
@@ -81,11 +84,22 @@ export class Table {
     if (this.table) this.#draw();
   }
 
+  // Returns another table with the first rows and some columns, which nobody can click.
+  copyOf(rows, left, right) {
+    const before = { left: this.left, right: this.right, width: this.width };
+    Object.assign(this, { left, right, width: 0 });
+    const copy = el("table", {}, this.#head(), el("tbody"));
+    for (const line of this.#lines(0, rows)) copy.tBodies[0].append(line);
+    Object.assign(this, before);
+    for (const gap of copy.querySelectorAll(":is(th, td)[aria-hidden]")) gap.remove();
+    return copy;
+  }
+
   // ---- what is visible ------------------------------------------------------------------------------------------------
 
   #visibleRows() {
     const first = Math.floor(this.place.scrollTop / this.height);
-    const last = Math.ceil((this.place.scrollTop + this.place.clientHeight) / this.height);
+    const last = Math.ceil((this.place.scrollTop + innerHeight) / this.height); // its place may grow with the table
     return [Math.max(0, first), Math.min(this.rows.length, last)];
   }
 
@@ -271,8 +285,12 @@ export class Table {
     const column = this.columns[at];
     const value = isBlank ? null : this.grid.value(row, column);
     const cell = document.createElement("td");
-    if (value !== undefined && value !== null) cell.textContent = this.write[column.measure](value);
     if (!this.numeric[column.measure]) cell.className = "text";
+    if (value !== undefined && value !== null) {
+      cell.textContent = this.write[column.measure](value);
+      if (this.changes[column.measure] && /[1-9]/.test(cell.textContent)) cell.className = Number(value) > 0 ? "rise" : "fall";
+      this.stylers[column.measure]?.(cell, row, column, Number(value));
+    }
     if (column.member.depth < this.layout.columns.length) cell.classList.add("total");
     if (this.isWide && this.width) cell.style.minWidth = `${this.width}px`;
     this.#reach(cell, line, at);

@@ -1,10 +1,11 @@
-// Named views of cubes. The node keeps them as documents if it has document databases, this browser keeps the others.
+// Named views of cubes. The node keeps them in its file for views, or else as documents. Without either, this browser does.
 import { request } from "../../request.js";
 
 const DATABASE = "Studio";
 const COLLECTION = "Views";
 export const DASHBOARDS = "*"; // they are stored as the views of a cube with this name
 export const nounOf = (cube) => (cube === DASHBOARDS ? "dashboard" : "view");
+const FILE = "/studio/views/file";
 const json = { "Content-Type": "application/json", Accept: "application/json" };
 const idOf = (...names) => ["views", ...names.map((name) => name.replace(/[%/]/g, encodeURIComponent))].join("/");
 const addressOf = (cube, name) => `/databases/${DATABASE}/docs/${encodeURIComponent(idOf(cube, name)).replaceAll("%2F", "/")}`;
@@ -32,6 +33,13 @@ const ofNode = async (cube) => {
   return (await answer.json()).results.map(({ Name: name, Cube: of, Layout: layout, "@metadata": { "@change-vector": version } }) => ({ name, cube: of, layout, version, isShared: true }));
 };
 
+const ofFile = async () => {
+  const answer = await request(FILE, { headers: json });
+  if (answer.status >= 500) throw new Error((await answer.json()).detail);
+  return answer.ok ? (await answer.json()).map((view) => ({ ...view, isShared: true })) : [];
+};
+const changeFile = (change) => request(FILE, { method: "POST", headers: json, body: JSON.stringify(change) });
+
 const ofBrowser = (application, cube) => {
   const views = Object.entries(read(keyOf(application, cube))).map(([name, layout]) => ({ name, cube, layout, isShared: false }));
   // Layouts of Perspective, from the time when it drew the page.
@@ -41,8 +49,8 @@ const ofBrowser = (application, cube) => {
 
 // Returns the views of some cubes by name: {name, cube, layout, isShared}. `layout` is the part of an address after its `#`.
 // `told` gets a sentence if the shared ones cannot be read.
-export const listViews = async ({ application, has_views: hasViews }, cubes, told = () => {}) => {
-  const shared = hasViews ? await ofNode(cubes.length === 1 ? cubes[0] : null).catch(({ message }) => (told(message), [])) : [];
+export const listViews = async ({ application, has_views: hasViews, has_views_file: hasFile }, cubes, told = () => {}) => {
+  const shared = hasFile || hasViews ? await (hasFile ? ofFile() : ofNode(cubes.length === 1 ? cubes[0] : null)).catch(({ message }) => (told(message), [])) : [];
   const all = [...shared.filter(({ cube }) => cubes.includes(cube)), ...cubes.flatMap((cube) => ofBrowser(application, cube))];
   return all.sort((a, b) => a.name.localeCompare(b.name));
 };
@@ -58,24 +66,24 @@ export const saveView = async (node, { name, cube, layout }, known) => {
     write(key, { ...read(key), [name]: layout });
     return { name, cube, layout, isShared: false, about };
   };
-  if (!node.keeps_views || known?.isShared === false) return inBrowser(`Only you can see this ${noun}, in this browser.`);
+  if (!(node.keeps_views || node.has_views_file) || known?.isShared === false) return inBrowser(`Only you can see this ${noun}, in this browser.`);
   const send = (method, address, body, headers = {}) => request(address, { method, headers: { ...json, ...headers }, body: JSON.stringify(body) });
   const condition = known === null ? { "If-None-Match": "*" } : known ? { "If-Match": `"${known.version}"` } : {};
-  let answer = node.has_views ? null : await send("POST", "/studio/views", {});
-  if (!answer || answer.ok) answer = await send("PUT", addressOf(cube, name), { Name: name, Cube: cube, Layout: layout, "@metadata": { "@collection": COLLECTION } }, condition);
+  let answer = node.has_views_file ? await changeFile({ cube, name, layout, before: known?.layout, overwrite: known === undefined }) : node.has_views ? null : await send("POST", "/studio/views", {});
+  if (!node.has_views_file && (!answer || answer.ok)) answer = await send("PUT", addressOf(cube, name), { Name: name, Cube: cube, Layout: layout, "@metadata": { "@collection": COLLECTION } }, condition);
   const document = await answer.json().catch(() => ({ detail: `it answers ${answer.status}` }));
   if (answer.ok) {
     node.has_views = true;
-    return { name, cube, layout, version: document["@change-vector"], isShared: true, about: cube === DASHBOARDS ? "Others can open it too." : "Everyone who sees this cube can open this view." };
+    return { name, cube, layout, version: document["@change-vector"], isShared: true, about: node.has_views_file && node.inferred?.length ? "It will be here when you open the same files again." : cube === DASHBOARDS ? "Others can open it too." : "Everyone who sees this cube can open this view." };
   }
   if (answer.status === 409) throw new TakenError(known ? `Someone else has changed the ${noun} \u201c${name}\u201d meanwhile.` : `There is a ${noun} \u201c${name}\u201d already.`);
   if (answer.status >= 500) throw new Error(document.detail); // soon it will work
   return inBrowser(`Only you can see this ${noun}, in this browser: ${document.detail}`);
 };
 
-export const deleteView = async ({ application }, { cube, name, isShared }) => {
+export const deleteView = async ({ application, has_views_file: hasFile }, { cube, name, isShared }) => {
   if (isShared) {
-    const answer = await request(addressOf(cube, name), { method: "DELETE" });
+    const answer = await (hasFile ? changeFile({ cube, name, layout: null, overwrite: true }) : request(addressOf(cube, name), { method: "DELETE" }));
     if (!answer.ok) throw new Error((await answer.json()).detail);
     return;
   }

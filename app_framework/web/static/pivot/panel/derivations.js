@@ -1,0 +1,37 @@
+// The values that the menu of a measure offers to add, such as its share or its running total.
+import { ALONG, OF_ARRAYS, SHARES, baseOf, hierarchiesOf, isTime } from "../model/derived.js";
+import { isNumeric } from "../model/format.js";
+
+// Returns the values along time, by the date that the table shows. Without a level of dates, a total runs along the finest time.
+const alongTime = (base, layout, fields) => {
+  const times = [...layout.columns, ...layout.rows].map((level) => fields.get(level)).filter(isTime);
+  const shown = times.at(-1);
+  const dates = [...fields.values()].filter(({ role, type, visible, span }) => role === "level" && type === "date" && visible && (span ?? "day") === "day");
+  const isOwn = (level) => (level.date ? level.date === shown.date : level.id === shown.id);
+  const date = shown ? dates.find(({ name }) => name === shown.name) ?? dates.find(isOwn) : dates.find((level) => level.date === layout.period?.date) ?? dates[0];
+  const kinds = date ? Object.keys(ALONG) : shown ? ["running"] : [];
+  return kinds.map((kind) => [`Add ${ALONG[kind][0]}`, `${base}~${kind}:${(date ?? shown).name}`]);
+};
+
+// Only a measure that adds up has shares. The different customers of a year are a part of those of all years, too: their retention.
+const sharesOf = (base, { rows, columns }, fields) => {
+  const { additive, kind } = fields.get(base);
+  const [down, across] = [rows, columns].map((levels) => hierarchiesOf(levels, fields));
+  const isCrossed = down.length > 0 && across.length > 0 && !down.some((each) => across.includes(each));
+  if (additive) return ["total", "parent", ...(isCrossed ? ["row", "column"] : [])].map((each) => [`Add ${SHARES[each]}`, `${base}~${each}`]);
+  return isCrossed && kind.endsWith("count_distinct") ? [[`Add retention (${SHARES.row})`, `${base}~row`]] : [];
+};
+
+// Returns what a value can also be shown as: [[caption, name]].
+export const derivationsOf = (name, layout, fields) => {
+  const base = baseOf(name);
+  const type = fields.get(base)?.type ?? "";
+  const along = alongTime(base, layout, fields);
+  const asked = ([, each]) => !layout.values.includes(each);
+  const last = along.filter(([, each]) => each.startsWith(`${base}~closing:`));
+  if (type.endsWith("[]")) return [...Object.entries(OF_ARRAYS).map(([kind, [caption]]) => [`Add ${caption}`, `${base}~${kind}`]), ...last].filter(asked);
+  if (!isNumeric(type)) return last.filter(asked);
+  const levels = [...layout.rows, ...layout.columns].filter((level) => isTime(fields.get(level)));
+  const previous = levels.map((level) => [`Add change since previous ${fields.get(level).caption}`, `${base}~previous:${level}`]);
+  return [...sharesOf(base, layout, fields), ["Add rank", `${base}~rank`], ...previous, ...along].filter(asked);
+};

@@ -1,0 +1,73 @@
+// Finds the members of a level for a filter: those that contain some text, and those of a pasted list.
+import { isNumeric, writerOf } from "../model/format.js";
+import { quoted } from "../model/formula.js";
+import { post } from "../query/queries.js";
+import { scopeOf } from "../query/scope.js";
+
+export const MEMBERS_MAX = 1_000;
+export const PASTED_MAX = 2_000;
+const CHARS_AT_ONCE = 30_000; // of a list in one query
+
+const literal = (text) => `'${text.replaceAll("'", "''")}'`;
+
+// Returns the names in a text with one on each line or in each cell. A single line may have commas or semicolons between them.
+export const namesOfList = (text) => {
+  const names = text.trim().split(/[\t\r\n]/.test(text.trim()) ? /[\t\r\n]+/ : /[,;]/).map((name) => name.trim());
+  return [...new Set(names.map((name) => (/^".*"$/.test(name) ? name.slice(1, -1).replaceAll('""', '"') : name)).filter(Boolean))];
+};
+
+export class MemberSearch {
+  // Members come from the rows that the other filters of the layout leave.
+  constructor(cube, layout, name) {
+    const { [name]: _, ...where } = layout.where;
+    Object.assign(this, { cube, field: cube.fields.get(name), layout: { ...layout, rows: [name], columns: [], values: [], having: {}, where } });
+    this.write = writerOf(this.field);
+    this.first = this.#ask(); // most levels have no others
+  }
+
+  // Returns the first members, or those whose text passes a condition of SQL.
+  async #ask(condition = null, limit = MEMBERS_MAX + 1) {
+    const { cube, field } = this;
+    const measure = cube.measures.find(({ kind }) => kind === "count") ?? cube.measures[0];
+    const text = `lower(CAST(${field.definition?.expression ?? quoted(field.name)} AS VARCHAR))`;
+    const layout = condition ? { ...this.layout, where: { ...this.layout.where, "is searched": true } } : this.layout;
+    const scope = scopeOf(layout, cube, condition ? { define: { "is searched": { expression: condition(text) } } } : {});
+    const { rows } = await (await post(cube, "query", { measures: [measure.name], levels: [field.name], ...scope, limit })).json();
+    return rows.map(([member]) => member);
+  }
+
+  #textsOf(member) {
+    return [this.write(member), String(member ?? "")].map((text) => text.toLowerCase());
+  }
+
+  // The node cannot compute with the members of a level from a measure.
+  async #hasOthers() {
+    return (await this.first).length > MEMBERS_MAX && !this.field.measured;
+  }
+
+  // Returns {members, isCut}: the members that contain a text, and whether there are more.
+  async find(text) {
+    const words = text.trim().toLowerCase();
+    const first = await this.first;
+    const others = words && (await this.#hasOthers()) ? await this.#ask((member) => `contains(${member}, ${literal(words)})`) : null;
+    const members = [...new Set([...first.filter((member) => this.#textsOf(member).some((each) => each.includes(words))), ...(others ?? [])])];
+    return { members: members.slice(0, MEMBERS_MAX), isCut: (others ?? first).length > MEMBERS_MAX };
+  }
+
+  // Returns {members, missing}: the members with some names, whatever their case, and the names that none has.
+  async findListed(names) {
+    if (names.length > PASTED_MAX) throw new Error(`A list can have up to ${PASTED_MAX.toLocaleString()} names, and this one has ${names.length.toLocaleString()}.`);
+    const keyOf = (name) => (isNumeric(this.field.type) ? name.replace(/^(-?)0+(?=\d)/, "$1") : name).toLowerCase();
+    const wanted = new Set(names.map(keyOf));
+    const parts = [[]];
+    let chars = 0;
+    for (const name of (await this.#hasOthers()) ? wanted : []) {
+      chars += name.length + 8;
+      (parts[Math.floor(chars / CHARS_AT_ONCE)] ??= []).push(name);
+    }
+    const others = await Promise.all(parts.filter(({ length }) => length).map((part) => this.#ask((member) => `${member} IN (${part.map(literal).join(", ")})`, 2 * PASTED_MAX)));
+    const members = [...new Set([...(await this.first), ...others.flat()])].filter((member) => this.#textsOf(member).some((text) => wanted.has(text)));
+    const found = new Set(members.flatMap((member) => this.#textsOf(member)));
+    return { members, missing: names.filter((name) => !found.has(keyOf(name))) };
+  }
+}
