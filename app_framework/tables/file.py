@@ -67,6 +67,8 @@ class TableFile:
 
     def __init__(self, path: Path, *, is_durable: bool = True, recent_max: int = RECENT_MAX) -> None:
         self.path = path
+        self.is_untidy = False
+        """Whether `tidy` has more to do."""
         self._synchronous = "FULL" if is_durable else "OFF"
         self._saved: dict[int, tuple[int | None, PartitionState]] = {}
         if not path.exists():
@@ -168,7 +170,7 @@ class TableFile:
     def tidy(self) -> None:
         """Remove outdated rows of the log, and unused space. Call it in every transaction."""
         self.log.tidy()
-        release_space(self._writer)
+        self.is_untidy = release_space(self._writer) or self.log.is_untidy
 
     def states(self) -> dict[int, PartitionState]:
         """Return the stored state of each replica."""
@@ -254,6 +256,10 @@ class TableFile:
             (pages,) = connection.execute("PRAGMA page_count").fetchone()
             (page_bytes,) = connection.execute("PRAGMA page_size").fetchone()
             return max(0, rows - traces - requests), pages * page_bytes
+
+    def has_expired(self, now_ms: int) -> bool:
+        """Return whether `expired` may find something. This takes a few microseconds."""
+        return bool(self._reader.execute("SELECT 1 FROM expiring WHERE expires<=? LIMIT 1", (now_ms,)).fetchall())
 
     def expired(self, partitions: Sequence[int], now_ms: int, limit: int) -> list[tuple[int, str]]:
         """Return partition and key of expired entries. Call it in a thread."""

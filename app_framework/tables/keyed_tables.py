@@ -47,7 +47,7 @@ from app_framework.tables.errors import (
     SeveralPartitionsError,
     UnknownTableError,
 )
-from app_framework.tables.nodes import BEACON_S, BEACONS, Sizes, TableNodes
+from app_framework.tables.nodes import BEACON_S, BEACONS, IDLE_BEACON_S, Sizes, TableNodes
 from app_framework.tables.operations import OPERATIONS, PURGE, REQUEST_MARK, EntryRow, prepared, shown
 from app_framework.tables.owned_tables import OwnedTables
 from app_framework.tables.partition import SILENCE_S, FeedPosition, PartitionChanges
@@ -198,8 +198,13 @@ class KeyedTables(WaitingStorage):
         if self._is_open:
             await self._registry.close()
 
+    @property
+    def _is_idle(self) -> bool:
+        """Whether all tables rest. Those without owners never do."""
+        return self._owned.is_resting and all(self._owned.is_open(each) for each in self.records.values())
+
     async def _announce(self) -> None:
-        await self._nodes.announce(self._owned.files(), is_idle=not self.records)
+        await self._nodes.announce(self._owned.files(), is_idle=self._is_idle)
 
     async def _supervise(self) -> None:
         """Measure the tables of this node. On the leader, also improve the placement of all tables."""
@@ -207,8 +212,8 @@ class KeyedTables(WaitingStorage):
         began_s = loop.time()
         while True:
             await self._nodes.measure(self._owned.measure)
-            partitions = [each for table in self.records.values() for each in table.partitions]
-            self._nodes.report_missing({node for each in partitions for node, _ in each.active})
+            partitions = (each for table in self.records.values() for each in table.partitions)
+            self._nodes.report_missing(node for each in partitions for node, _ in each.active)
             if not self._nodes.leads():
                 began_s = loop.time()
             elif loop.time() - began_s > SILENCE_S:  # a new leader first hears of everybody that is alive
@@ -219,7 +224,7 @@ class KeyedTables(WaitingStorage):
                         _logger.debug("the copies of table %r are placed later: %s", record.name, error)
                     except Exception:  # the other tables still need the leader
                         _logger.exception("the copies of table %r cannot be placed, and it is tried again", record.name)
-            await asyncio.sleep(BEACON_S)
+            await asyncio.sleep(IDLE_BEACON_S if self._is_idle else BEACON_S)
 
     async def _remove_expired(self) -> None:
         """Remove expired entries that nobody reads."""

@@ -122,6 +122,11 @@ class ChangeLog:
             self._connection.execute(f"DELETE FROM {table} WHERE partition=?", (partition,))  # noqa: S608 (constants)
         self.read_again()
 
+    @property
+    def is_untidy(self) -> bool:
+        """Whether `tidy` has begun to remove outdated changes, and has more to do."""
+        return self._cleaned is not None
+
     def tidy(self) -> None:
         """Sort recent changes into the log if there are many, and remove some outdated ones. Call it often."""
         if self._recent_count > self._recent_max:

@@ -21,7 +21,7 @@ _logger = logging.getLogger(__name__)
 BEACONS = f"{ROOT}.tables.beacons"
 BEACON_S = 0.5
 IDLE_BEACON_S = 1.0
-"""The time between two announcements while there is no table, so that an idle cluster does less."""
+"""The time between two announcements while all tables rest, so that an idle cluster does less."""
 SIZES_EVERY_S = 10.0
 STARTING_S = 15.0
 """The time after its start for which a node waits for nodes that it has not heard of, before it replaces their copies.
@@ -66,6 +66,7 @@ class TableNodes:
         """The nodes with entries that have not answered since this one started."""
         self.starting: set[str] = set()
         """The nodes whose application is starting."""
+        self._has_heard_all = False
         self._is_starting = is_starting
         self._lacking = lacking
         self.beacon = Beacon[ReplicaId](messenger, BEACON_S, SILENCE_S)
@@ -88,6 +89,11 @@ class TableNodes:
         """Return the nodes of the cluster that can have entries."""
         lacking = self._lacking()
         return [node for node in self.members() if node not in lacking]
+
+    def situation(self) -> object:
+        """Return a value that stays equal as long as everything does on which the placement of partitions depends."""
+        alive = {replica: not self.beacon.is_silent(replica) for replica in self.beacon.heard_s}
+        return self.possible(), alive, {*self.starting}, self.starting_s > 0
 
     def silent(self) -> set[str]:
         """Return the nodes that have not been heard of for some time."""
@@ -124,7 +130,7 @@ class TableNodes:
 
         Args:
             files: the ids of the files of this node.
-            is_idle: whether there is no table.
+            is_idle: whether all tables rest, or there are none.
         """
         now_s = asyncio.get_running_loop().time()
         if not self._has_others() or now_s > self._started_s + SILENCE_S:
@@ -149,9 +155,12 @@ class TableNodes:
 
     def report_missing(self, active: Iterable[str]) -> None:
         """Say which nodes with active replicas are missing since the start, because they may have newer entries."""
+        if self._has_heard_all:
+            return
         if asyncio.get_running_loop().time() <= self._started_s + SILENCE_S:
             return
         missing = tuple(sorted(node for node in {*active} - {self.name} if not self.was_heard((node, ""))))
+        self._has_heard_all = not missing and not self.starting_s
         if missing != self.missing:
             self.missing = missing
             _logger.warning("%s", self.waiting_reason or "keyed tables: all nodes are back")

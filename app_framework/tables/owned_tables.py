@@ -69,6 +69,8 @@ class OwnedTables(ForwardingEngine):
         self._age = FolderAge(nodes.name, folder, "tables", "*.mark", lambda: registry.store)
         self._tasks = BackgroundTasks("keyed tables with owners")
         self._is_leaving = False
+        self._well_placed: dict[str, tuple[TableRecord, object]] = {}
+        """The last record of each table that needed no change, with the situation of the nodes at that time."""
 
     # -- files of this node --------------------------------------------------------------------------------------------
 
@@ -109,6 +111,11 @@ class OwnedTables(ForwardingEngine):
         """Return the ids of the files of this node that accept changes; none if it leaves."""
         return [each.file.id for each in self._replicas.values() if not (self._is_leaving or each.is_full)]
 
+    @property
+    def is_resting(self) -> bool:
+        """Whether all partitions on this node rest."""
+        return all(each.is_resting for each in self._replicas.values())
+
     def measure(self) -> Sizes:
         """Return the entries and bytes that this node has of each table."""
         return {name: replicas.file.size() for name, replicas in tuple(self._replicas.items())}
@@ -136,6 +143,11 @@ class OwnedTables(ForwardingEngine):
     def is_open(self, record: TableRecord) -> bool:
         """Return whether the file of this node is open."""
         return record.name in self._replicas
+
+    def is_serving(self, record: TableRecord) -> bool:
+        """Return whether this node answers for all partitions that it owns."""
+        owned = [number for number, each in enumerate(record.partitions) if each.owner[0] == self.nodes.name]
+        return self.is_open(record) and all(map(self._replicas[record.name].accepts, owned))
 
     async def open(self, record: TableRecord) -> None:
         """Open the file of this node, and tell its replicas who owns the partitions."""
@@ -166,12 +178,14 @@ class OwnedTables(ForwardingEngine):
             replace=lambda: self._tasks.start(self._open_older_copy(record.name, file), "older copy"),
             starting_s=self.nodes.starting_s,
             is_ahead=bool(self._age.is_ahead),
+            announced_s=self.nodes.beacon.last_s,
         )
 
     async def close(self, record: TableRecord) -> None:
         """Stop the replicas of this node, and close their file."""
         if (replicas := self._replicas.pop(record.name, None)) is not None:
             await replicas.close()
+        self._well_placed.pop(record.name, None)
         sizes = self.nodes.sizes.get(self.nodes.name, {})
         self.nodes.sizes[self.nodes.name] = {name: size for name, size in sizes.items() if name != record.name}
 
@@ -252,7 +266,12 @@ class OwnedTables(ForwardingEngine):
 
     async def place(self, record: TableRecord) -> None:
         """Replace dead owners, and spread the partitions over all nodes."""
-        if self._placed(record) != record:
+        checked = record, self.nodes.situation()
+        if self._well_placed.get(record.name) == checked:
+            return
+        if self._placed(record) == record:
+            self._well_placed[record.name] = checked
+        else:
             await self.registry.change(record.name, self._placed)
 
     def _placed(self, table: TableRecord) -> TableRecord:
@@ -361,6 +380,7 @@ class OwnedTables(ForwardingEngine):
         if partitions is None:
             numbers = [number for number, each in enumerate(record.partitions) if each.owner == replicas.id]
         else:
+            await replicas.renew_leases(partitions)
             numbers = [number for number in partitions if replicas.serves(number)]
         now_ms = self.nodes.clock.now_ms()
         found = await asyncio.to_thread(replicas.file.scan, numbers, prefix=prefix, tag=tag, now_ms=now_ms, limit=limit)
@@ -373,7 +393,9 @@ class OwnedTables(ForwardingEngine):
         """Return expired entries of the partitions that this node owns."""
         if (replicas := self._replicas.get(record.name)) is None:
             return ()  # its file is being opened
-        return await asyncio.to_thread(replicas.file.expired, [*replicas.ends()], self.nodes.clock.now_ms(), limit)
+        if not replicas.file.has_expired(now_ms := self.nodes.clock.now_ms()):
+            return ()
+        return await asyncio.to_thread(replicas.file.expired, [*replicas.ends()], now_ms, limit)
 
     async def purge(self, record: TableRecord) -> int:
         """Remove all entries, if every copy is there."""

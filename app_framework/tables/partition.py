@@ -4,12 +4,16 @@ A table has a fixed number of partitions, and each key belongs to one. The conse
 partition: its epoch and its active replicas. The first active replica is the owner. Only the owner accepts writes and
 answers reads. It numbers the changes, and a write is acknowledged when every active replica has it.
 
+A partition that nobody uses rests: its owner lets the lease end, and its followers stop pulling. Meanwhile, they know
+from the announcements of their nodes that the others are alive. The next request renews the lease in one round trip.
+
 All methods are called inside a transaction of the table's file, and return the effects that follow when it has ended.
 There is no clock and no network here, so tests run the same code in simulated time.
 """
 
 from __future__ import annotations
 
+import math
 import secrets
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -26,6 +30,14 @@ overloaded owner may need longer."""
 NEW_OWNER_WAITS_S = 1.2
 """A new owner gives the other replicas this time for their first pull, because the former owner is probably dead."""
 REQUEST_TIMEOUT_S = 4.0
+REST_AFTER_S = 3.0
+"""The time without a request after which a partition rests."""
+REST_S = 600.0
+"""The longest rest. Then followers pull once, in case that they have missed something."""
+ANNOUNCED_S = 1.5
+"""The longest time between two announcements of a node whose replicas may rest."""
+NEWER_MESSAGES = ("rest", "wake")
+"""The kinds of messages that nodes of version 0.2 do not know."""
 TRACES_KEPT_S = 300.0
 """The time for which traces of removed rows are kept. A replica that was away for less need not copy everything."""
 PAGE_ROWS = 1_000
@@ -327,6 +339,11 @@ class PartitionReplica:
             a larger one, see `number_gaps`.
         is_ahead: whether the consensus store has returned to an earlier state. Then the owner may lack changes of this
             replica that were acknowledged.
+        announced_s: returns the time at which the node of another replica last announced it. Without announcements,
+            only a partition with one replica rests.
+
+    Attributes:
+        used_s: the time of the last request or new record.
     """
 
     def __init__(
@@ -339,8 +356,18 @@ class PartitionReplica:
         starting_s: float = 0.0,
         numbers_after: int = 0,
         is_ahead: bool = False,
+        announced_s: Callable[[ReplicaId], float] = lambda replica: -math.inf,
     ) -> None:
         self.is_ahead = is_ahead
+        self.used_s = now_s
+        self._announced_s = announced_s
+        self.rests_until_s = -math.inf
+        """The time until which `tick` has nothing to do, as long as the other replicas are announced."""
+        self._may_rest: set[ReplicaId] = set()
+        """The followers whose last pull said that they can rest."""
+        self._resting: set[ReplicaId] = set()
+        """The followers whose last pull was answered with a rest. It stays parked."""
+        self._woken_s = -math.inf
         self._numbers_after = numbers_after
         self.me = me
         self.rows = rows
@@ -386,6 +413,11 @@ class PartitionReplica:
         assert self.state.record is not None
         return {*self.state.record.active, *self.state.admitted} - {self.me}
 
+    @property
+    def has_met(self) -> bool:
+        """Whether this replica has met all other active ones; see `met`."""
+        return (self._others or {self.me}) <= self.met
+
     def committed(self) -> int:
         """Return the number up to which every active replica has everything."""
         if not self._others:
@@ -407,6 +439,8 @@ class PartitionReplica:
             return effects
         was_owner, former = self.is_owner, state.record.owner if state.record is not None else None
         others = self._others
+        is_heard = now_s - self._received_s <= LEASE_S or (now_s < self.rests_until_s and self.rests(now_s))
+        self.used_s, self.rests_until_s = now_s, -math.inf
         state.record, state.admitted = record, ()
         self._follow_record()
         # A replica that is not active any more may have removed its rows. If it has them, its next pull tells so.
@@ -416,10 +450,11 @@ class PartitionReplica:
                 self.serves_after_s = now_s  # nobody has owned this partition before
             state.epoch = record.epoch
             self._stored, self._confirmed_s, self._sent_s, self._needs_traces, self._parked = {}, {}, {}, {}, {}
+            self._resting.clear()
             self._committed_then.clear()
             self._tidied = 0
             self._heard_s = dict.fromkeys(record.active, now_s - SILENCE_S + NEW_OWNER_WAITS_S)
-            if former is not None and now_s - self._received_s > LEASE_S:
+            if former is not None and not is_heard:
                 self._heard_s[former] = now_s - SILENCE_S  # it was silent for some time, so nobody waits for it
             if self.is_owner:
                 self._repair, self._back_to = (), None  # the others follow its log from now on
@@ -455,9 +490,9 @@ class PartitionReplica:
 
     def execute(self, request: int, work: Work, now_s: float) -> list[Effect]:
         """Do the work of a client's request. The reply follows when every active replica has what it depends on."""
-        has_met = (self._others or {self.me}) <= self.met
-        if not self.is_owner or now_s < self.serves_after_s or not has_met or (self.is_leaving and self._others):
+        if not self.is_owner or now_s < self.serves_after_s or not self.has_met or (self.is_leaving and self._others):
             return [ClientReply(request, "refused")]
+        self.used_s = now_s
         rows, result, depends_on = work(self.rows, max(self.state.end, self._numbers_after))
         if rows:
             self.rows.put(rows)
@@ -473,6 +508,7 @@ class PartitionReplica:
         state = self.state
         if not self.is_owner or now_s < self.serves_after_s:
             return [ClientReply(request, "refused")]
+        self.used_s = now_s
         begins_again = after.sequence > 0 and (
             after.sequence > state.end
             or max(after.sequence, after.complete_to) < state.forgotten
@@ -493,10 +529,29 @@ class PartitionReplica:
         self._waiting.append(_Waiting(state.end, request, now_s, result, is_write=False))
         return self._settle(now_s)
 
+    def renew_lease(self, request: int, now_s: float) -> list[Effect]:
+        """Get one lease, and go on resting afterwards. The reply follows when this owner has it."""
+        if not self.is_owner:
+            return [ClientReply(request, "refused")]
+        self._waiting.append(_Waiting(0, request, now_s, None, is_write=False))
+        return self._settle(now_s)
+
     def leave(self, now_s: float) -> list[Effect]:
         """Let the other replicas go on without this one. As the owner, it accepts no writes from now on."""
-        self.is_leaving = True
+        self.is_leaving, self.rests_until_s = True, -math.inf
         return [] if self.is_owner else self._pull(now_s)
+
+    def rests(self, now_s: float) -> bool:
+        """Return whether `tick` may be left out now."""
+        record = self.state.record
+        if record is None or self.rests_until_s == math.inf:
+            return True
+        if now_s >= self.rests_until_s or self.is_leaving:
+            return False
+        return all(self._is_announced(each, now_s) for each in (self._others if self.is_owner else (record.owner,)))
+
+    def _is_announced(self, other: ReplicaId, now_s: float) -> bool:
+        return now_s - self._announced_s(other) <= ANNOUNCED_S
 
     def tick(self, now_s: float) -> list[Effect]:
         """Do what is due: pull again, give up old requests, add and remove active replicas, forget old traces."""
@@ -505,7 +560,7 @@ class PartitionReplica:
             return []
         effects = self._give_up(lambda each: now_s - each.since_s > REQUEST_TIMEOUT_S)
         if not self.is_owner:
-            if now_s - self._requested_s < self._answered_within_s:
+            if now_s - self._requested_s < self._answered_within_s or self.rests(now_s):
                 return effects
             self._answered_within_s = 2 * PULL_AGAIN_S
             return effects + self._pull(now_s)
@@ -515,7 +570,27 @@ class PartitionReplica:
         if until > self._tidied:
             self._tidied = until
             state.forgotten = max(state.forgotten, self.rows.drop_traces(until))
-        return effects + self._settle(now_s)
+        effects += self._wake_followers(now_s) + self._settle(now_s)
+        rest_s = REST_S if self._tidied >= state.end else TRACES_KEPT_S / 8
+        self.rests_until_s = _end_of_rest(now_s, rest_s) if self._is_quiet(now_s) else -math.inf
+        return effects
+
+    def _wake_followers(self, now_s: float) -> list[Effect]:
+        """Ask active followers for a pull that is overdue. They may rest, if a page was lost or this owner is new."""
+        if now_s - self._woken_s < PULL_AGAIN_S:
+            return []
+        absent = (each for each in self._others - self._parked.keys() if self._is_announced(each, now_s))
+        late = [each for each in absent if now_s - self._sent_s.get(each, -10.0) > PULL_AGAIN_S]
+        if late:
+            self._woken_s = now_s
+        return [Send(node, ("wake", self.me, self.state.epoch)) for node, _ in sorted(late)]
+
+    def _is_quiet(self, now_s: float) -> bool:
+        """Return whether this owner has no requests, and all of its followers rest."""
+        if now_s - self.used_s < REST_AFTER_S or self._waiting or self.state.admitted:
+            return False
+        copying = (other for other, heard_s in self._heard_s.items() if now_s - heard_s < SILENCE_S)
+        return self._resting >= self._others >= {*copying} - {self.me} and self.has_met
 
     def _committed_before(self, now_s: float) -> int:
         """Return the number up to which every active replica had everything when the oldest kept traces were made."""
@@ -550,7 +625,8 @@ class PartitionReplica:
         return [Propose(record.change(active=record.active + state.admitted))]
 
     def _heard(self, other: ReplicaId) -> float:
-        return self._heard_s.get(other, -10.0)
+        heard_s = self._heard_s.get(other, -10.0)
+        return max(heard_s, self._announced_s(other)) if other in self._resting else heard_s
 
     def receive(self, message: Sequence[Any], now_s: float) -> list[Effect]:
         """Handle a message of another replica."""
@@ -561,11 +637,15 @@ class PartitionReplica:
             "merge": self._receive_merge,
             "offer": self._receive_offer,
             "page": self._receive_page,
+            "rest": self._receive_rest,
+            "wake": self._receive_wake,
         }
         return handlers[kind](now_s, *parts)
 
     def is_confirmed_by(self, message: Sequence[Any]) -> bool:
         """Return whether a message only tells that a follower has everything. Handling it changes no file."""
+        if message[0] in NEWER_MESSAGES:
+            return True
         if message[0] != "pull" or not self.is_owner:
             return False
         epoch, _, _, end, top, copying, is_whole, _, repair = message[2:11]
@@ -578,7 +658,9 @@ class PartitionReplica:
         """Request the owner's changes. The request confirms everything up to `end`."""
         state = self.state
         assert state.record is not None
+        self.rests_until_s = -math.inf
         if self.me[0] not in state.record.nodes and self.me not in state.record.active:
+            self.rests_until_s = math.inf if not self._waiting else -math.inf  # the partition is on other nodes
             return []
         self._request += 1
         self._requested_s = now_s
@@ -588,12 +670,24 @@ class PartitionReplica:
             state.record.revision,
             self.is_ahead,
             self.is_leaving,
+            not self._waiting and not self.is_leaving,  # whether it can rest
         )
         top = max(end, self.rows.top()) if self._back_to is None else end  # a copy may have newer rows than `end`
         position = (state.epochs, end, top, state.copying, state.is_whole, knows, self._repair)
         message = ("pull", self.me, state.epoch, self._request, *position, self._echo_s)
         owner = state.record.owner[0]
         return [Send(owner, message)] if owner != self.me[0] else []
+
+    def _receive_rest(self, now_s: float, request: int, epoch: int) -> list[Effect]:
+        """Stop pulling. The owner answers the last pull when it has changes, or needs a lease."""
+        if request == self._request and epoch == self.state.epoch and not self.is_owner:
+            self.rests_until_s, self._answered_within_s = _end_of_rest(now_s, REST_S), PULL_AGAIN_S
+        return []
+
+    def _receive_wake(self, now_s: float, owner: Sequence[str], epoch: int) -> list[Effect]:
+        """Pull again, because the owner has no pull of this replica."""
+        is_resting = now_s < self.rests_until_s and not self.is_owner and self.state.record is not None
+        return self._pull(now_s) if is_resting and epoch == self.state.epoch and owner[0] != self.me[0] else []
 
     def _receive_back(self, now_s: float, request: int, epoch: int, same: int) -> list[Effect]:
         """Prepare to take back the changes after `same`, which the owner does not have."""
@@ -687,10 +781,14 @@ class PartitionReplica:
         effects: list[Effect] = [FetchRecord()] if epoch > state.epoch else []
         if not self.is_owner or epoch != state.epoch:
             return effects
+        self._resting.discard(other)
+        (self._may_rest.add if len(knows) > 5 and knows[5] else self._may_rest.discard)(other)
         began = dict(epochs).get(epoch)  # the follower knows it from this owner
         if began is not None and (top > state.end or began != dict(state.epochs).get(epoch, began)):
             return [ReplaceFile()]
         same = _common_end(epochs, top, state.epochs, state.end)
+        if same < top:
+            self.rests_until_s = -math.inf
         if same < top and is_whole and len(knows) > 3 and knows[3]:
             self._heard_s[other] = now_s
             return [*effects, Send(other[0], ("merge", request, state.epoch, same, "", ()))]
@@ -756,17 +854,33 @@ class PartitionReplica:
             else:
                 waiting.append(each)
         self._waiting = waiting
-        for follower, (_, end, copying, repair) in tuple(self._parked.items()):
+        is_unused = not waiting and now_s - self.used_s >= REST_AFTER_S
+        for follower, (request, end, copying, repair) in tuple(self._parked.items()):
             # One that is not active may lack the present record, and confirms nothing until it has it.
             last_s = self._confirmed_s if follower in self._others else self._sent_s
             is_old = now_s - last_s.get(follower, -10.0) > LEASE_S / 3
-            if end < self.state.end or copying is not None or repair or is_old:
+            if end < self.state.end or copying is not None or repair:
                 effects.append(self._answer(follower, now_s))
+            elif is_unused and self._can_rest(follower, now_s):
+                if follower not in self._resting:
+                    self._resting.add(follower)
+                    effects.append(Send(follower[0], ("rest", request, self.state.epoch)))
+            elif is_old:
+                effects.append(self._answer(follower, now_s))
+        if now_s < self.rests_until_s and not self._is_quiet(now_s):
+            self.rests_until_s = -math.inf
         return effects
+
+    def _can_rest(self, follower: ReplicaId, now_s: float) -> bool:
+        is_complete = follower in self._others and self._stored.get(follower) == self.state.end
+        return is_complete and follower in self._may_rest and self._is_announced(follower, now_s)
 
     def _answer(self, follower: ReplicaId, now_s: float) -> Send:
         state, limit = self.state, PAGE_ROWS
         request, end, copying, repair = self._parked.pop(follower)
+        if follower in self._resting:
+            self._heard_s[follower] = self._heard(follower)
+            self._resting.discard(follower)
         if copying is not None:  # a first copy goes by key, which is quicker to write
             rows = self.rows.page(copying, limit + 1)
             copying = rows[limit - 1].key if len(rows) > limit else None
@@ -829,6 +943,11 @@ def without_older_copy(record: PartitionRecord, node: str, file: str) -> Partiti
         return record
     active = others or ((node, file),)
     return record.change(epoch=record.epoch + (active[0] != record.owner), active=active)
+
+
+def _end_of_rest(now_s: float, rest_s: float) -> float:
+    """Return the end of a rest. It is the same for all partitions, so that they share transactions and messages."""
+    return (now_s // rest_s + 1) * rest_s
 
 
 def _epoch_at(epochs: Iterable[Sequence[int]], sequence: int) -> tuple[int, int]:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import math
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from concurrent.futures import Executor
 from contextlib import contextmanager
 from typing import Any, NamedTuple
@@ -15,6 +16,9 @@ from app_framework._internal.disk import disk_trouble
 from app_framework.documents.errors import DatabaseWriteError, TooManyWritesError
 from app_framework.tables.file import TableFile
 from app_framework.tables.partition import (
+    ANNOUNCED_S,
+    LEASE_S,
+    NEWER_MESSAGES,
     ClientReply,
     Effect,
     FeedPosition,
@@ -24,12 +28,17 @@ from app_framework.tables.partition import (
     PartitionState,
     Propose,
     ReplaceFile,
+    ReplicaId,
     Row,
     Send,
     Work,
 )
 
 TICK_S = 0.25
+WATCH_S = 0.9
+"""The time between two checks of a table whose partitions all rest."""
+LEASE_WAIT_S = 0.5
+"""The time that a list waits for leases, before it goes on with the partitions that have one."""
 EVENTS_MAX = 1_024
 WAITING_MAX = 10_000
 ROOM_BYTES = 16 << 20
@@ -70,6 +79,7 @@ class StoredPartitions:
         self.file = file
         self.id = (node, file.id)
         self.partitions = self._replicas(partitions, now_s, **options)
+        self._lasting_options = {name: value for name, value in options.items() if name == "announced_s"}
         self._serving: dict[int, Serving] = {}
         """For each partition that this node owns, which reads it may answer at once."""
 
@@ -138,6 +148,7 @@ class StoredPartitions:
         serving = self._serving.get(number)
         if serving is None or not serving.from_s <= now_s < serving.until_s:
             raise LookupError(number)
+        self.partitions[number].used_s = now_s
         row = self.file.read(number, key)
         if row is not None and row.sequence > serving.committed:
             raise LookupError(number)  # another replica may lack it, and would answer differently after a failure
@@ -147,7 +158,7 @@ class StoredPartitions:
         """Begin again from what the file has, because the replicas in memory are ahead of it."""
         former = self.partitions
         self._serving.clear()
-        self.partitions = self._replicas(len(former), now_s)
+        self.partitions = self._replicas(len(former), now_s, **self._lasting_options)
         for replica, before in zip(self.partitions, former, strict=True):
             replica.met, replica.is_ahead = before.met, before.is_ahead
 
@@ -166,8 +177,10 @@ class TableReplicas(StoredPartitions):
         replace: opens the file again as an older copy of itself.
         starting_s: see `PartitionReplica`.
         is_ahead: see `PartitionReplica`.
+        announced_s: see `PartitionReplica`.
 
     Attributes:
+        is_resting: whether all partitions rest.
         is_full: whether the disk accepts no changes. Meanwhile, other nodes go on without this one.
     """
 
@@ -184,17 +197,25 @@ class TableReplicas(StoredPartitions):
         replace: Callable[[], object],
         starting_s: float = 0.0,
         is_ahead: bool = False,
+        announced_s: Callable[[ReplicaId], float] = lambda replica: -math.inf,
     ) -> None:
         self._loop = asyncio.get_running_loop()
-        super().__init__(node, file, partitions, self._loop.time(), starting_s=starting_s, is_ahead=is_ahead)
+        super().__init__(
+            node, file, partitions, self._loop.time(), starting_s=starting_s, is_ahead=is_ahead, announced_s=announced_s
+        )
+        self._announced_s = announced_s
         self._threads = threads
         self._send = send
         self._propose = propose
         self._fetch = fetch
         self._replace = replace
-        self.is_full = False
+        self.is_full = self.is_resting = False
         self._records: Sequence[PartitionRecord] = ()
-        self._listeners: set[asyncio.Event] = set()
+        self._peers: Collection[ReplicaId] = ()
+        """The other active replicas of all partitions."""
+        self._stirred = asyncio.Event()
+        """Set after events, which may have ended a rest."""
+        self._listeners: list[asyncio.Event] = []
         self._events: list[Event] = []
         self._running: asyncio.Future[list[tuple[int, Effect]]] | None = None
         self._waiting: dict[int, asyncio.Future[Outcome]] = {}
@@ -206,6 +227,18 @@ class TableReplicas(StoredPartitions):
         """Return whether no other node can own a partition now."""
         serving = self._serving.get(number)
         return serving is not None and serving.from_s <= self._loop.time() < serving.until_s
+
+    def accepts(self, number: int) -> bool:
+        """Return whether this node owns a partition, and waits for no former owner."""
+        serving = self._serving.get(number)
+        return serving is not None and serving.from_s <= self._loop.time() and self.partitions[number].has_met
+
+    async def renew_leases(self, numbers: Sequence[int]) -> None:
+        """Wait a moment for leases of partitions that this node owns, unless they have ones that last a while."""
+        soon_s = self._loop.time() + LEASE_S / 3
+        ending = [each for each in numbers if (serving := self._serving.get(each)) and serving.until_s < soon_s]
+        if renewals := [self._request(number, "renew_lease") for number in ending[: WAITING_MAX - len(self._waiting)]]:
+            await asyncio.wait([asyncio.gather(*renewals, return_exceptions=True)], timeout=LEASE_WAIT_S)
 
     def execute(self, number: int, work: Work) -> asyncio.Future[Outcome]:
         """Run work on a partition. The future has the outcome with its result; see `ClientReply`.
@@ -234,13 +267,13 @@ class TableReplicas(StoredPartitions):
     def news(self) -> Iterator[asyncio.Event]:
         """Return an event that is set after each transaction."""
         event = asyncio.Event()
-        self._listeners.add(event)
+        self._listeners.append(event)
         try:
             yield event
         finally:
-            self._listeners.discard(event)
+            self._listeners.remove(event)
 
-    def _request(self, number: int, method: str, argument: Any) -> asyncio.Future[Outcome]:
+    def _request(self, number: int, method: str, *arguments: Any) -> asyncio.Future[Outcome]:
         if len(self._waiting) >= WAITING_MAX:
             raise TooManyWritesError(WAITING_MAX)
         request = next(self._requests)
@@ -249,7 +282,7 @@ class TableReplicas(StoredPartitions):
             waiter.set_result(("refused", None))
             return waiter
         self._waiting[request] = waiter
-        self._add(number, method, request, argument)
+        self._add(number, method, request, *arguments)
         return waiter
 
     def leave(self) -> None:
@@ -267,13 +300,15 @@ class TableReplicas(StoredPartitions):
 
     def receive(self, messages: Sequence[Sequence[Any]]) -> None:
         """Handle messages of another node: pairs of a partition's number and a message."""
-        for number, message in messages:
+        for given, message in messages:
+            number = ~given if message[0] in NEWER_MESSAGES else given
             if 0 <= number < len(self.partitions):
                 self._add(number, "receive", message)
 
     def receive_records(self, records: Sequence[PartitionRecord]) -> None:
         """Take over the records of all partitions."""
         self._records = records
+        self._peers = {replica for each in records for replica in each.active} - {self.id}
         for number, record in enumerate(records):
             known = self.partitions[number].state.record
             if known is None or record.order > known.order:
@@ -295,10 +330,46 @@ class TableReplicas(StoredPartitions):
             if self.is_full:
                 self._leave_if(bool(await asyncio.to_thread(disk_trouble, self.file.path.parent, ROOM_BYTES)))
                 self.receive_records(self._records)  # the file may lack some
-            for number, replica in enumerate(self.partitions):
-                if replica.state.record is not None:
-                    self._add(number, "tick")
-            await asyncio.sleep(TICK_S)
+            now_s = self._loop.time()
+            for number in (due := self._due_partitions(now_s)):
+                self._add(number, "tick")
+            if due or self.is_full or self._running is not None or self._events:
+                await asyncio.sleep(TICK_S)
+            else:
+                await self._rest(
+                    min((each.rests_until_s for each in self.partitions if each.state.record), default=now_s)
+                )
+
+    def _due_partitions(self, now_s: float) -> list[int]:
+        """Return the partitions that do not rest. One transaction is also due while the file has work left."""
+        if self._are_announced(now_s) and not self.is_full:
+            due = [n for n, each in enumerate(self.partitions) if each.rests_until_s <= now_s and each.state.record]
+        else:
+            due = [number for number, each in enumerate(self.partitions) if not each.rests(now_s)]
+        return due or [0] * self.file.is_untidy
+
+    def _are_announced(self, now_s: float) -> bool:
+        return all(now_s - self._announced_s(each) <= ANNOUNCED_S for each in self._peers)
+
+    async def _rest(self, until_s: float) -> None:
+        """Wait until a time, an event, or the silence of another node."""
+        timer: asyncio.TimerHandle
+
+        def watch() -> None:
+            nonlocal timer
+            if (now_s := self._loop.time()) < until_s and self._are_announced(now_s):
+                timer = self._loop.call_later(WATCH_S, watch)
+            else:
+                self._stirred.set()
+
+        self._stirred.clear()
+        self.is_resting = True
+        timer = self._loop.call_later(WATCH_S, watch)
+        try:
+            await self._stirred.wait()
+        finally:
+            timer.cancel()
+            self.is_resting = False
 
     def _leave_if(self, is_full: bool) -> None:
         self.is_full = is_full
@@ -308,6 +379,7 @@ class TableReplicas(StoredPartitions):
     def _add(self, number: int, method: str, *arguments: Any) -> None:
         self._events.append((number, method, arguments))
         if self._running is None and len(self._events) == 1:
+            self._stirred.set()
             self._loop.call_soon(self._begin)  # with all events that arrive until then
 
     def _begin(self) -> None:
@@ -340,7 +412,10 @@ class TableReplicas(StoredPartitions):
                 if (waiter := self._waiting.pop(effect.request, None)) is not None and not waiter.done():
                     waiter.set_result((effect.outcome, effect.result))
             elif isinstance(effect, Send):
-                messages[effect.node].append((number, effect.message))
+                # Nodes of version 0.2 fail on kinds that they do not know, but ignore negative numbers.
+                messages[effect.node].append(
+                    (~number if effect.message[0] in NEWER_MESSAGES else number, effect.message)
+                )
             elif isinstance(effect, Propose):
                 self._propose(number, effect.record)
             elif isinstance(effect, FetchRecord):
@@ -376,4 +451,4 @@ class TableReplicas(StoredPartitions):
 
 def _requests_in(events: Sequence[Event]) -> set[int]:
     """Return the numbers of the requests of clients among some events."""
-    return {arguments[0] for _, method, arguments in events if method in ("execute", "read_changes")}
+    return {arguments[0] for _, method, arguments in events if method in ("execute", "read_changes", "renew_lease")}

@@ -42,6 +42,7 @@ PAGE_ROWS = 3
 """Small pages, so that copies are interrupted in the middle."""
 TRACES_KEPT_S = 1.0
 RECENT_MAX = 7
+REST_S = 7.0
 
 
 class TableSimulation:
@@ -62,15 +63,19 @@ class TableSimulation:
         self.folder, self.nodes, self.now = folder, nodes, 0.0
         self.queue: list[tuple[float, float, tuple]] = []
         self.files = 0
+        self.rest_after_s = (0.05, 0.4, partition.REST_AFTER_S)[seed % 3]
+        """Mostly short, so that the partition rests between the requests and during faults."""
         self.clocks = random.Random(-seed)
         self.offset_s = {node: self.clocks.uniform(0, 100) for node in nodes}
         hosts = "AB" if nodes == "AB" else self.random.choice(["AB", "ABC"])
+        self.announced_s: dict[tuple[str, tuple[str, str]], float] = {}
+        """The time at which a node has last heard the announcement of a replica."""
         self.replicas: dict[str, StoredPartitions] = {}
         for node in nodes:
             file = self.open(self.path(node))
             if node in hosts:
                 StoredPartitions.found(file, 1)
-            self.replicas[node] = StoredPartitions(node, file, 1, self.time(node) - 10)
+            self.replicas[node] = self.stored(node, file, self.time(node) - 10)
         self.record = PartitionRecord(1, 1, tuple(self.replicas[node].id for node in hosts), tuple(hosts))
         self.up, self.paused, self.cut = set(nodes), set(), set()
         self.inbox: dict[str, list] = {node: [] for node in nodes}
@@ -89,6 +94,12 @@ class TableSimulation:
 
     def open(self, path: Path) -> TableFile:
         return TableFile(path, is_durable=False, recent_max=RECENT_MAX)
+
+    def stored(self, node: str, file: TableFile, now_s: float) -> StoredPartitions:
+        def announced_s(replica: tuple[str, str]) -> float:
+            return self.announced_s.get((node, replica), -1_000) + self.offset_s[node]
+
+        return StoredPartitions(node, file, 1, now_s, announced_s=announced_s)
 
     def time(self, node: str) -> float:
         """Return the time on the clock of a node."""
@@ -111,7 +122,8 @@ class TableSimulation:
                 self.at(self.now + 0.01 + self.random.expovariate(10), "record", node, self.record)
 
     def run(self) -> Counter[str]:
-        with mock.patch.multiple(partition, PAGE_ROWS=PAGE_ROWS, TRACES_KEPT_S=TRACES_KEPT_S):
+        rests = {"REST_AFTER_S": self.rest_after_s, "REST_S": REST_S}
+        with mock.patch.multiple(partition, PAGE_ROWS=PAGE_ROWS, TRACES_KEPT_S=TRACES_KEPT_S, **rests):
             return self.play()
 
     def play(self) -> Counter[str]:
@@ -196,7 +208,11 @@ class TableSimulation:
 
     def on_tick(self, node: str) -> None:
         if node in self.up - self.paused:
-            self.deliver(node, "tick")
+            if not self.replicas[node].partitions[0].rests(self.time(node)):
+                self.deliver(node, "tick")
+            for other in self.up - self.paused:
+                if self.linked(node, other):
+                    self.announced_s[other, self.replicas[node].id] = self.now
             if self.reaches_store(node):
                 self.seen_s[self.replicas[node].id] = self.now
         self.at(self.now + 0.25, "tick", node)
@@ -283,7 +299,7 @@ class TableSimulation:
         if not self.faults["erase"]:
             self.faults["erase"] += 1
             self.replicas[node].file.close()
-            self.replicas[node] = StoredPartitions(node, self.open(self.path(node)), 1, self.time(node))
+            self.replicas[node] = self.stored(node, self.open(self.path(node)), self.time(node))
             self.up.discard(node)
             self.at(until, "start", node)
 
@@ -310,7 +326,7 @@ class TableSimulation:
             for path, content in contents.items():
                 path.write_bytes(content)
             file = self.open(next(path for path in contents if path.suffix == ".db"))
-            self.replicas[node] = StoredPartitions(node, file, 1, self.time(node))
+            self.replicas[node] = self.stored(node, file, self.time(node))
         self.older |= older if self.notices_older_copies else set()
 
     def replace_older_copy(self, node: str, file: TableFile) -> None:
@@ -332,7 +348,7 @@ class TableSimulation:
             file = self.open(self.replicas[node].file.path)
             if node in self.older:
                 self.replace_older_copy(node, file)
-            self.replicas[node] = StoredPartitions(node, file, 1, self.time(node))
+            self.replicas[node] = self.stored(node, file, self.time(node))
 
     def on_isolate(self, node: str, _: str, until: float) -> None:
         self.faults["isolate"] += 1
