@@ -231,15 +231,17 @@ class ClusterNode(ClusterService, ClusterFeatures):
 
     def data_nodes(self) -> list[str]:
         """Return the members of the cluster that have data."""
-        return [member.id for member in self.view().nodes if member.type != "witness"] or [self.name]
+        registry = self.agent.session.status.registry if self.agent.session is not None else None
+        members = self.view().nodes if registry is None else registry.members_by_tag()
+        return [member.id for member in members if member.type != "witness"] or [self.name]
 
     def led_term(self) -> int:
-        """Return the term in which this node leads; 0 while it does not. Most nodes know that without a whole view."""
+        """Return the term in which this node leads; 0 while it does not."""
         session = self.agent.session
-        if session is None or not session.leads:
+        if session is None or not session.leads or session.status.leader_id() is None:
             return 0
-        view = session.status.view()
-        return view.term if view.state == "LEADER" else 0
+        election = session.election.state
+        return election.term if election.leads else 0
 
     @override
     def decisions(self) -> tuple[Decision, ...]:

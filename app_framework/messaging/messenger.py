@@ -132,7 +132,10 @@ class Messenger:
         async def receive(message: Message) -> None:
             self._rpc.count_received(message)
             self._rpc.report_headers(message.headers)
-            with with_traceparent(message.headers.get(TRACEPARENT), message.headers.get(TRACESTATE)):
+            if TRACEPARENT not in message.headers:
+                await handler(message)
+                return
+            with with_traceparent(message.headers[TRACEPARENT], message.headers.get(TRACESTATE)):
                 await handler(message)
 
         return await self.bus.subscribe(

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, fields
+from dataclasses import dataclass, fields
+from functools import lru_cache
 
 from typing_extensions import override
 
@@ -48,8 +49,7 @@ class Heartbeat:
 
     def as_bytes(self) -> bytes:
         """Return the heartbeat as it is sent, without what `headers` has."""
-        sent = {name: value for name, value in asdict(self).items() if name != "trouble"}
-        return json.dumps(sent, separators=(",", ":")).encode()
+        return _encode(self)
 
     def headers(self) -> dict[str, str]:
         """Return the headers of the message."""
@@ -58,16 +58,27 @@ class Heartbeat:
     @classmethod
     def from_bytes(cls, data: bytes, headers: Mapping[str, str] = NO_HEADERS) -> Heartbeat | None:
         """Return the heartbeat in a message; None if it is something else. Fields of newer versions are ignored."""
-        if len(data) > HEARTBEAT_BYTES_MAX:
-            return None
-        try:
-            known = {name: value for name, value in json.loads(data).items() if name in _FIELDS}
-            return cls(**{**known, "trouble": json.loads(headers.get(TROUBLE, '""'))})
-        except (ValueError, TypeError, AttributeError):
-            return None
+        return None if len(data) > HEARTBEAT_BYTES_MAX else _decode(data, headers.get(TROUBLE, '""'))
 
 
-_FIELDS = frozenset(field.name for field in fields(Heartbeat))
+_FIELDS = tuple(field.name for field in fields(Heartbeat))
+_KEPT = 64
+"""The number of heartbeats whose conversions are cached. Most are the same as the last one of their node."""
+
+
+@lru_cache(_KEPT)
+def _encode(heartbeat: Heartbeat) -> bytes:
+    sent = {name: getattr(heartbeat, name) for name in _FIELDS if name != "trouble"}
+    return json.dumps(sent, separators=(",", ":")).encode()
+
+
+@lru_cache(_KEPT)
+def _decode(data: bytes, trouble: str) -> Heartbeat | None:
+    try:
+        known = {name: value for name, value in json.loads(data).items() if name in _FIELDS}
+        return Heartbeat(**{**known, "trouble": json.loads(trouble)})
+    except (ValueError, TypeError, AttributeError):
+        return None
 
 
 class HeartbeatMonitor(Beacon[str]):

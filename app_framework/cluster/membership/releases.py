@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 
 from app_framework._internal.features import OF_STARTERS, Feature
 from app_framework.cluster.membership.discovery import Greeting
@@ -58,13 +59,16 @@ class MemberReleases:
         self._changed = changed
         self._greeting: set[str] = set()
         self._known: Mapping[str, Release] = {}
+        self._headers: dict[str, str] = {}
         self._lacking: Mapping[Feature, tuple[str, ...]] = {}
 
     def headers(self) -> dict[str, str]:
         """Return the headers of a heartbeat. They also list other nodes, because a restarted node has not heard all."""
-        others = sorted(self._known.items(), key=lambda each: len(each[1].features))[:OTHERS_MAX]
-        known = {node: [release.version, *release.features] for node, release in others}
-        return {HEADER: json.dumps({"version": self.own, "features": self._features, "others": known})}
+        if not self._headers:
+            others = sorted(self._known.items(), key=lambda each: len(each[1].features))[:OTHERS_MAX]
+            known = {node: [release.version, *release.features] for node, release in others}
+            self._headers = {HEADER: json.dumps({"version": self.own, "features": self._features, "others": known})}
+        return {**self._headers}
 
     def record(self, heartbeat: Heartbeat, headers: Mapping[str, str], is_other: Callable[[str], bool]) -> bool:
         """Record the release of a member from its heartbeat, and return whether it has to be greeted for that.
@@ -74,20 +78,18 @@ class MemberReleases:
             headers: its headers.
             is_other: returns whether a name is that of another member.
         """
-        node, known = heartbeat.id, self._known.get(heartbeat.id, Release())
+        node = heartbeat.id
         if HEADER not in headers:
+            known = self._known.get(node, Release())
             if known.process == heartbeat.nonce:
                 return False
             # Until it answers the greeting, it has what it had before. It may have restarted with the same release.
             self._learn({node: Release(features=known.features & BEFORE_FEATURES)})
             return bool(heartbeat.url) and node not in self._greeting
-        sent = json.loads(headers[HEADER])
-        told = {
-            other: Release(version, frozenset(features))
-            for other, (version, *features) in sent["others"].items()
-            if other not in self._known and is_other(other)
-        }
-        self._learn({**told, node: Release(sent["version"], frozenset(sent["features"]), heartbeat.nonce)})
+        own, others = _read_header(headers[HEADER], heartbeat.nonce)
+        told = {other: release for other, release in others.items() if other not in self._known and is_other(other)}
+        if told or self._known.get(node) != own:
+            self._learn({**told, node: own})
         return False
 
     async def greet(self, heartbeat: Heartbeat) -> None:
@@ -117,9 +119,17 @@ class MemberReleases:
         """Replace what is known as a whole, because other threads read it."""
         known = {**(self._known if before is None else before), **news}
         if known != self._known:
-            self._known = known
+            self._known, self._headers = known, {}
             self._lacking = {
                 feature: tuple(node for node, release in known.items() if feature not in release.features)
                 for feature in Feature
             }
             self._changed()
+
+
+@lru_cache(64)
+def _read_header(header: str, process: str) -> tuple[Release, Mapping[str, Release]]:
+    """Return the release of a heartbeat's sender, and those of other nodes. The header hardly ever changes."""
+    sent = json.loads(header)
+    others = {node: Release(version, frozenset(features)) for node, (version, *features) in sent["others"].items()}
+    return Release(sent["version"], frozenset(sent["features"]), process), others

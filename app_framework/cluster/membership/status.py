@@ -61,6 +61,8 @@ class ClusterStatus:
         self.disk_trouble = ""
         self._remembered: Registry | None = None
         self._last = UNKNOWN
+        self._whole: tuple[Registry | None, bool, Quorum] = None, False, UNKNOWN
+        """The last quorum without silent nodes, after its registry and whether the founder had the decisions."""
 
     @property
     def registry(self) -> Registry | None:
@@ -107,9 +109,13 @@ class ClusterStatus:
         others = (each.id for each in registry.members if each.id != identity.name)
         silent = frozenset(filter(self._heartbeats.is_silent, others))
         on_founder = identity.place == "sqlite"
+        if not silent and self._whole[0] is registry and self._whole[1] == on_founder:
+            return self._whole[2]
         votes = {registry.founder: 1} if on_founder else Counter(server.node for server in registry.servers)
         quorum = Quorum(votes, silent, silent & self.emptied, silent & self.running)
-        if not quorum.holds and self._vote_silently(silent & quorum.votes.keys()):
+        if not silent:
+            self._whole = registry, on_founder, quorum
+        elif not quorum.holds and self._vote_silently(silent & quorum.votes.keys()):
             return Quorum({}, silent)
         return quorum
 
@@ -206,7 +212,7 @@ class ClusterStatus:
     def tick(self) -> None:
         """Check for changes. Call it a few times a second."""
         before, self._last = self._last, self.quorum()
-        if before == self._last:
+        if before is self._last or before == self._last:
             return
         if not self._last.holds and (before.holds or before.is_lost != self._last.is_lost):
             _logger.warning("no majority of the voting nodes can be reached. %s", self.view().advice)

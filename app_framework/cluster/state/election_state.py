@@ -189,6 +189,8 @@ class ElectionState:
 def step(state: ElectionState, event: Event, now_s: float) -> tuple[ElectionState, tuple[Effect, ...]]:
     """Return the state after an event, and the actions that follow."""
     match event:
+        case Tick():
+            return _tick(state, now_s)
         case RegistryRead():
             return _observe(state, event, now_s)
         case LeaderReported(node=node, term=term):
@@ -216,8 +218,6 @@ def step(state: ElectionState, event: Event, now_s: float) -> tuple[ElectionStat
             if conflict:
                 return replace(state, busy=False, tried_s=now_s - state.rules.retry_s), ()
             return replace(state, busy=False, tried_s=now_s, store_away_s=now_s), ()
-        case Tick():
-            return _tick(state, now_s)
 
 
 def _observe(state: ElectionState, seen: RegistryRead, now_s: float) -> tuple[ElectionState, tuple[Effect, ...]]:

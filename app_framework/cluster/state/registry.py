@@ -15,7 +15,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
 from app_framework.cluster.errors import ClusterDataError, NodeNameInUseError, NodeRefusedError, UnknownNodeError
@@ -152,8 +152,12 @@ class Registry:
         """Return the documents of the members in the order of their tags."""
         return tuple(
             NodeDocument(each.id, each.url, self.role_of(each), each.status, each.tag, each.type, each.epoch)
-            for each in sorted(self.members, key=lambda each: (len(each.tag), each.tag))
+            for each in self.members_by_tag()
         )
+
+    def members_by_tag(self) -> list[Member]:
+        """Return the members in the order of their tags."""
+        return sorted(self.members, key=lambda each: (len(each.tag), each.tag))
 
     def role_of(self, member: Member) -> NodeRole:
         """Return LEADER, FOLLOWER, or CANDIDATE for a voter while there is no leader."""
@@ -191,7 +195,7 @@ class Registry:
 
     def as_bytes(self) -> bytes:
         """Return the registry as it is stored."""
-        return json.dumps({"format": FORMAT, **asdict(self)}, separators=(",", ":")).encode()
+        return json.dumps({"format": FORMAT, **_fields_of(self)}, separators=(",", ":"), default=_fields_of).encode()
 
     @classmethod
     def from_bytes(cls, data: bytes) -> Registry:
@@ -219,6 +223,11 @@ class Registry:
     def __repr__(self) -> str:
         names = ", ".join(f"{each.id}:{each.type}:{each.status}" for each in self.members)
         return f"<Registry {self.cluster_id!r} term {self.term} leader {self.lease.node} epoch {self.epoch} [{names}]>"
+
+
+def _fields_of(part: Any) -> dict[str, object]:
+    """Return the fields of a dataclass. `asdict` would copy every value, at each renewal of the lease."""
+    return {name: getattr(part, name) for name in part.__dataclass_fields__}
 
 
 def _register(
