@@ -101,7 +101,7 @@ class DataCubeClient:
     unreachable: Callable[[str], None]  # called with the id of a data cube that receives no messages
     # the number of queries that each data cube is answering, by id
     loads: dict[str, int] = field(default_factory=dict, init=False)
-    _lost: dict[str, set[asyncio.Future[None]]] = field(default_factory=dict, init=False)
+    _lost: dict[str, list[asyncio.Future[None]]] = field(default_factory=dict, init=False)
 
     def __post_init__(self) -> None:
         self._limits = self.context.limits
@@ -259,13 +259,13 @@ class DataCubeClient:
     def _counted(self, id_: str) -> Iterator[asyncio.Future[None]]:
         """Count a query to a data cube. The future that this provides is done when `fail_queries` is called."""
         lost: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._lost.setdefault(id_, set()).add(lost)
+        self._lost.setdefault(id_, []).append(lost)
         self.loads[id_] = self.loads.get(id_, 0) + 1
         try:
             yield lost
         finally:
             self.loads[id_] -= 1
-            self._lost[id_].discard(lost)
+            self._lost[id_].remove(lost)
             lost.cancel()
             if not self._lost[id_]:
                 del self._lost[id_], self.loads[id_]

@@ -92,7 +92,7 @@ class Discovery:
         """
         identity = self._me.identity
         known = {*seeds, *(peer.url for peer in identity.peers if peer.url)}
-        greetings = await self.greet(known)
+        greetings = await self.greet(sorted(known))
         for each in greetings:
             if each.encrypted != self._is_encrypted and each.uid != identity.uid:
                 raise EncryptionDiffersError(identity.name, cluster_encrypts=each.encrypted)
@@ -107,7 +107,7 @@ class Discovery:
                 theirs, ours = cluster_names(each.cluster_id, each.cluster_uid, identity)
                 raise WrongClusterError(identity.name, theirs, ours, advice)
         elsewhere = {each.caller_url for each in greetings if each.caller_url} - known
-        for each in (*greetings, *(await self.greet(elsewhere))):
+        for each in (*greetings, *(await self.greet(sorted(elsewhere)))):
             if each.uid == identity.uid and each.process != self._me.nonce:
                 raise CopiedFolderError(identity.name, each.url)
 

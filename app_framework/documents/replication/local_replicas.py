@@ -98,7 +98,7 @@ class LocalReplicas:
         )
         self._changed: dict[str, asyncio.Event] = {}
         self._failures: dict[str, str] = {}  # why a replica is not what its record says, by database
-        self._followers: dict[str, set[asyncio.Event]] = {}
+        self._followers: dict[str, list[asyncio.Event]] = {}
         self._close_service: list[Callable[[], Awaitable[object]]] = []
         self._tasks = BackgroundTasks("document databases")
 
@@ -384,11 +384,11 @@ class LocalReplicas:
     def news(self, name: str) -> Iterator[asyncio.Event]:
         """Return an event that is set whenever a database of the cluster may have changed."""
         event = asyncio.Event()
-        self._followers.setdefault(name, set()).add(event)
+        self._followers.setdefault(name, []).append(event)
         try:
             yield event
         finally:
-            self._followers[name].discard(event)
+            self._followers[name].remove(event)
 
     def _wake_followers(self, name: str) -> None:
         for event in self._followers.get(name, ()):
