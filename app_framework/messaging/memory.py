@@ -18,6 +18,7 @@ hello
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import itertools
 import threading
 import time
@@ -38,6 +39,7 @@ from app_framework.messaging.subject import (
 )
 
 ANY_NODE = "*"
+SUBJECTS_MAX = 1_024
 
 
 class MemoryNetwork:
@@ -53,7 +55,10 @@ class MemoryNetwork:
         self.message_bytes_max = message_bytes_max
         self.interest_delay_s = 0.0
         self._random = Random(seed)  # noqa: S311 - random choices of tests, not a secret
-        self._transcript: deque[TranscriptEntry] = deque(maxlen=transcript_max)
+        self._transcript: deque[tuple[float, DeliveryOutcome, str, str, str, int]] = deque(maxlen=transcript_max)
+        """The fields of each entry. Tuples take a fraction of the time, and few are ever read."""
+        self._matching: dict[str, list[MemorySubscription]] = {}
+        """The subscriptions of recent subjects."""
         self._lock = threading.RLock()
         self._interest: dict[str, list[MemorySubscription]] = {}
         self._buses: dict[str, list[MemoryBus]] = {}
@@ -62,6 +67,9 @@ class MemoryNetwork:
         self._group_of: dict[str, int] = {}
         self._split = self._silent = False
         self._inboxes = itertools.count(1)
+        self._latency = NO_FAULTS
+        """The delay between two different nodes that have no other one."""
+        self._on_message: Callable[[str, Message], None] | None = None
 
     def bus(self, name: str) -> MemoryBus:
         """Return a new connection of a node. Faults apply to all connections with the same name."""
@@ -78,7 +86,7 @@ class MemoryNetwork:
     @property
     def transcript(self) -> tuple[TranscriptEntry, ...]:
         """The last messages with their outcome, the oldest first."""
-        return tuple(self._transcript)
+        return tuple(itertools.starmap(TranscriptEntry, tuple(self._transcript)))
 
     def faults(
         self,
@@ -165,12 +173,42 @@ class MemoryNetwork:
         faults = f", {len(self._faults)} faulty directions" if self._faults else ""
         return f"<MemoryNetwork {', '.join(self._buses) or 'without nodes'}{faults}{', split' if self._split else ''}>"
 
+    def _cut_off(self, name: str, *, loses_sent: bool = False) -> None:
+        """End the connections of a killed node without running any of its code.
+
+        Args:
+            name: the name of the node.
+            loses_sent: whether its messages that are under way are lost, as if they were still in its buffers.
+        """
+        for bus in self._buses.pop(name, ()):
+            bus._connected = False
+            for subscription in bus._subscriptions:
+                self._remove(subscription)
+        self.forget(name)
+        for (sender, _), link in self._links.items():
+            if loses_sent and sender == name:
+                link.drop_delayed()
+
+    def _passage(self, a: str, b: str) -> Literal["open", "refused", "blocked"]:
+        """Return what happens to the packets of a connection from one node to another."""
+        if self._split and not self._together(a, b):
+            return "blocked" if self._silent else "refused"
+        link, drop = self._links.get((a, b)), self._faults_between(a, b).drop
+        is_blocked = (link is not None and link.is_held) or (drop and self._random.random() < drop)
+        return "blocked" if is_blocked else "open"
+
+    def _delay_s(self, a: str, b: str) -> float:
+        """Return the time that a packet takes from one node to another."""
+        return self._faults_between(a, b).delay(self._random)
+
     def _add(self, subscription: MemorySubscription) -> None:
         with self._lock:
+            self._matching.clear()
             self._interest.setdefault(literal_prefix(subscription.subject), []).append(subscription)
 
     def _remove(self, subscription: MemorySubscription) -> None:
         with self._lock:
+            self._matching.clear()
             prefix = literal_prefix(subscription.subject)
             there = self._interest.get(prefix, [])
             if subscription in there:
@@ -189,6 +227,8 @@ class MemoryNetwork:
         with self._lock:
             now_s = asyncio.get_running_loop().time()
             self._note(now_s, "sent", sender.name, "", message)
+            if self._on_message is not None:
+                self._on_message(sender.name, message)
             receivers = self._receivers(sender, message.subject, now_s)
             for receiver in receivers:
                 self._send(sender, receiver, message, now_s)
@@ -200,15 +240,19 @@ class MemoryNetwork:
     def _receivers(self, sender: MemoryBus, subject: str, now_s: float) -> list[MemorySubscription]:
         plain: list[MemorySubscription] = []
         groups: dict[str, list[MemorySubscription]] = {}
-        words = subject.split(".")
-        for candidate in self._candidates(words):
-            if not words_match(candidate.words, words) or not self._knows(sender, candidate, now_s):
+        if (matching := self._matching.get(subject)) is None:
+            if len(self._matching) >= SUBJECTS_MAX:
+                self._matching.clear()
+            words = subject.split(".")
+            matching = self._matching[subject] = [s for s in self._candidates(words) if words_match(s.words, words)]
+        for candidate in matching:
+            if not self._knows(sender, candidate, now_s):
                 continue
             if candidate.queue:
                 groups.setdefault(candidate.queue, []).append(candidate)
             else:
                 plain.append(candidate)
-        plain.extend(self._random.choice(members) for members in groups.values())
+        plain += map(self._random.choice, groups.values())
         return plain
 
     def _candidates(self, words: list[str]) -> Iterator[MemorySubscription]:
@@ -230,7 +274,7 @@ class MemoryNetwork:
         a, b = sender.name, receiver.bus.name
         deliver = partial(self._deliver, a, receiver, message)
         link = self._links.get((a, b))
-        faults = self._faults_between(a, b) if self._faults else NO_FAULTS
+        faults = self._faults_between(a, b)
         if self._split and not self._together(a, b):
             self._note(now_s, "lost", a, b, message)
         elif faults is NO_FAULTS and (link is None or link.is_idle):
@@ -239,31 +283,30 @@ class MemoryNetwork:
             self._note(now_s, "dropped", a, b, message)
         else:
             link = link or self._links.setdefault((a, b), MemoryLink(self._lock))
-            self._send_with_faults(
-                link, deliver, faults, TranscriptEntry(now_s, "sent", a, b, message.subject, len(message.data))
-            )
+            self._send_with_faults(link, deliver, faults, lambda outcome: self._note(now_s, outcome, a, b, message))
 
     def _send_with_faults(
-        self, link: MemoryLink, deliver: Callable[[], None], faults: Faults, entry: TranscriptEntry
+        self, link: MemoryLink, deliver: Callable[[], None], faults: Faults, note: Callable[[DeliveryOutcome], None]
     ) -> None:
         copies = 2 if faults.duplicate and self._random.random() < faults.duplicate else 1
         if copies == 2:
-            self._transcript.append(replace(entry, outcome="duplicated"))
+            note("duplicated")
         for _ in range(copies):
             if link.is_held:
-                self._transcript.append(replace(entry, outcome="held" if link.keep(deliver) else "lost"))
+                note("held" if link.keep(deliver) else "lost")
             elif faults.reorder and self._random.random() < faults.reorder:
-                self._transcript.append(replace(entry, outcome="reordered"))
+                note("reordered")
                 late_s = faults.delay(self._random) + 1e-3 + faults.delay(self._random)
-                asyncio.get_running_loop().call_later(late_s, deliver)
+                asyncio.get_running_loop().call_later(late_s, deliver, context=contextvars.Context())
             else:
                 link.schedule(deliver, faults.delay(self._random))
 
     def _faults_between(self, a: str, b: str) -> Faults:
-        for rule in ((a, b), (a, ANY_NODE), (ANY_NODE, b), (ANY_NODE, ANY_NODE)):
-            if rule in self._faults:
-                return self._faults[rule]
-        return NO_FAULTS
+        usual = NO_FAULTS if a == b else self._latency
+        for rule in ((a, b), (a, ANY_NODE), (ANY_NODE, b), (ANY_NODE, ANY_NODE)) if self._faults else ():
+            if (faults := self._faults.get(rule)) is not None:
+                return faults if faults.delay_s or usual is NO_FAULTS else replace(faults, delay_s=usual.delay_s)
+        return usual
 
     def _deliver(self, sender: str, receiver: MemorySubscription, message: Message) -> None:
         """Complete a delivery. The message is lost if its node has left or the network was split in the meantime."""
@@ -276,7 +319,7 @@ class MemoryNetwork:
             receiver.offer(message)
 
     def _note(self, time_s: float, outcome: DeliveryOutcome, sender: str, receiver: str, message: Message) -> None:
-        self._transcript.append(TranscriptEntry(time_s, outcome, sender, receiver, message.subject, len(message.data)))
+        self._transcript.append((time_s, outcome, sender, receiver, message.subject, len(message.data)))
 
 
 def _directions(a: str, b: str, *, one_way: bool) -> tuple[tuple[str, str], ...]:
@@ -493,6 +536,10 @@ class MemoryLink:
         self.is_held = False
         self._held.clear()
 
+    def drop_delayed(self) -> None:
+        """Drop the messages that are under way."""
+        self._due.clear()
+
     def schedule(self, deliver: Deliver, delay_s: float) -> None:
         """Deliver a message after a delay, but not before those that were sent earlier."""
         loop = asyncio.get_running_loop()
@@ -501,7 +548,8 @@ class MemoryLink:
             due_s = max(due_s, self._due[-1][0])
         self._due.append((due_s, deliver))
         if self._timer is None:
-            self._timer = loop.call_at(due_s, self._arrive)
+            # Without the context variables of the sender, because a message outlives a simulated process.
+            self._timer = loop.call_at(due_s, self._arrive, context=contextvars.Context())
 
     def _arrive(self) -> None:
         """Deliver the due messages. A link has only one timer, because several would not keep the order."""

@@ -13,6 +13,7 @@ from app_framework._internal.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
     from app_framework.testing.client import AsyncClient as AsyncClient, Client as Client
+    from app_framework.testing.clusters.node import ApplicationNode as ApplicationNode, NodeStartError as NodeStartError
     from app_framework.testing.cube_tester import CubeTester as CubeTester
     from app_framework.testing.distribution_helper import (
         DistributionTestHelper as DistributionTestHelper,

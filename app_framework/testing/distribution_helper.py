@@ -1,4 +1,10 @@
-"""Data cubes and query cubes on simulated nodes, which run in one thread and in virtual time.
+"""Applications, data cubes and query cubes on simulated nodes, which run in one thread and in virtual time.
+
+def test_orders_survive_the_leader(distribution: DistributionTestHelper):
+    a, b, c = distribution.cluster(app, nodes=3)
+    a.client.put("/orders/1")
+    distribution.kill(distribution.leader)
+    distribution.advance("2m")
 
 def test_world_equals_its_parts(distribution: DistributionTestHelper):
     a = distribution.data_node("a", rows={"sales": north}, cube="sales", application="app")
@@ -23,49 +29,52 @@ UserError
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+import math
+from collections.abc import Callable, Collection, Coroutine, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Self, TypeVar
+from random import Random
+from typing import TYPE_CHECKING, Any, Self, TypeAlias, TypeVar, cast
 
+from app_framework.boot.config.properties import parse_duration
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.database.model.changes import Change, Commit, Insert
 from app_framework.database.model.schema import Reference
 from app_framework.database.versions.branches import MASTER
-from app_framework.distribution.definition import QueryCubeDefinition
 from app_framework.distribution.limits import DistributionLimits
-from app_framework.distribution.model_publisher import Concealment
 from app_framework.distribution.subjects import SubjectNames, token
 from app_framework.errors import FrameworkError, NoSuchNameError, near_matches
-from app_framework.messaging.memory import MemoryNetwork, TranscriptEntry
-from app_framework.testing.cube_tester import CubeTester, chosen, database_of, definition_of, open_inline
-from app_framework.testing.distribution_nodes import (
-    Asked,
-    DataNode,
-    DataNodeSetting,
-    QueryNode,
-    since,
-    transcript_text,
-)
+from app_framework.messaging.memory import MemoryNetwork
 from app_framework.testing.network_faults import NamedNode, NetworkFaults
 from app_framework.testing.rows import Rows, row_list
 from app_framework.testing.simulated_node import NodeProcess, SimulatedNode
-from app_framework.testing.virtual_time import LoopClock, SimulationLoop
+from app_framework.testing.simulation.event_loop import ProcessLoop
+from app_framework.testing.virtual_time import LoopClock
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # methods import what cubes need, because that takes longer than the start of a cluster
+    from app_framework.boot import Application
     from app_framework.database.database import Database
-    from app_framework.distribution.definition import Replication
+    from app_framework.distribution.definition import QueryCubeDefinition, Replication
     from app_framework.distribution.masks import MaskReport
     from app_framework.distribution.query_cube import DataNode as KnownDataCube
     from app_framework.olap.cube import Cube
     from app_framework.olap.model.definition import CubeDefinition
+    from app_framework.testing.clusters.cluster import ApplicationCluster
+    from app_framework.testing.clusters.node import ApplicationNode
+    from app_framework.testing.clusters.settings import ClusterSettings
+    from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
+    from app_framework.testing.cube_tester import CubeTester
+    from app_framework.testing.distribution_nodes import Asked, DataNode, DataNodeSetting, QueryNode
 
 T = TypeVar("T")
-Node = DataNode | QueryNode
+Node: TypeAlias = "DataNode | QueryNode"
 CLUSTER = "Cluster"
 SETTLE_TIMEOUT_S = 60.0
 SETTLE_STEP_S = 0.05
+Duration = float | str | timedelta
+"""Seconds, or a text such as ``2m``."""
 
 
 class DistributionTestHelper(NetworkFaults):
@@ -77,24 +86,34 @@ class DistributionTestHelper(NetworkFaults):
         seed: the seed of all random choices.
         limits: the limits of all distributed cubes.
         engines: database engines to reuse. A fixture can share them between tests.
+        faults: the numbers of the faults that `chaos` causes; None for all.
 
     Attributes:
         seed: the seed of all random choices.
         limits: the limits of all distributed cubes.
+        random: random numbers for the test, which follow from the seed.
         clock: the virtual time.
         network: the network between the nodes.
         store: the consensus store with the required data cubes. All nodes can always reach it.
     """
 
     def __init__(
-        self, *, seed: int = 0, limits: DistributionLimits | None = None, engines: EnginePool | None = None
+        self,
+        *,
+        seed: int = 0,
+        limits: DistributionLimits | None = None,
+        engines: EnginePool | None = None,
+        faults: Collection[int] | None = None,
     ) -> None:
         self.seed = seed
+        self.random = Random(f"test {seed}")  # noqa: S311 (random choices of tests, not a secret)
+        self._chosen_faults = faults
+        self._cluster: ApplicationCluster | None = None
         self.limits = limits or DistributionLimits()
         self.store = LocalConsensusStore(None)
         # Engines of killed processes are closed at the end of the test.
         self._engines = EnginePool(engines)
-        self._loop = SimulationLoop()
+        self._loop = ProcessLoop()
         self.clock = LoopClock(self._loop)
         super().__init__(MemoryNetwork(seed=seed))
         self._processes: dict[str, NodeProcess] = {}
@@ -103,9 +122,53 @@ class DistributionTestHelper(NetworkFaults):
         self._columns: dict[str, dict[str, dict[str, str]]] = {}
         self._oracles: dict[object, tuple[CubeTester, int]] = {}
         self._closing: list[CubeTester | Database] = []
-        self._last_before_query: dict[str, TranscriptEntry | None] = {}
+        self._last_before_query: dict[str, object] = {}
 
     # -- nodes -------------------------------------------------------------------------------------------------------
+
+    def cluster(
+        self,
+        app: Application,
+        nodes: int | Sequence[str] | Mapping[str, Mapping[str, object]] = 3,
+        *,
+        overrides: Mapping[Any, object] | None = None,
+        properties: Mapping[str, object] | None = None,
+        profiles: Sequence[str] = (),
+        environ: Mapping[str, str | Mapping[str, str]] | None = None,
+    ) -> tuple[ApplicationNode, ...]:
+        """Start an application on several nodes, and return them when they are one cluster with all declared storage.
+
+        Args:
+            app: the application. It reads its configuration files as under ``af run``.
+            nodes: their number, for the names a, b, c and so on; their names; or the properties of each by its name.
+            overrides: instances by type or name that replace components. All nodes share them, and they survive
+                restarts, like the outside world.
+            properties: settings of all nodes, which override the files.
+            profiles: the active profiles.
+            environ: the environment variables for the configuration, and those of single nodes by their name. The
+                variables of the process are ignored.
+
+        Raises:
+            NodeStartError: if a node does not start.
+            UnsettledError: if the nodes do not become a cluster.
+        """
+        from app_framework.testing.clusters.settings import ClusterSettings
+
+        if self._cluster is not None:
+            raise ValueError("this test has a cluster already; `restart` its nodes, or write another test")
+        settings = ClusterSettings(app, nodes, overrides or {}, properties or {}, profiles, environ or {})
+        if taken := [name for name in settings.names if name in self._processes]:
+            raise ValueError(f"there is a node {taken[0]!r} already; give the nodes of the cluster other names")
+        cluster = self._cluster = self._new_cluster(settings)
+        self._processes.update(cluster.processes)
+        cluster.start(settings.names)
+        self.settle()
+        return tuple(cluster.nodes.values())
+
+    @property
+    def leader(self) -> ApplicationNode | None:
+        """The node that leads the cluster; None during an election, and without a majority."""
+        return self._application_cluster("leader").leader()
 
     def data_node(
         self,
@@ -159,6 +222,10 @@ class DistributionTestHelper(NetworkFaults):
             ModelError: if the model has mistakes.
             JoinRefusedError: if a query node refuses the node.
         """
+        from app_framework.distribution.model_publisher import Concealment
+        from app_framework.testing.cube_tester import database_of, definition_of
+        from app_framework.testing.distribution_nodes import DataNodeSetting
+
         if name in self._data:
             raise ValueError(f"there is a data node {name!r} already; `restart` it, or give this one another name")
         if yaml is not None:
@@ -218,6 +285,8 @@ class DistributionTestHelper(NetworkFaults):
         Raises:
             JoinRefusedError: if the node refuses a data node.
         """
+        from app_framework.distribution.definition import QueryCubeDefinition
+
         setting = QueryCubeDefinition(
             cube or name,
             applications,
@@ -234,9 +303,10 @@ class DistributionTestHelper(NetworkFaults):
             self._settled(self._data.values() if check else ())
         return node
 
-    def kill(self, node: Node | str) -> None:
-        """Kill the process of a node, like a power failure. Its data remains, and its data cube is still required."""
+    def kill(self, node: NamedNode | str | None) -> None:
+        """Kill the process of a node, like ``kill -9``. Its data remains, and its data cube is still required."""
         name = self._known(node)
+        self._note_fault(f"kill {name}")
         self._processes[name].kill()
         self._held.discard(name)
         self._join_faults(name)  # the links to nodes that are still held
@@ -244,7 +314,7 @@ class DistributionTestHelper(NetworkFaults):
             each.lose()
         self.run_ready()
 
-    def restart(self, node: Node | str, *, check: bool = True) -> None:
+    def restart(self, node: NamedNode | str | None, *, check: bool = True) -> None:
         """Start the process of a node again, and kill the running one first.
 
         Then wait until the nodes have discovered each other.
@@ -252,9 +322,47 @@ class DistributionTestHelper(NetworkFaults):
         name = self._known(node)
         if self._processes[name].alive:
             self.kill(name)
+        self._note_fault(f"restart {name}")
+        if self._cluster is not None and name in self._cluster.nodes:
+            self._cluster.start([name])
         for each in self._of(name):
             self._start(each)
         self._settled([self._data[name]] if check and name in self._data else ())
+
+    def chaos(
+        self,
+        for_: Duration = "5m",
+        every: Callable[[], object] | Sequence[Callable[[], object]] = (),
+        *,
+        faults: Sequence[str] = ("kill", "split"),
+    ) -> None:
+        """Cause faults that follow from the seed, one at a time, while clients work. Then let the cluster recover.
+
+        Some faults come at a random time. Others wait until a node is at a certain line of the application.
+
+        Args:
+            for_: the virtual time with faults.
+            every: a function that is called about once a second, or several that are called at the same time. A call
+                ends without failing the test if its node is down or does not answer.
+            faults: the kinds of faults: ``kill``, ``split``, ``hold`` and ``delay``.
+
+        Raises:
+            UnsettledError: if the cluster does not recover.
+        """
+        from app_framework.testing.clusters.chaos import Chaos
+
+        cluster, seconds = self._simulated_cluster("chaos"), _seconds_of(for_)
+        clients = [every] if callable(every) else list(every)
+        Chaos(cluster, self, faults, self._chosen_faults).run(seconds, clients)
+        self.settle()
+
+    def together(self, *functions: Callable[[], T]) -> list[T]:
+        """Call functions at the same time, like several clients, and return their results."""
+        return self._application_cluster("together").run_together(functions) if functions else []
+
+    def note(self, text: str) -> None:
+        """Add a line to the timeline of the report. Overrides may call this, too."""
+        self._application_cluster("note").note(text)
 
     def commit(
         self, node: DataNode | str, table: str, rows: Rows, *, branch: str = MASTER, wait: bool = True
@@ -321,26 +429,40 @@ class DistributionTestHelper(NetworkFaults):
 
     def transcript(self) -> str:
         """Return the recorded messages of the network as text, oldest first."""
+        from app_framework.testing.distribution_nodes import transcript_text
+
         return transcript_text(self.network.transcript, dict(self._words()))
 
     def report(self) -> str:
         """Return information that helps to understand a failed test."""
-        nodes = "\n".join(repr(node) for node in self._nodes)
-        return f"seed {self.seed}, at {self.now:g} s\n{nodes}\n{self.transcript()}"
+        lines = [f"seed {self.seed}, at {self.now:g} s", *(repr(node) for node in self._nodes)]
+        return "\n".join([*lines, self.transcript() if self._cluster is None else self._cluster.report()])
+
+    @property
+    def history(self) -> str:
+        """A digest of all messages, requests, responses and faults of the cluster, with their times."""
+        return self._simulated_cluster("history").timeline.digest
+
+    @property
+    def unsimulated(self) -> tuple[str, ...]:
+        """The real threads, sockets and programs that the cluster has used. With any, a seed may not replay."""
+        return tuple(self._simulated_cluster("unsimulated").machine.outside)
 
     def asked(self, node: QueryNode) -> Asked:
         """Return the network traffic of the last query to a query node."""
+        from app_framework.testing.distribution_nodes import Asked, since
+
         places = SubjectNames(node.setting.cluster)
         subjects = {
             places.of_data(data.name, data.cube_name, endpoint): data.name
             for data in self._data.values()
             for endpoint in ("partial", "rows")
         }
-        return Asked.of(since(self.network.transcript, self._last_before_query.get(node.name)), node.name, subjects)
+        return Asked.of(since(self.network, self._last_before_query.get(node.name)), node.name, subjects)
 
     def note_question(self, node: QueryNode) -> None:
         """Record the start of a query."""
-        self._last_before_query[node.name] = next(reversed(self.network.transcript), None)
+        self._last_before_query[node.name] = next(reversed(self.network._transcript), None)
 
     @property
     def tasks(self) -> int:
@@ -358,9 +480,29 @@ class DistributionTestHelper(NetworkFaults):
         """The virtual seconds since the start of the test."""
         return self._loop.time()
 
-    def advance(self, seconds: float) -> None:
-        """Advance the clock, and run everything that becomes due."""
-        self._loop.run_until_complete(asyncio.sleep(seconds))
+    def advance(self, seconds: Duration) -> None:
+        """Advance the clock by seconds or by a time such as ``"2m"``, and run everything that becomes due."""
+        self._sleep(_seconds_of(seconds))
+
+    def until(self, condition: Callable[[], T], timeout: Duration = "5m") -> T:
+        """Advance the clock until a function returns a true value, and return that.
+
+        Raises:
+            TimeoutError: if this does not happen in time.
+        """
+        began_s, seconds = self.now, _seconds_of(timeout)
+        while not (found := condition()):
+            if self.now >= began_s + seconds:
+                raise TimeoutError(f"the condition did not hold within {seconds:g} s")
+            self._sleep(SETTLE_STEP_S)
+        if isinstance(found, Coroutine):
+            found.close()
+            raise TypeError("`until` needs a function without `async`; use `node.run(…)` in it to await something")
+        return found
+
+    def skip(self, time: Duration) -> None:
+        """Set the date and time of all nodes forward. Only the last minute is simulated, so most runs are left out."""
+        self._simulated_cluster("skip").skip(_seconds_of(time))
 
     def step(self, count: int = 1) -> None:
         """Run each callback that is due now once, but none that they add. The clock does not advance."""
@@ -369,17 +511,20 @@ class DistributionTestHelper(NetworkFaults):
 
     def run_ready(self) -> None:
         """Run everything that can run now. The clock does not advance."""
-        self._loop.run_ready()
+        if not self._loop.is_running():  # otherwise, the caller is an override, or a function of `together` or `chaos`
+            self._loop.run_ready()
 
     def settle(self, timeout_s: float = SETTLE_TIMEOUT_S) -> None:
         """Wait until every query node knows the current state of all data nodes that it can reach.
+
+        If all nodes of a cluster run and reach each other, also wait until it has its leader, voters and copies.
 
         Raises:
             UnsettledError: if this does not happen in time.
         """
         self.run_ready()
         until_s = self.now + timeout_s
-        while waiting := list(unknown_facts(self._queries.values(), self._data.values(), self._are_connected)):
+        while waiting := self._unsettled():
             if self.now >= until_s:
                 raise UnsettledError(waiting, self.report())
             self.advance(SETTLE_STEP_S)
@@ -396,6 +541,8 @@ class DistributionTestHelper(NetworkFaults):
 
     def close(self) -> None:
         """Stop all nodes and release all resources."""
+        if self._cluster is not None:
+            self._cluster.close()
         for process in self._processes.values():
             if process.alive:
                 process.kill()
@@ -409,14 +556,49 @@ class DistributionTestHelper(NetworkFaults):
 
     # -- internal ----------------------------------------------------------------------------------------------------
 
+    def _new_cluster(self, settings: ClusterSettings) -> ApplicationCluster:
+        from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
+
+        return SimulatedCluster(settings, self._loop, self.network, self.seed)
+
+    def _application_cluster(self, what: str) -> ApplicationCluster:
+        if self._cluster is None:
+            raise ValueError(f"`{what}` needs a cluster; call `distribution.cluster(app)` first")
+        return self._cluster
+
+    def _simulated_cluster(self, what: str) -> SimulatedCluster:
+        return cast("SimulatedCluster", self._application_cluster(what))
+
+    def _sleep(self, seconds: float) -> None:
+        if self._cluster is None:
+            self._loop.run_until_complete(asyncio.sleep(seconds))
+        else:
+            self._simulated_cluster("advance").machine.wait(asyncio.sleep(seconds))
+
+    def _unsettled(self) -> list[str]:
+        waiting = list(unknown_facts(self._queries.values(), self._data.values(), self._are_connected))
+        if self._cluster is not None and not any(any(rule.values()) for rule in self._rules.values()):
+            waiting += self._cluster.unsettled()
+        return waiting
+
+    def _note_fault(self, text: str) -> None:
+        if self._cluster is not None:
+            self._cluster.note(text)
+
     def _new_data_node(self, name: str, database: Database, setting: DataNodeSetting) -> DataNode:
+        from app_framework.testing.distribution_nodes import DataNode
+
         return DataNode(self, self._process(name), database, setting)
 
     def _new_query_node(self, name: str, setting: QueryCubeDefinition) -> QueryNode:
+        from app_framework.testing.distribution_nodes import QueryNode
+
         return QueryNode(self, self._process(name), setting)
 
     def _process(self, name: str) -> SimulatedNode:
         process = self._processes.get(name)
+        if self._cluster is not None and name in self._cluster.nodes:
+            raise ValueError(f"the cluster has a node {name!r} already; give this one another name")
         if not isinstance(process, SimulatedNode):
             process = SimulatedNode(name, self._loop, self.network, self.store, self._engines)
             self._processes[name] = process
@@ -433,7 +615,9 @@ class DistributionTestHelper(NetworkFaults):
     def _names(self) -> tuple[str, ...]:
         return tuple(self._processes)
 
-    def _known(self, node: NamedNode | str) -> str:
+    def _known(self, node: NamedNode | str | None) -> str:
+        if node is None:
+            raise ValueError("no node is given. During an election, wait with `until(lambda: distribution.leader)`")
         name = node if isinstance(node, str) else node.name
         if name not in self._processes:
             raise UnknownNodeError(name, near_matches(name, self._processes))
@@ -464,6 +648,7 @@ class DistributionTestHelper(NetworkFaults):
         return done
 
     def _of_yaml(self, yaml: str | Path, cube: str) -> tuple[Database, CubeDefinition]:
+        from app_framework.testing.cube_tester import chosen, open_inline
         from app_framework.testing.yaml_models import read_yaml
 
         model = read_yaml(yaml)
@@ -485,6 +670,16 @@ class DistributionTestHelper(NetworkFaults):
         return (
             f"<DistributionTestHelper seed {self.seed}, {len(self._data)} data nodes, {len(self._queries)} query nodes>"
         )
+
+
+def _seconds_of(time: Duration) -> float:
+    try:
+        seconds = time if isinstance(time, float) and math.isfinite(time) else parse_duration(time).total_seconds()
+    except ValueError as error:
+        raise ValueError(f"{time!r} {error}") from None
+    if seconds < 0 and not isinstance(time, int | float):  # a computed rest may be a little below zero
+        raise ValueError(f"{time!r} is negative, and time does not go back")
+    return seconds
 
 
 def unknown_facts(

@@ -6,6 +6,7 @@ import asyncio
 from abc import abstractmethod
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import takewhile
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
 from app_framework.database.database import Database
@@ -17,7 +18,7 @@ from app_framework.distribution.definition import QueryCubeDefinition
 from app_framework.distribution.masks import MaskReport
 from app_framework.distribution.model_publisher import Concealment
 from app_framework.distribution.query_cube import DataNode as KnownDataCube, QueryCube
-from app_framework.messaging.memory import TranscriptEntry
+from app_framework.messaging.memory import MemoryNetwork, TranscriptEntry
 from app_framework.olap.cube import Cube
 from app_framework.olap.model.definition import CubeDefinition
 from app_framework.olap.query import CubeQuery
@@ -422,14 +423,10 @@ class Plan:
         return {level: tuple(members) for level, members in found.items()}
 
 
-def since(entries: Sequence[TranscriptEntry], last: TranscriptEntry | None) -> list[TranscriptEntry]:
-    """Return the entries after a given one, oldest first. If that one is no longer recorded, all are returned."""
-    found: list[TranscriptEntry] = []
-    for entry in reversed(entries):
-        if entry is last:
-            break
-        found.append(entry)
-    return found[::-1]
+def since(network: MemoryNetwork, last: object) -> list[TranscriptEntry]:
+    """Return the entries after a recorded one, oldest first. If that one is no longer recorded, all are returned."""
+    later = takewhile(lambda fields: fields is not last, reversed(network._transcript))
+    return [TranscriptEntry(*fields) for fields in later][::-1]
 
 
 def transcript_text(entries: Iterable[TranscriptEntry], names: Mapping[str, str]) -> str:

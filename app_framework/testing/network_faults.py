@@ -48,6 +48,7 @@ class NetworkFaults(ABC):
             one_way: whether to hold only the messages that `node` sends.
         """
         name = self._known(node)
+        self._note_fault(f"hold {self._ends(node, other)}{', one way' if one_way else ''}")
         if other is None:
             self._held.add(name)
         for each in self._others(name, other):
@@ -56,6 +57,7 @@ class NetworkFaults(ABC):
     def release(self, node: NamedNode | str, other: NamedNode | str | None = None) -> None:
         """Deliver the held messages in their order."""
         name = self._known(node)
+        self._note_fault(f"release {self._ends(node, other)}")
         if other is None:
             self._held.discard(name)
         for each in self._others(name, other):
@@ -88,10 +90,15 @@ class NetworkFaults(ABC):
             groups: the groups of nodes.
             silent: whether nodes do not notice the split, so that a query to another group waits until its time limit.
         """
-        self.network.split(*([self._known(node) for node in group] for group in groups), silent=silent)
+        names = [[self._known(node) for node in group] for group in groups]
+        rest = [each for each in self._names() if not any(each in group for group in names)]
+        sides = " | ".join(", ".join(group) for group in (*names, rest) if group)
+        self._note_fault(f"split {sides}{', silently' if silent else ''}")
+        self.network.split(*names, silent=silent)
 
     def heal(self) -> None:
         """End every fault, including `split`, and deliver held messages."""
+        self._note_fault("heal")
         self.network.heal()
         for a, b in combinations(self._names(), 2):
             self.network.release(a, b)
@@ -108,6 +115,13 @@ class NetworkFaults(ABC):
     def _known(self, node: NamedNode | str) -> str:
         """Return the name of a node, and raise an error if it does not exist."""
 
+    @abstractmethod
+    def _note_fault(self, text: str) -> None:
+        """Record a fault for the report of a failed test."""
+
+    def _ends(self, node: NamedNode | str, other: NamedNode | str | None) -> str:
+        return self._known(node) if other is None else f"{self._known(node)} and {self._known(other)}"
+
     def _others(self, name: str, other: NamedNode | str | None) -> tuple[str, ...]:
         return tuple(each for each in self._names() if each != name) if other is None else (self._known(other),)
 
@@ -115,6 +129,8 @@ class NetworkFaults(ABC):
         ends = (self._known(node), ANY_NODE if other is None else self._known(other))
         rule = self._rules.setdefault(ends, {})
         rule.update(faults)
+        for kind, value in faults.items():
+            self._note_fault(f"{kind.removesuffix('_s')} {self._ends(node, other)}: {value}")
         self.network.faults(*ends, **rule)
 
     def _join_faults(self, name: str) -> None:

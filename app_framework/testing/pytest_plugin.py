@@ -7,6 +7,7 @@ what they need.
 from __future__ import annotations
 
 import sys
+import warnings
 from collections.abc import Generator
 from typing import TYPE_CHECKING, cast
 
@@ -17,9 +18,14 @@ if TYPE_CHECKING:
     from app_framework.testing.distribution_helper import DistributionTestHelper
     from app_framework.testing.golden import GoldenFiles
 
+HELPER = pytest.StashKey["DistributionTestHelper"]()
+"""The helper of the last run of a test."""
+FAULTS = pytest.StashKey[frozenset[int]]()
+"""The faults of `chaos` with which a test runs again."""
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add `--rewrite` and `--distribution-seed`."""
+    """Add `--rewrite` and the options of the fixture `distribution`."""
     group = parser.getgroup("app-framework")
     group.addoption(
         "--rewrite",
@@ -30,17 +36,75 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         "--distribution-seed",
         type=int,
-        default=0,
         metavar="N",
-        help="seed of the random choices in tests of distributed cubes; the report of a failed test shows its seed",
+        help="seed of the random choices in simulated clusters, by default 0; the report of a failed test shows it",
     )
+    group.addoption(
+        "--distribution-seeds",
+        type=int,
+        metavar="N",
+        help="run each test with the fixture `distribution` once for each of the seeds 0 to N-1",
+    )
+    group.addoption(
+        "--distribution-faults",
+        type=fault_numbers,
+        metavar="N,N",
+        help="the faults that `chaos` causes, by their numbers in the report of a failed test; `none` for none",
+    )
+    group.addoption(
+        "--distribution-shrink",
+        type=int,
+        default=30,
+        metavar="RUNS",
+        help="the most runs with which the faults of a failed `chaos` are reduced, by default 30; 0 turns that off",
+    )
+
+
+def fault_numbers(text: str) -> frozenset[int]:
+    """Return the numbers in the value of `--distribution-faults`."""
+    return frozenset() if text == "none" else frozenset(map(int, text.split(",")))
 
 
 def pytest_configure(config: pytest.Config) -> None:
     """Describe the marker `distribution`."""
     config.addinivalue_line(
-        "markers", 'distribution("nats"): the fixture `distribution` starts real processes that communicate over NATS'
+        "markers",
+        'distribution("nats", seeds=N): the fixture `distribution` starts real processes that communicate over NATS, '
+        "or the test runs once for each of N seeds",
     )
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    """Repeat a test with several seeds."""
+    if "_distribution_seed" not in metafunc.fixturenames:
+        return
+    marks = list(metafunc.definition.iter_markers("distribution"))
+    for mark in marks:
+        if unknown := [
+            *(each for each in mark.args if each not in ("nats", "memory")),
+            *mark.kwargs.keys() - {"seeds"},
+        ]:
+            pytest.fail(f'the marker `distribution` takes "nats" or seeds=N, not {unknown[0]!r}', pytrace=False)
+    count = metafunc.config.getoption("--distribution-seeds")
+    if count is None:
+        count = next((mark.kwargs["seeds"] for mark in marks if "seeds" in mark.kwargs), None)
+    if count is None or (marks and "nats" in marks[0].args):
+        return
+    if not isinstance(count, int) or count < 1:
+        pytest.fail(f"the number of seeds must be at least 1, not {count!r}", pytrace=False)
+    chosen = metafunc.config.getoption("--distribution-seed")
+    seeds = range(count) if chosen is None else [chosen]
+    metafunc.parametrize("_distribution_seed", seeds, indirect=True, ids=[f"seed{each}" for each in seeds])
+
+
+def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
+    """Run a test of a simulated cluster, and run it again with fewer faults if it fails with those of `chaos`."""
+    if "_distribution_seed" not in getattr(item, "fixturenames", ()) or item.config.getoption("usepdb", False):
+        return None
+    from app_framework.testing.pytest_shrinking import run_and_shrink
+
+    run_and_shrink(item, nextitem, HELPER, FAULTS)
+    return True
 
 
 def pytest_sessionfinish() -> None:
@@ -59,7 +123,8 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
         # A test may define another fixture with this name.
         module = sys.modules.get("app_framework.testing.distribution_helper")
         if module is not None and isinstance(helper, module.DistributionTestHelper):
-            report.sections.append(("distributed cubes", helper.report()))
+            title = "distributed cubes" if helper._cluster is None else "cluster"
+            report.sections.append((title, helper.report()))
     return report
 
 
@@ -80,8 +145,16 @@ def _spare_engines() -> Generator[EnginePool]:
 
 
 @pytest.fixture
-def distribution(request: pytest.FixtureRequest, _spare_engines: EnginePool) -> Generator[DistributionTestHelper]:
-    """Return a helper with data nodes and query nodes in one thread and virtual time.
+def _distribution_seed(request: pytest.FixtureRequest) -> int:
+    """Return the seed of a test."""
+    return int(getattr(request, "param", request.config.getoption("--distribution-seed") or 0))
+
+
+@pytest.fixture
+def distribution(
+    request: pytest.FixtureRequest, _spare_engines: EnginePool, _distribution_seed: int
+) -> Generator[DistributionTestHelper]:
+    """Return a helper with simulated nodes in virtual time: those of an application, or data nodes and query nodes.
 
     `--distribution-seed` sets its seed.
 
@@ -97,9 +170,20 @@ def distribution(request: pytest.FixtureRequest, _spare_engines: EnginePool) -> 
         with RealDistribution(folder) as helper:
             yield helper
         return
-    seed = request.config.getoption("--distribution-seed")
-    with DistributionTestHelper(seed=seed, engines=_spare_engines) as helper:
+    faults = request.node.stash.get(FAULTS, request.config.getoption("--distribution-faults"))
+    with DistributionTestHelper(seed=_distribution_seed, engines=_spare_engines, faults=faults) as helper:
+        request.node.stash[HELPER] = helper
         yield helper
+        if helper._cluster is not None and FAULTS not in request.node.stash:
+            for sentence in helper._simulated_cluster("warnings").caveats():
+                _show_warning(request.node, sentence)
+
+
+def _show_warning(item: pytest.Item, text: str) -> None:
+    """Add a warning to the summary of the run. Unlike `warnings.warn`, this never fails a test that has passed."""
+    warning = warnings.WarningMessage(UserWarning(text), UserWarning, str(item.path), (item.location[1] or 0) + 1)
+    arguments = {"warning_message": warning, "when": "runtest", "nodeid": item.nodeid, "location": None}
+    item.ihook.pytest_warning_recorded.call_historic(kwargs=arguments)
 
 
 @pytest.fixture

@@ -188,7 +188,7 @@ class SimulationLoop(VirtualLoop):
         context: contextvars.Context | None = None,
         **options: Any,
     ) -> asyncio.Task[T]:
-        task: asyncio.Task[T] = asyncio.Task(coroutine, loop=loop, context=context, **options)
+        task: asyncio.Task[T] = self._make_task(coroutine, context, options)
         owner = OWNER.get() if context is None else context.get(OWNER, "")
         if owner:
             mine = self._tasks_of.setdefault(owner, [])
@@ -196,6 +196,11 @@ class SimulationLoop(VirtualLoop):
                 mine[:] = [each for each in mine if not each.done()]
             mine.append(task)
         return task
+
+    def _make_task(
+        self, coroutine: Coroutine[Any, Any, T] | Generator[Any, None, T], context: Any, options: Mapping[str, Any]
+    ) -> asyncio.Task[T]:
+        return asyncio.Task(coroutine, loop=self, context=context, **options)
 
     def _new_selector(self) -> selectors.BaseSelector:
         return _TimerSelector(self)

@@ -79,6 +79,7 @@ SUB_PACKAGES: dict[str, tuple[str, ...]] = {
     "documents": ("model", "storage", "search", "placement", "replication", "transactions", "tasks"),
     "olap": ("model", "calendars", "planner", "execution", "builder", "access", "aggregates", "continuous", "partial"),
     "sql_endpoint": ("syntax", "typing", "limits", "catalogue", "translation", "protocol"),
+    "testing": ("simulation", "clusters"),
 }
 """The stages of the large packages. A sub-package imports only those before it."""
 
@@ -90,7 +91,7 @@ WITH_LATE_CIRCLES = ("boot", "olap", "web")
 
 LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "alembic": ("sql",),
-    "anyio": ("web", "sql.waiting"),
+    "anyio": ("web", "sql.waiting", "testing.simulation.machine"),
     "click": ("cli",),
     "dependency_injector": ("boot.container",),
     "duckdb": ("database.engine.duckdb", "sql_endpoint"),

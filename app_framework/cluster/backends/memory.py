@@ -168,6 +168,11 @@ class MemoryBackend(ClusterBackend):
             await self._messenger.close()
             self._messenger = None
 
+    def kill(self) -> None:
+        """End the servers at once, as the death of their process does."""
+        for quorum in self._hub.quorums.values():
+            quorum.up -= self._own
+
     def _sees(self, server: str) -> bool:
         quorum = self._hub.quorums[self._cluster]
         node = quorum.servers.get(server)

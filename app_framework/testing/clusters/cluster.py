@@ -1,0 +1,81 @@
+"""The common part of simulated and real clusters of an application."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from app_framework.testing.clusters.status import NodeStatus, unsettled
+
+if TYPE_CHECKING:
+    from app_framework.boot import ApplicationContext
+    from app_framework.testing.clusters.node import ApplicationNode
+    from app_framework.testing.simulated_node import NodeProcess
+
+T = TypeVar("T")
+REQUEST_TIMEOUT_S = 60.0
+"""The timeout of the test's clients. It is longer than those of the framework, so that tests see their errors."""
+
+
+class ApplicationCluster(ABC):
+    """The nodes that run one application.
+
+    Attributes:
+        nodes: the nodes by name.
+        processes: their processes.
+    """
+
+    nodes: Mapping[str, ApplicationNode]
+    processes: Mapping[str, NodeProcess]
+
+    def leader(self) -> ApplicationNode | None:
+        """Return the node that leads. After a split, the former leader may not know yet that there is a new one."""
+        terms = [(status.term, name) for name in self.nodes if (status := self.status_of(name)) and status.term]
+        return self.nodes[max(terms)[1]] if terms else None
+
+    def unsettled(self) -> list[str]:
+        """Return a sentence for everything that a cluster without faults has yet to do; none for one with faults."""
+        if not all(each.alive for each in self.processes.values()) or not self.is_connected():
+            return []
+        return list(unsettled({name: self.status_of(name) for name in self.nodes}))
+
+    @abstractmethod
+    def start(self, names: Sequence[str]) -> None:
+        """Start nodes at the same time, and wait until they are ready.
+
+        Raises:
+            NodeStartError: if one does not start.
+        """
+
+    @abstractmethod
+    def status_of(self, name: str) -> NodeStatus | None:
+        """Return the status of a node; None if it is not running and ready."""
+
+    @abstractmethod
+    def is_connected(self) -> bool:
+        """Return whether all nodes can reach each other."""
+
+    @abstractmethod
+    def context_of(self, name: str) -> ApplicationContext:
+        """Return the application of a node."""
+
+    @abstractmethod
+    def run_on(self, name: str, work: Any) -> Any:
+        """Do the work of `ApplicationNode.run`."""
+
+    @abstractmethod
+    def run_together(self, functions: Sequence[Callable[[], T]]) -> list[T]:
+        """Call functions of the test at the same time, and return their results."""
+
+    @abstractmethod
+    def note(self, text: str) -> None:
+        """Record an event for the report."""
+
+    @abstractmethod
+    def report(self) -> str:
+        """Return the events of the test."""
+
+    @abstractmethod
+    def close(self) -> None:
+        """End all nodes, and release what they have."""

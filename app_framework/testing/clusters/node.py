@@ -1,0 +1,82 @@
+"""A node of a cluster as a test sees it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, TypeVar, overload
+
+from app_framework.errors import FrameworkError
+
+if TYPE_CHECKING:
+    import httpx
+
+    from app_framework.boot import ApplicationContext
+    from app_framework.testing.clusters.cluster import ApplicationCluster
+
+T = TypeVar("T")
+
+
+class ApplicationNode:
+    """One node that runs an application. The object stays valid when the node is killed and restarted.
+
+    Attributes:
+        name: the name of the node.
+        url: the URL of its web server.
+        client: an HTTP client for it. It raises `httpx.TransportError` if the node is down or dies during a request.
+    """
+
+    def __init__(self, cluster: ApplicationCluster, name: str, url: str, client: httpx.Client) -> None:
+        self.name = name
+        self.url = url
+        self.client = client
+        self._cluster = cluster
+
+    @property
+    def alive(self) -> bool:
+        """True if the process of the node runs."""
+        return self._cluster.processes[self.name].alive
+
+    @property
+    def context(self) -> ApplicationContext:
+        """The running application. Each restart creates a new one.
+
+        Raises:
+            NodeIsDownError: if the node was killed.
+        """
+        return self._cluster.context_of(self.name)
+
+    def __getitem__(self, wanted: type[T]) -> T:
+        """Return the component of a type. Use `run` to call methods that are `async` or that block."""
+        return self.context[wanted]
+
+    @overload
+    def run(self, work: Awaitable[T] | Callable[[], Awaitable[T]]) -> T: ...
+
+    @overload
+    def run(self, work: Callable[[], T]) -> T: ...
+
+    def run(self, work: Any) -> Any:
+        """Await a coroutine on this node, or call a function in one of its threads, and return the result.
+
+        Raises:
+            NodeIsDownError: if the node is down, or is killed meanwhile.
+        """
+        return self._cluster.run_on(self.name, work)
+
+    def __str__(self) -> str:
+        return self.name
+
+    def __repr__(self) -> str:
+        return f"<ApplicationNode {self.name!r} {'up' if self.alive else 'down'}>"
+
+
+@dataclass(eq=False)
+class NodeStartError(FrameworkError):
+    """Raised when the application does not start on a node of a test."""
+
+    node: str  # the name of the node
+    reason: str  # the text that the node would print
+
+    def __str__(self) -> str:
+        return f"node {self.node!r} did not start:\n{self.reason}"

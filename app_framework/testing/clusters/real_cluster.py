@@ -1,0 +1,141 @@
+"""An application on real processes, which communicate over their own NATS servers."""
+
+from __future__ import annotations
+
+import inspect
+import json
+import socket
+import sys
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+from types import ModuleType
+from typing import Any, NoReturn, TypeVar
+
+import httpx
+from typing_extensions import override
+
+from app_framework.boot import Application
+from app_framework.testing.clusters.cluster import REQUEST_TIMEOUT_S, ApplicationCluster
+from app_framework.testing.clusters.node import ApplicationNode, NodeStartError
+from app_framework.testing.clusters.settings import ClusterSettings
+from app_framework.testing.clusters.status import NodeStatus
+from app_framework.testing.distribution_helper import NotOnRealNodesError
+from app_framework.testing.real_process import ProcessEndedError, RealProcess
+
+T = TypeVar("T")
+_MAIN = "app_framework.testing.clusters.real_node"
+
+
+class RealCluster(ApplicationCluster):
+    """Nodes in processes of their own. Each keeps its port when it restarts, so that clients stay valid."""
+
+    processes: dict[str, RealProcess]
+
+    def __init__(self, settings: ClusterSettings, folder: Path) -> None:
+        if settings.overrides:
+            raise NotOnRealNodesError("`overrides`, whose objects are in the process of the test")
+        module, variable = _find_variable(settings.app)
+        self._folder = folder
+        self._directory = settings.directory
+        self._notes: list[str] = []
+        with ExitStack() as held:  # until all are chosen, so that they differ
+            ports = {name: _free_port(held) for name in settings.names}
+            second = {name: _free_port(held) for name in ports if settings.has(name, "management.server.port")}
+        urls = {name: f"http://127.0.0.1:{port}" for name, port in ports.items()}
+        peers = urls | {name: f"http://127.0.0.1:{port}" for name, port in second.items()}
+        self.processes = {name: RealProcess(folder / name, {}) for name in settings.names}
+        for name, port in ports.items():
+            properties = settings.properties_of(name, folder / name / "data", peers)
+            properties |= {"server.port": port, "messaging.type": "nats"}
+            properties |= {"management.server.port": second[name]} if name in second else {}
+            if settings.has(name, "nats"):  # a test must not join the servers of production
+                properties |= {"nats.servers": [], "nats.embedded": True, "nats.port": 0}
+            launch = {
+                "path": sys.path,
+                "module": module.__name__,
+                "file": module.__file__,
+                "variable": variable,
+                "profiles": settings.profiles,
+                "environ": settings.environ[name],
+                "properties": properties,
+            }
+            (folder / name / "launch.json").write_text(json.dumps(launch, default=str))
+        self.nodes = {name: ApplicationNode(self, name, url, _client_of(url)) for name, url in urls.items()}
+
+    @override
+    def start(self, names: Sequence[str]) -> None:
+        for name in names:
+            (self._folder / name / "status.json").unlink(missing_ok=True)
+            self.processes[name].launch([_MAIN, str(self._folder / name)], self._directory)
+        try:
+            for name in names:
+                self.processes[name].wait_until_ready()
+        except ProcessEndedError as error:
+            raise NodeStartError(error.node, error.log) from None
+
+    @override
+    def status_of(self, name: str) -> NodeStatus | None:
+        process, file = self.processes[name], self._folder / name / "status.json"
+        if not process.alive or process.paused or not file.exists():
+            return None
+        return NodeStatus(**json.loads(file.read_text()))
+
+    @override
+    def is_connected(self) -> bool:
+        return not any(each.paused for each in self.processes.values())
+
+    @override
+    def context_of(self, name: str) -> NoReturn:
+        raise NotOnRealNodesError("access to components")
+
+    @override
+    def run_on(self, name: str, work: Any) -> NoReturn:
+        if inspect.iscoroutine(work):
+            work.close()
+        raise NotOnRealNodesError("`run`")
+
+    @override
+    def run_together(self, functions: Sequence[Callable[[], T]]) -> list[T]:
+        with ThreadPoolExecutor(len(functions)) as threads:
+            return [each.result() for each in [threads.submit(function) for function in functions]]
+
+    @override
+    def note(self, text: str) -> None:
+        self._notes.append(text)
+
+    @override
+    def report(self) -> str:
+        return "\n".join(self._notes)
+
+    @override
+    def close(self) -> None:
+        for name, node in self.nodes.items():
+            node.client.close()
+            self.processes[name].kill()
+
+
+def _find_variable(app: Application) -> tuple[ModuleType, str]:
+    """Return the module and the variable from which another process can get an application."""
+    found = [
+        (module, name)
+        for module in tuple(sys.modules.values())
+        if isinstance(module, ModuleType) and vars(module).get("__file__") and module.__name__ != "__main__"
+        for name, value in tuple(vars(module).items())
+        if value is app
+    ]
+    if not found:
+        raise NotOnRealNodesError("an application that no module has in a variable, so that they cannot import it")
+    # Tests import it, too. The module that defines it is the first one whose import was complete.
+    return found[0]
+
+
+def _free_port(held: ExitStack) -> int:
+    return int(held.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1])
+
+
+def _client_of(url: str) -> httpx.Client:
+    """Return a client that keeps no connections, because they do not survive a restart."""
+    limits = httpx.Limits(max_keepalive_connections=0)
+    return httpx.Client(base_url=url, timeout=REQUEST_TIMEOUT_S, limits=limits, trust_env=False)

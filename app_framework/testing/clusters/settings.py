@@ -1,0 +1,149 @@
+"""The configuration of the nodes of a test: that of the application, with an address and a folder for each node."""
+
+from __future__ import annotations
+
+import re
+import string
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from app_framework._internal.installation import install_command
+from app_framework.boot import Application, Environment, RunOptions
+from app_framework.boot.starters import discover_starters
+from app_framework.errors import UserError
+
+NODES_MAX = len(string.ascii_lowercase)
+_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z", re.IGNORECASE)
+_RESERVED = (
+    "app.data-dir",
+    "cluster.advertise",
+    "cluster.bootstrap-expect",
+    "cluster.enabled",
+    "cluster.node.name",
+    "cluster.peers",
+    "messaging.type",
+    "server.address",
+    "server.enabled",
+    "server.port",
+)
+"""The settings that make the nodes one cluster."""
+
+
+class ClusterSettings:
+    """The arguments of `DistributionTestHelper.cluster`, which describes them.
+
+    Attributes:
+        names: the names of the nodes.
+        environ: the environment variables of each node.
+    """
+
+    def __init__(
+        self,
+        app: Application,
+        nodes: int | Sequence[str] | Mapping[str, Mapping[str, object]],
+        overrides: Mapping[Any, object],
+        properties: Mapping[str, object],
+        profiles: Sequence[str],
+        environ: Mapping[str, str | Mapping[str, str]],
+    ) -> None:
+        if not isinstance(app, Application):
+            raise TypeError(
+                f"`cluster` needs an Application, not a {type(app).__name__}; write Application(sources=[…]) around it"
+            )
+        self.app = app
+        self.overrides = overrides
+        self.names = _names_of(nodes)
+        self.profiles = (profiles,) if isinstance(profiles, str) else tuple(profiles)
+        self.environ = {name: _environ_of(name, environ) for name in self.names}
+        for key in (key for key, value in environ.items() if isinstance(value, Mapping) and key not in self.names):
+            raise ValueError(f"`environ` has variables for a node {key!r}, but the nodes are {', '.join(self.names)}")
+        self.directory = Path.cwd()
+        own = nodes if isinstance(nodes, Mapping) else {}
+        self._properties = {name: {**properties, **own.get(name, {})} for name in self.names}
+        for key in _RESERVED:
+            if any(key in each for each in self._properties.values()):
+                raise ValueError(f"the test's cluster sets {key} itself; remove it from the properties")
+        self._ids = {each.id for each in discover_starters().auto_configurations}
+        if missing := [each for each in ("cluster", "web") if each not in self._ids or each in app.exclude]:
+            raise UserError(
+                f"the nodes of a cluster need the starter {missing[0]}, which is excluded or not installed. "
+                f"Install it with: {install_command(f'app-framework-starter-{missing[0]}')}"
+            )
+        self._configured = {name: self._read(name) for name in self.names}
+
+    def has(self, name: str, key: str) -> bool:
+        """Return whether the application or the test configures a setting or a section for a node."""
+        return self._configured[name].contains(key)
+
+    def properties_of(self, name: str, folder: Path, peers: Mapping[str, str]) -> dict[str, object]:
+        """Return the settings of a node that override its files.
+
+        Args:
+            name: the name of the node.
+            folder: its data folder.
+            peers: the URL of each node.
+        """
+        configured = self._configured[name]
+        voters = [each for each in self.names if self._configured[each].get("cluster.node.type", "voter") == "voter"]
+        properties: dict[str, object] = {
+            **self._properties[name],
+            "app.data-dir": str(folder),
+            "cluster.enabled": True,
+            "cluster.node.name": name,
+            "cluster.peers": [peers[each] for each in voters if len(voters) > 1 or each != name],
+            "cluster.bootstrap-expect": len(voters),
+            "server.enabled": True,
+            "server.address": "127.0.0.1",
+        }
+        # Certificates name the hosts of production.
+        properties |= {f"{each}.enabled": False for each in ("server.ssl", "cluster.ssl") if configured.contains(each)}
+        addresses = ("cluster.address", "cluster.advertise", "management.server.address")
+        properties |= {each: None for each in addresses if configured.contains(each)}
+        if (path := str(configured.get("database.path", ":memory:"))) != ":memory:":  # each machine has its own disk
+            properties["database.path"] = str(folder / Path(path).name)
+        if "sql-endpoint" in self._ids:
+            properties["sql-endpoint.enabled"] = False  # its port is for tools, and nodes would compete for it
+        return properties
+
+    def options_of(self, name: str, properties: Mapping[str, object]) -> RunOptions:
+        """Return the inputs of one run of the application."""
+        return RunOptions(
+            name=self.app.name,
+            sources=self.app.sources,
+            directory=self.directory,
+            packaged=self.app.directory,
+            profiles=self.profiles,
+            environ=self.environ[name],
+            properties=properties,
+            exclude=self.app.exclude,
+        )
+
+    def _read(self, name: str) -> Environment:
+        return Environment.load(
+            directory=self.directory,
+            packaged=self.app.directory,
+            profiles=self.profiles,
+            environ=self.environ[name],
+            properties=self._properties[name],
+        )
+
+
+def _environ_of(name: str, environ: Mapping[str, str | Mapping[str, str]]) -> dict[str, str]:
+    own = environ.get(name)
+    common = {key: value for key, value in environ.items() if not isinstance(value, Mapping)}
+    return {**common, **own} if isinstance(own, Mapping) else common
+
+
+def _names_of(nodes: int | Sequence[str] | Mapping[str, object]) -> tuple[str, ...]:
+    if isinstance(nodes, str):
+        raise TypeError(f"nodes={nodes!r} is a text; pass a number, or a list of names")
+    if not 1 <= (count := nodes if isinstance(nodes, int) else len(nodes)) <= NODES_MAX:
+        raise ValueError(f"a cluster of a test has 1 to {NODES_MAX} nodes, not {count}")
+    names = tuple(string.ascii_lowercase[:nodes] if isinstance(nodes, int) else nodes)
+    for name in names:
+        if not isinstance(name, str) or not _NAME.match(name):
+            raise ValueError(f"{name!r} cannot be the name of a node; use letters, digits and hyphens, as for a host")
+        if sum(str(each).lower() == name.lower() for each in names) > 1:
+            raise ValueError(f"two nodes have the name {name!r}")
+    return names

@@ -1,0 +1,221 @@
+"""An application on simulated nodes, which share one event loop, one network in memory and one virtual clock."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import logging
+import shutil
+import tempfile
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from itertools import permutations
+from pathlib import Path
+from typing import Any, TypeVar
+from unittest import mock
+
+import httpx
+from typing_extensions import override
+
+from app_framework._internal.disk import DiskReserve
+from app_framework.boot import ApplicationContext
+from app_framework.boot.scheduler import SLEEP_MAX_S
+from app_framework.client.background_loop import BackgroundLoop
+from app_framework.cluster.backends.memory import MemoryHub
+from app_framework.messaging.bus import Message
+from app_framework.messaging.memory import Faults, MemoryNetwork
+from app_framework.testing.clusters.cluster import REQUEST_TIMEOUT_S, ApplicationCluster
+from app_framework.testing.clusters.node import ApplicationNode
+from app_framework.testing.clusters.settings import ClusterSettings
+from app_framework.testing.clusters.simulated_http import SimulatedHttp
+from app_framework.testing.clusters.simulated_process import SimulatedProcess
+from app_framework.testing.clusters.status import NodeStatus, read_status
+from app_framework.testing.clusters.timeline import ClusterTimeline, node_of_caller
+from app_framework.testing.simulated_node import NodeIsDownError
+from app_framework.testing.simulation.application_code import ApplicationCode
+from app_framework.testing.simulation.event_loop import ProcessLoop
+from app_framework.testing.simulation.machine import SimulatedMachine
+from app_framework.testing.simulation.module_state import ModuleState
+
+T = TypeVar("T")
+
+LATENCY_S = (0.0005, 0.005)
+"""The time that a message takes from one node to another."""
+STOP_S = 60.0
+"""The virtual time that the nodes get to release their files at the end of a test."""
+
+
+class SimulatedCluster(ApplicationCluster):
+    """Simulated nodes. From its creation to `close`, the whole interpreter has virtual time and seeded chance.
+
+    Attributes:
+        term: the term of the last leader.
+        fault_count: the number of faults that `chaos` has drawn.
+        struck: the description of each one that has happened, by its number.
+    """
+
+    processes: dict[str, SimulatedProcess]
+
+    def __init__(self, settings: ClusterSettings, loop: ProcessLoop, network: MemoryNetwork, seed: int) -> None:
+        self.settings, self.network, self.seed = settings, network, seed
+        self.hub = MemoryHub(network)
+        self.code = ApplicationCode(settings.app.directory)
+        self.term = self.fault_count = 0
+        self.struck: dict[int, str] = {}
+        self._final_report = ""
+        with ExitStack() as exits:
+            self.folder = Path(tempfile.mkdtemp(prefix="app-framework-cluster-")).resolve()
+            exits.callback(shutil.rmtree, self.folder, ignore_errors=True)
+            self.timeline = ClusterTimeline(loop.time, f"{self.folder}/")
+            logging.root.addHandler(self.timeline)
+            exits.callback(logging.root.removeHandler, self.timeline)
+            self.machine = machine = SimulatedMachine(exits, loop, seed, self.code, self._note_outside)
+            self.processes = {name: SimulatedProcess(self, name) for name in settings.names}
+            self.urls = {name: each.url for name, each in self.processes.items()}
+            hosts = {each.host: each for each in self.processes.values()}
+            transport = _Transport(SimulatedHttp(exits, machine, network, self.timeline, hosts))
+            self.nodes = {
+                name: ApplicationNode(self, name, url, exits.enter_context(_client_of(url, transport)))
+                for name, url in self.urls.items()
+            }
+            self._replace_framework_parts(exits)
+            shared = settings.overrides.values()
+            self.modules = ModuleState(exits, self.code, settings.app.sources, shared, machine.replaced)
+            self._exits = exits.pop_all()
+        network._latency, network._on_message = Faults(LATENCY_S), self._record
+        if any(settings.has(name, "sql") for name in settings.names):
+            machine.note_outside("relational database (section sql)")
+
+    @override
+    def start(self, names: Sequence[str]) -> None:
+        async def wait_for_starts() -> None:
+            for each in asyncio.as_completed([self.processes[name].start() for name in names]):
+                if (failure := await each) is not None:
+                    raise failure
+
+        with self.machine.awaiting_outside():
+            self.machine.wait(wait_for_starts())
+
+    def skip(self, seconds: float) -> None:
+        """Set the date forward, and advance the clock until the schedulers have noticed it."""
+        self.note(f"skip {seconds:g} s")
+        advanced_s = min(seconds, SLEEP_MAX_S)
+        self.machine.skipped_s += seconds - advanced_s
+        self.machine.wait(asyncio.sleep(advanced_s))
+
+    @override
+    def status_of(self, name: str) -> NodeStatus | None:
+        process = self.processes[name]
+        if not process.alive or not process.life.is_ready:
+            return None
+        running = asyncio._get_running_loop()
+        asyncio._set_running_loop(self.machine.loop)  # components read its clock
+        try:
+            return process.life.variables.run(read_status, process.life.context)
+        finally:
+            asyncio._set_running_loop(running)
+
+    @override
+    def is_connected(self) -> bool:
+        return all(self.network.reaches(*ends) for ends in permutations(self.nodes, 2))
+
+    @override
+    def context_of(self, name: str) -> ApplicationContext:
+        return self.processes[name].life.context
+
+    @override
+    def run_on(self, name: str, work: Any) -> Any:
+        if not self.processes[name].alive:
+            if inspect.iscoroutine(work):
+                work.close()
+            raise NodeIsDownError(name)
+        with self.machine.awaiting_outside():
+            return self.machine.wait(self.processes[name].run(work))
+
+    @override
+    def run_together(self, functions: Sequence[Callable[[], T]]) -> list[T]:
+        return self.machine.run_together(functions)
+
+    @override
+    def note(self, text: str) -> None:
+        self.timeline.note(text, node_of_caller())
+
+    def caveats(self) -> list[str]:
+        """Return a sentence for each kind of thing in which this run differs from a replayable or a real one."""
+        sentences = []
+        if self.machine.outside:
+            sentences.append(f"Not simulated, so the seed may not replay: {'; '.join(self.machine.outside)}.")
+        if changed := self.modules.changed():
+            sentences.append(
+                f"Simulated nodes share these variables and keep them over restarts, unlike real ones: "
+                f"{', '.join(changed)}. Keep the state of a node in a component."
+            )
+        return sentences
+
+    @override
+    def report(self) -> str:
+        if self._final_report:
+            return self._final_report
+        nodes = ", ".join(f"{name} is {'up' if each.alive else 'down'}" for name, each in self.processes.items())
+        return "\n".join([self.timeline.text(), f"{nodes}; history {self.timeline.digest}", *self.caveats()])
+
+    @override
+    def close(self) -> None:
+        if self._final_report:
+            return
+        self._final_report = self.report()
+        self.timeline.is_muted = True
+        level = logging.root.manager.disable
+        logging.disable()  # nodes that are torn down complain about each other
+        self._exits.callback(logging.disable, level)
+        with self._exits:
+            self._release_nodes()
+
+    def _release_nodes(self) -> None:
+        """Let all runs of the application, also killed ones, close their files and end their threads."""
+        loop = self.machine.loop
+        for process in self.processes.values():
+            if process.alive:
+                process.kill()
+        lives = [life for process in self.processes.values() for life in process.lives]
+        tasks = [task for life in lives for task in loop.tasks_of(life.owner)]
+        for task in tasks:
+            task.cancel()
+        loop.thaw()
+        try:
+            with self.machine.awaiting_outside():
+                loop.run_ready()
+                stops = [loop.create_task(life.context._close(), context=life.variables) for life in lives]
+                if stops:
+                    loop.run_until_complete(asyncio.wait([*tasks, *stops], timeout=STOP_S))
+        finally:
+            self.machine.threads.close()
+            for quorum in self.hub.quorums.values():
+                quorum.store.close_now()
+
+    def _replace_framework_parts(self, exits: ExitStack) -> None:
+        def run_for_client(background: BackgroundLoop, work: Any) -> Any:
+            return self.machine.wait(work) if self.machine.is_simulated() else really_run(background, work)
+
+        really_run = BackgroundLoop.run
+        exits.enter_context(mock.patch.object(BackgroundLoop, "run", run_for_client))
+        exits.enter_context(mock.patch.object(DiskReserve, "keep", mock.AsyncMock()))  # 16 MB for each run
+
+    def _record(self, sender: str, message: Message) -> None:
+        self.timeline.record(f"{sender} {message.subject}", message.data)
+
+    def _note_outside(self, name: str) -> None:
+        self.timeline.warn(f"not simulated: {name}", node_of_caller())
+
+
+class _Transport(httpx.BaseTransport):
+    def __init__(self, http: SimulatedHttp) -> None:
+        self._http = http
+
+    @override
+    def handle_request(self, request: httpx.Request) -> httpx.Response:
+        return self._http.send(request)
+
+
+def _client_of(url: str, transport: httpx.BaseTransport) -> httpx.Client:
+    return httpx.Client(base_url=url, transport=transport, timeout=REQUEST_TIMEOUT_S, trust_env=False)

@@ -1,0 +1,94 @@
+"""The status of a node, from which a test knows the leader and whether the cluster has settled."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from app_framework.boot import ApplicationContext
+from app_framework.cluster.node import ClusterNode
+from app_framework.cluster.properties import ClusterProperties
+
+
+@dataclass(frozen=True, slots=True)
+class NodeStatus:
+    """The facts about one node. Real nodes write them to a file as JSON."""
+
+    term: int  # the term in which it leads; 0 if it does not
+    members: Sequence[str]  # the active members that it knows
+    waiting: Sequence[str]  # the things that it has yet to do, as the ends of sentences
+    data_cubes: Sequence[Sequence[str]]  # name, cluster and application of each one
+    query_cubes: Sequence[Sequence[Any]]  # name, cluster, applications, and the nodes and cubes that each one knows
+
+
+def read_status(context: ApplicationContext) -> NodeStatus:
+    """Return the status of a running application, on its event loop."""
+    node, data_cubes, query_cubes = context[ClusterNode], [], []
+    if (distribution := _component(context, "distribution")) is not None:
+        joined = [(name, each) for name, each in distribution.data_cubes.items() if each.state != "stopped"]
+        data_cubes = [(name, each.cluster, each.application) for name, each in joined]
+        for name, each in distribution.query_cubes.items():
+            known = [f"{data.node}/{data.cube}" for data in each.nodes if data.state in ("active", "refused")]
+            query_cubes += [(name, each.cluster, [*each.applications], known)] if each.state == "started" else []
+    members = [each.id for each in node.view().nodes if each.status == "ACTIVE"]
+    waiting = [*_membership_work(context, node), *_table_work(context), *_document_work(context)]
+    return NodeStatus(node.led_term(), members, waiting, data_cubes, query_cubes)
+
+
+def unsettled(statuses: Mapping[str, NodeStatus | None]) -> Iterator[str]:
+    """Yield a sentence for everything that running and connected nodes have yet to do."""
+    ready = {name: status for name, status in statuses.items() if status is not None}
+    yield from (f"{name} is starting" for name in statuses if name not in ready)
+    for name, status in ready.items():
+        yield from (f"{name} {work}" for work in status.waiting)
+        for other, theirs in ready.items():
+            if other not in status.members and other in theirs.members:  # otherwise, it was removed
+                yield f"{name} does not see {other} as active"
+            for cube, cluster, applications, known in status.query_cubes:
+                for data_cube, its_cluster, application in theirs.data_cubes:
+                    if its_cluster == cluster and application in applications and f"{other}/{data_cube}" not in known:
+                        yield f"query cube {cube!r} of {name} has not discovered {data_cube!r} of {other}"
+
+
+def _component(context: ApplicationContext, name: str) -> Any:
+    """Return a component by its name, because the starter with its type may not be installed."""
+    return context.store.get(name) if context.store.has(name) else None
+
+
+def _membership_work(context: ApplicationContext, node: ClusterNode) -> Iterator[str]:
+    view, session = node.view(), node.agent.session
+    if (reason := node.ready_reason()) or session is None or session.registry is None:
+        yield f"is not active: {reason}"
+    elif view.leader_id is None:
+        yield "knows no leader"
+    else:
+        possible = sum(each.wants != "watcher" for each in session.registry.members)
+        tolerates = (min(possible, context.environment.bind(ClusterProperties).voters_max) - 1) // 2
+        if view.tolerates < tolerates:
+            yield "waits for further nodes to vote"
+
+
+def _table_work(context: ApplicationContext) -> Iterator[str]:
+    if (tables := _component(context, "keyed_tables")) is None:
+        return
+    yield from (f"waits for table {name!r}" for name in tables._declared if name not in tables.records)
+    nodes = tables._nodes.possible()
+    for name, record in tables.records.items():
+        if not record.partitions:
+            continue
+        is_placed = all(each.owner[0] == each.nodes[0] for each in record.partitions)
+        if record.moving or not is_placed or record.placed(nodes) != record or not tables._owned.is_serving(record):
+            yield f"waits for the copies of table {name!r}"
+
+
+def _document_work(context: ApplicationContext) -> Iterator[str]:
+    if (databases := _component(context, "document_databases")) is None:
+        return
+    from app_framework.documents.properties import DocumentsProperties
+
+    declared = context.environment.bind(DocumentsProperties).databases
+    yield from (f"waits for database {name!r}" for name in declared if name not in databases.records)
+    for name, record in databases.records.items():
+        if not all(each.exists and each.state == "member" for each in record.members):
+            yield f"waits for the copies of database {name!r}"

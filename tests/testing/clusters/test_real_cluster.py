@@ -1,0 +1,41 @@
+"""One test of an application runs unchanged on simulated nodes and on real processes."""
+
+from __future__ import annotations
+
+import httpx
+import pytest
+
+from app_framework.testing import DistributionTestHelper, NotOnRealNodesError
+from tests.testing.clusters import shop
+
+REAL = [pytest.mark.distribution("nats"), pytest.mark.processes, pytest.mark.acceptance]
+
+
+@pytest.mark.parametrize(
+    "nodes", [pytest.param("simulated", marks=pytest.mark.acceptance), pytest.param("real", marks=REAL)]
+)
+def test_a_cart_survives_failures(distribution: DistributionTestHelper, nodes: str) -> None:
+    everyone = distribution.cluster(shop.app, nodes=3, properties=shop.PROPERTIES)
+    first = distribution.until(lambda: distribution.leader)
+    first.client.put("/carts/1").raise_for_status()
+
+    distribution.kill(first)
+    with pytest.raises(httpx.ConnectError):
+        first.client.get("/entries/cart1")
+    second = distribution.until(lambda: distribution.leader)
+    distribution.until(lambda: second.client.get("/entries/cart1").json() == "tea")
+
+    distribution.restart(first)
+    distribution.hold(second)
+    distribution.until(lambda: distribution.leader not in (None, second))
+    distribution.release(second)
+    distribution.until(lambda: all(each.client.get("/entries/cart1").json() == "tea" for each in everyone))
+
+
+@pytest.mark.distribution("nats")
+def test_real_nodes_refuse_what_needs_a_simulation(distribution: DistributionTestHelper) -> None:
+    with pytest.raises(NotOnRealNodesError, match="overrides"):
+        distribution.cluster(shop.app, overrides={shop.World: shop.World()})
+    for call in (distribution.chaos, lambda: distribution.skip("1h")):
+        with pytest.raises(NotOnRealNodesError):
+            call()
