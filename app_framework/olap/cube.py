@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from app_framework.database.model.rows import Row
     from app_framework.database.versions.history import DataView
     from app_framework.olap.aggregates import Advice, AggregateStore
+    from app_framework.olap.aggregates.aggregate import Aggregate
     from app_framework.olap.aggregates.limits import AggregateLimits
     from app_framework.olap.builder.query_measures import DefinedMeasures
     from app_framework.olap.cellset import CellSet
@@ -644,7 +645,7 @@ class Cube:
             return None
         from app_framework.olap.execution.kept_calendars import CalendarReader
 
-        choose = partial(self._seen, view=view, branch=branch)
+        choose = partial(self._seen, view=view, branch=branch, among=[*(self._answering or ())])
         return CalendarReader(self._calendars, cursor, (branch, view.version), choose)
 
     def _aggregating(
@@ -654,12 +655,14 @@ class Cube:
         return nullcontext() if self.outside is None else self.outside.aggregating(cursor, timeout_s)
 
     @contextmanager
-    def _seen(self, plan: QueryPlan, view: DataView, branch: str) -> Iterator[QueryPlan]:
+    def _seen(
+        self, plan: QueryPlan, view: DataView, branch: str, among: Sequence[Aggregate] | None = None
+    ) -> Iterator[QueryPlan]:
         """Yield the plan over the rows of a view, or over aggregates that cover it, during the read."""
         seen = plan.at(view.sources)
         # Aggregates group by the calendar of UTC.
         if branch == MASTER and not plan.time_zone and (aggregates := self._answering) is not None:
-            with aggregates.routed(seen, view) as routed:
+            with aggregates.routed(seen, view, among) as routed:
                 yield routed
         else:
             yield seen
@@ -708,7 +711,7 @@ class Cube:
 
     def __repr__(self) -> str:
         hierarchies = len(list(self.model.hierarchies))
-        return f"<Cube {self.name!r} {hierarchies} hierarchies, {len(self.model.measures)} measures>"
+        return f"<Cube {self.name!r} {hierarchies} hierarchies, {len(self.model.measure_names)} measures>"
 
 
 def diagnose(

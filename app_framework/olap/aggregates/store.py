@@ -7,7 +7,7 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -174,26 +174,36 @@ class AggregateStore:
             self._submit(partial(self._try_build, shapes=shapes, chosen=chosen))
 
     @contextmanager
-    def routed(self, plan: QueryPlan, view: DataView) -> Iterator[QueryPlan]:
-        """Yield the plan with aggregates as row sources of the cuboids that they cover. They exist during the block."""
+    def routed(
+        self, plan: QueryPlan, view: DataView, among: Collection[Aggregate] | None = None
+    ) -> Iterator[QueryPlan]:
+        """Yield the plan with aggregates as row sources of the cuboids that they cover. They exist during the block.
+
+        A read with several statements passes the aggregates from before its first one as `among`, because its
+        transaction does not see later tables.
+        """
         with ExitStack() as within:
             if plan.measured:
-                members = ((level, within.enter_context(self.routed(each, view))) for level, each in plan.measured)
+                members = (
+                    (level, within.enter_context(self.routed(each, view, among))) for level, each in plan.measured
+                )
                 plan = replace(plan, measured=tuple(members))
-            chosen = self._choose(plan, view)
+            chosen = self._choose(plan, view, among)
             try:
                 yield replace(plan, facts={cuboid: rows for cuboid, (_, rows) in chosen.items()}) if chosen else plan
             finally:
                 self._release([kept for kept, _ in chosen.values()])
 
-    def _choose(self, plan: QueryPlan, view: DataView) -> dict[Cuboid, tuple[_Kept, AggregateRows]]:
+    def _choose(
+        self, plan: QueryPlan, view: DataView, among: Collection[Aggregate] | None
+    ) -> dict[Cuboid, tuple[_Kept, AggregateRows]]:
         chosen: dict[Cuboid, tuple[_Kept, AggregateRows]] = {}
         due = False
         with self._lock:
             for cuboid, need in requirements_of(plan):
                 covering = [kept for kept in self._kept if covers(kept.aggregate.shape, need)]
                 self._note(need, missed=not covering)
-                for kept in covering:
+                for kept in (each for each in covering if among is None or any(each.aggregate is one for one in among)):
                     step = self._step(kept.aggregate, view)
                     due |= step.is_due
                     if (rows := _readable(kept, step, need, plan.tree.rule)) is not None:
