@@ -87,6 +87,15 @@ class NaiveColumns:
         assert reference is not None, "only the base table has no reference"
         return self.find((self.base, *path, reference.target_columns[0]))
 
+    def find_table(self, reference: str) -> tuple[tuple[str, ...], str]:
+        """Return the path of references with a dotted name, and the table at its end."""
+        steps = tuple(step.strip('"') for step in reference.split("."))
+        spellings = [(reference,), steps[1:] if steps[0] == self.base else steps]
+        path = next(
+            path for path in (*spellings, *(p for p in self._paths if p[-len(steps) :] == steps)) if path in self._paths
+        )
+        return path, self._paths[path][0]
+
     def select_from(self, path: tuple[str, ...], columns: Sequence[NaiveColumn]) -> str:
         """Return the statement for all rows of a referenced table, with columns of it and of the tables behind it."""
         table = self._paths[path][0]

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import date, datetime, time
 from decimal import Decimal
 from uuid import UUID
 
 from app_framework.database.model.quoting import literal
 from app_framework.verify.aggregations import NotVerifiedError
-from app_framework.verify.naive_model import TIMES, NaiveLevel, NaiveModel
+from app_framework.verify.naive_model import TIMES, NaiveLevel
+from app_framework.verify.trees.tree_model import NaiveTreeModel
 
 BOUNDS = {"from": ">=", "above": ">", "to": "<=", "below": "<"}
 LATER = ("to", "below")
@@ -27,14 +28,15 @@ class NaiveCondition:
     default_of: str = ""  # the slicing hierarchy whose default member this is
     at: frozenset[str] = frozenset()  # the hierarchies at one member of which `at` reads a measure
     is_constant: bool = True  # whether it is the same for the whole statement
+    depth: str = ""  # the SQL of the depth of the node that it selects, if it selects one node of a tree
 
 
-def conditions_of(model: NaiveModel, where: Mapping[str, object]) -> tuple[NaiveCondition, ...]:
+def conditions_of(model: NaiveTreeModel, where: Mapping[str, object]) -> tuple[NaiveCondition, ...]:
     """Return the conditions of the filters under `where`."""
     return tuple(_condition(model, name, wanted) for name, wanted in where.items())
 
 
-def alternatives_of(model: NaiveModel, listed: Sequence[Mapping[str, object]]) -> tuple[NaiveCondition, ...]:
+def alternatives_of(model: NaiveTreeModel, listed: Sequence[Mapping[str, object]]) -> tuple[NaiveCondition, ...]:
     """Return the condition that a row passes all filters of at least one alternative. A single one is just filters."""
     if len(listed) < 2:
         return tuple(each for where in listed for each in conditions_of(model, where))
@@ -50,7 +52,7 @@ def without_end(condition: NaiveCondition, *, past: bool, future: bool) -> Naive
     return _range(level, left) if left else None
 
 
-def _condition(model: NaiveModel, name: str, wanted: object) -> NaiveCondition:
+def _condition(model: NaiveTreeModel, name: str, wanted: object) -> NaiveCondition:
     if isinstance(wanted, Mapping) and "path" in wanted:
         levels = model.hierarchies[model.hierarchy(name)]
         paths = [
@@ -58,8 +60,25 @@ def _condition(model: NaiveModel, name: str, wanted: object) -> NaiveCondition:
             for path in wanted["path"]
         ]
         read = levels[: max([1, *map(len, wanted["path"])])]
-        return NaiveCondition(f"({' OR '.join(f'({path})' for path in paths) or 'false'})", frozenset(read))
+        depth = str(len(read)) if len({*paths}) == 1 else ""
+        return NaiveCondition(
+            f"({' OR '.join(f'({path})' for path in paths) or 'false'})", frozenset(read), depth=depth
+        )
+    listed = [] if isinstance(wanted, Mapping) else wanted if isinstance(wanted, list | tuple) else [wanted]
+    is_one = len({*listed}) == 1 and listed[0] is not None
+    if tree := model.find_tree(name):
+        # A row is at or below a node if the node is anywhere on its path.
+        levels = model.hierarchies[tree]
+        tests = [_of_level(level, wanted).sql for level in levels]
+        link = " AND " if isinstance(wanted, Mapping) and "not" in wanted else " OR "
+        depth = f"CASE {' '.join(f'WHEN {test} THEN {i}' for i, test in enumerate(tests, 1))} END" if is_one else ""
+        return NaiveCondition(f"({link.join(tests)})", frozenset(levels), depth=depth)
     level = model.level(name)
+    found = _of_level(level, wanted)
+    return replace(found, depth=str(len(model.path(level)))) if is_one and level.hierarchy in model.trees else found
+
+
+def _of_level(level: NaiveLevel, wanted: object) -> NaiveCondition:
     if level.reason:
         raise NotVerifiedError(level.reason)
     column = level.column

@@ -137,6 +137,10 @@ def _may_select(
     if None in times.values() or (statement.shown & calendar.levels) - calendar.decided:
         return False  # rows without a date have no days, and a filter on finer dates is a range that loses one end
     for measure in statement.built_on(*statement.asked):
+        if "signs" in measure.options and any(
+            statement.model.level(name).hierarchy in statement.model.trees for name in cell
+        ):
+            return False  # a shown node decides the sign, but among selected ones the finest does
         accounts = cast("Sequence[str]", measure.options.get("per", ()))
         if "ignore" in measure.options or any(statement.model.level(name) in calendar.levels for name in accounts):
             return False

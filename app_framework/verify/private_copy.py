@@ -85,6 +85,7 @@ class PrivateCopy:
 
     def load(self, raw: RawRows) -> None:
         """Make the raw rows those of the copy."""
+        raw.load_trees(self.cube)
         raw.load(self._rows())
 
     def prepare(self, levels: Sequence[str]) -> None:

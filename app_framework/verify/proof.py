@@ -20,6 +20,7 @@ from zipfile import ZipFile
 
 from app_framework.database.model.quoting import literal
 from app_framework.errors import FrameworkError, UserError
+from app_framework.olap.errors import TooLargeError
 from app_framework.olap.query import CubeQuery
 from app_framework.olap.relative_dates import resolve_periods
 from app_framework.verify.aggregations import NotVerifiedError
@@ -46,6 +47,8 @@ OFFSET = re.compile(r'\d(Z|[+-]\d\d:\d\d)"')
 
 LOOKED_UP = 'A column with a dot was looked up: "planes.seats" has the seats of the plane in this row.'
 CALENDAR = "A row for each day, with its members. Rows without a date are on the day 'infinity'."
+TREE_FILE = "tree"
+TREE = "A row for each node, with the path from its root and the sign of each node on it."
 
 
 class NoProofError(UserError):
@@ -73,7 +76,7 @@ class Proof:
     rows: int  # the number of rows that count
     parquet: bytes  # these rows
     sql: str  # the statement
-    calendars: Mapping[str, bytes] = field(default_factory=dict)  # the Parquet files with its calendars, by name
+    calendars: Mapping[str, bytes] = field(default_factory=dict)  # the Parquet files of calendars and trees, by name
 
     def to_zip(self) -> bytes:
         """Return the files in a zip file."""
@@ -130,6 +133,7 @@ def _proved(
     model, measure, question = raw.model, query.measures[0], query.to_dict()
     for level in model.undecided:  # the rows of the proof may not have the first member
         model.slicing[level] = next(iter(list_members(cube, level.full_name, versions, query)), None)
+    raw.load_trees(cube, versions, query.branch)
     read_calendars_from(cube, raw, versions, query)
     statement = NaiveStatement(raw, question)
     text = statement.number(measure, cell)
@@ -138,13 +142,25 @@ def _proved(
         column for name, column in model.columns.items() if is_mentioned(" ".join([text, *computed.values()]), name)
     ]
     where, coordinates = statement.common(question, cell)
-    batches = gather(cube, model, columns, versions, query, where=where, coordinates=coordinates)
-    raw.fill(batches, columns, computed, query.time_zone or "UTC")
+
+    def fill(where: Mapping[str, object], coordinates: Mapping[str, object]) -> None:
+        batches = gather(cube, model, columns, versions, query, where=where, coordinates=coordinates)
+        raw.fill(batches, columns, computed, query.time_zone or "UTC")
+
+    # The cube selects the rows of a node only if there are too many others, because it may miss some of them.
+    plain = [_without_trees(raw, each) for each in (where, coordinates)]
+    try:
+        fill(*plain)
+    except TooLargeError:
+        if plain == [where, coordinates]:
+            raise
+        fill(where, coordinates)
     file = raw.folder / ROWS_FILE
     rows = raw.write(file, statement.read, columns)
     calendars = {f"calendar{number or ''}.parquet": table for number, table in enumerate(statement.tables)}
     for name, table in calendars.items():
         raw.copy(f"FROM {named(table)}", raw.folder / name)
+    calendars |= _write_trees(raw, " ".join(computed.values()))
     sql = text.replace("WITH\n", f"WITH\n{_source(computed, calendars, Path())},\n", 1)
     here = text.replace("WITH\n", f"WITH\n{_source(computed, calendars, raw.folder)},\n", 1)
     again = next(iter(raw.run(here)), (None,))[0]
@@ -166,14 +182,37 @@ def _proved(
     return Proof(value, rows, file.read_bytes(), f"{comments}{DIVISION}\n{sql};\n", files)
 
 
+def _without_trees(raw: RawRows, filters: Mapping[str, object]) -> dict[str, object]:
+    model = raw.model
+    return {
+        name: each
+        for name, each in filters.items()
+        if not model.trees or model.levels_in(name)[0].hierarchy not in model.trees
+    }
+
+
+def _write_trees(raw: RawRows, sql: str) -> dict[str, str]:
+    """Write the paths that the rows of a proof have in the trees that it reads, and return their tables by file."""
+    trees = [tree for tree in raw.model.trees.values() if named(tree.table) in sql]
+    files = {f"{TREE_FILE}{number or ''}.parquet": tree for number, tree in enumerate(trees)}
+    for name, tree in files.items():
+        # The other nodes may belong to other users.
+        there, own = tree.match(raw.model.hierarchies[tree.hierarchy][-1].column)
+        rows = f"SELECT {own} FROM {literal(str(raw.folder / ROWS_FILE))}"
+        kept = "*" if tree.key else "* EXCLUDE (node)"
+        raw.copy(f"SELECT {kept} FROM {named(tree.table)} AS tree WHERE {there} IN ({rows})", raw.folder / name)
+    return {name: tree.table for name, tree in files.items()}
+
+
 def _source(computed: Mapping[str, str], calendars: Mapping[str, str], folder: Path) -> str:
     """Return the steps that read the files."""
     levels = "".join(f",\n    {sql} AS {name}" for name, sql in computed.items())
     comment = "-- The rows, with the levels that the model computes." if computed else "-- The rows."
     steps = [f"{comment}\nrows AS (\n  SELECT *{levels}\n  FROM {literal(str(folder / ROWS_FILE))}\n)"]
-    steps += [
-        f"-- {CALENDAR}\n{named(table)} AS (FROM {literal(str(folder / name))})" for name, table in calendars.items()
-    ]
+    for name, table in calendars.items():
+        step = f"{named(table)} AS (FROM {literal(str(folder / name))})"
+        # The rows look up their levels in trees, so these come first.
+        steps = [f"-- {TREE}\n{step}", *steps] if name.startswith(TREE_FILE) else [*steps, f"-- {CALENDAR}\n{step}"]
     return ",\n".join(steps)
 
 

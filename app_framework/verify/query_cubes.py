@@ -89,6 +89,7 @@ class GatheredCube:
         self.versions = self.cube.versions()
         query = CubeQuery(measures=[*raw.model.measures][:1])
         rows = gather(self.cube, raw.model, columns, self.versions, query, where={}, coordinates={})
+        raw.load_trees(self.cube, self.versions)
         raw.fill(rows, columns, raw.model.computed)
         raw.choose_defaults()
 

@@ -28,6 +28,7 @@ class Topics:
     periods: Sequence[str] = ()  # the other levels whose members are stretches of time, such as months below years
     accounts: Sequence[str] = ()  # the levels outside all calendars, whose members can have a last day each
     plain: Sequence[str] = ()  # the measures that do not move along time
+    trees: Mapping[str, Sequence[object]] = field(default_factory=dict)  # some nodes of each tree
     free: Mapping[str, Sequence[str]] = field(init=False)  # the hierarchies that can be rolled up
 
     def __post_init__(self) -> None:
@@ -132,7 +133,13 @@ class QuestionGenerator:
     def filters(self, count: int) -> dict[str, object]:
         """Return filters on some levels."""
         levels = [level for found in self._topics.free.values() for level in found]
-        return {level: self.filter(level) for level in self._chance.sample(levels, min(len(levels), count))}
+        found = {level: self.filter(level) for level in self._chance.sample(levels, min(len(levels), count))}
+        trees = [name for name, nodes in self._topics.trees.items() if nodes]
+        if count and trees and self._chance.random() < 0.4:
+            tree = self._chance.choice(trees)
+            some = self._chance.choices(self._topics.trees[tree], k=3)
+            found = {**dict([*found.items()][1:]), tree: self._chance.choice([some[0], some[0], some, {"not": some}])}
+        return found
 
     def filter(self, level: str) -> object:
         """Return a filter that some members pass, which may be null."""

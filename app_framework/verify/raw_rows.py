@@ -14,13 +14,17 @@ from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.database.errors import EngineError
 from app_framework.database.expressions.parser import ExpressionParser
 from app_framework.database.model.quoting import literal, quote
+from app_framework.database.versions.branches import MASTER
 from app_framework.olap.cube import Cube
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.calendar import NaiveCalendars
 from app_framework.verify.columns import LOCAL, Columns, NaiveColumn, NaiveColumns, local
-from app_framework.verify.naive_model import NaiveLevel, NaiveModel
+from app_framework.verify.naive_model import NaiveLevel
 from app_framework.verify.names import ROWS, named
 from app_framework.verify.query_cubes import DrilledColumns, definition_of
+from app_framework.verify.trees.naive_tree import NaiveTree
+from app_framework.verify.trees.sources import find_trees, read_nodes
+from app_framework.verify.trees.tree_model import NaiveTreeModel
 
 if TYPE_CHECKING:
     from app_framework.database.model.rows import ArrowBatch, ArrowStream, Row
@@ -38,6 +42,7 @@ class RawRows:
         definition: the definition of the cube.
         columns: the columns that levels and measures can read.
         is_part: whether cube rules show only a part of the cube.
+        trees: the hierarchies that are trees.
 
     Attributes:
         columns: the columns that levels and measures can read.
@@ -46,7 +51,9 @@ class RawRows:
         folder: the only folder with files that statements can read and write.
     """
 
-    def __init__(self, definition: CubeDefinition, columns: Columns, *, is_part: bool = False) -> None:
+    def __init__(
+        self, definition: CubeDefinition, columns: Columns, *, is_part: bool = False, trees: Iterable[NaiveTree] = ()
+    ) -> None:
         self._folder = TemporaryDirectory(prefix="af-verify-")
         self.folder = Path(self._folder.name)
         self._engine = Engine(MEMORY, threads=THREADS, copies=self.folder)
@@ -54,7 +61,7 @@ class RawRows:
         self._cursor = self._engine.cursor()
         parser = ExpressionParser(self._cursor.parse, self._cursor.render)
         self.columns = columns
-        self.model = NaiveModel(definition, columns, parser, self._describe, is_part=is_part)
+        self.model = NaiveTreeModel(definition, columns, parser, self._describe, is_part=is_part, trees=trees)
         self.calendars = NaiveCalendars(self)
 
     @classmethod
@@ -66,13 +73,20 @@ class RawRows:
         """
         is_part = getattr(cube, "is_part", False)
         if not isinstance(cube, Cube):
-            return cls(definition_of(cast("QueryCube", cube)), DrilledColumns(cube), is_part=is_part)
+            merged = definition_of(cast("QueryCube", cube))
+            return cls(merged, DrilledColumns(cube), is_part=is_part, trees=find_trees(cube, merged))
         assert cube.model.definition is not None, "every model that was built has its definition"
+        trees = find_trees(cube, cube.model.definition)
         if is_part:
-            return cls(cube.model.definition, DrilledColumns(cube), is_part=True)
+            return cls(cube.model.definition, DrilledColumns(cube), is_part=True, trees=trees)
         tables = {name: table.columns for name, table in cube.database.tables.items()}
         definition = cube.model.definition
-        return cls(definition, NaiveColumns(definition.base, tables, cube.database.references))
+        return cls(definition, NaiveColumns(definition.base, tables, cube.database.references), trees=trees)
+
+    def load_trees(self, cube: Queryable, versions: Mapping[str, int] | None = None, branch: str = MASTER) -> None:
+        """Make the paths of all trees from their nodes in a version. Call it before `rows` is made."""
+        for tree in self.model.trees.values():
+            self.create(tree.table, tree.write_paths(read_nodes(cube, tree, versions, branch)))
 
     def load(self, tables: Mapping[str, ArrowStream]) -> None:
         """Make `rows` from the present rows of the tables."""

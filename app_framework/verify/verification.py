@@ -167,8 +167,15 @@ class Verification:
             dates=[level.name for level in dated if level.family in TIMES],
             periods=[level.name for level in dated if level.family not in TIMES],
             accounts=[name for name in members if name not in times and model.level(name) not in model.slicing],
+            trees={name: self._list_nodes(name) for name in model.trees},
             plain=[name for name in measures if not statement.looks_along_time(name)],
         )
+
+    def _list_nodes(self, tree: str) -> list[object]:
+        """Return nodes of all depths of a tree, also of levels that are too large for questions."""
+        levels = self._raw.model.hierarchies[tree]
+        found = (member for level in levels for member in self._raw.members(level, MEMBERS_MAX))
+        return [in_json(member) for member in dict.fromkeys(found) if member is not None]
 
     def _has_calendar(self, level: NaiveLevel) -> bool:
         try:
@@ -191,7 +198,11 @@ class Verification:
         read = sorted(
             {*cast("list[str]", question["levels"]), *cast("dict[str, object]", question.get("where", {})), *sliced}
         )
-        if read and math.prod(self._sizes[level] for level in read) <= AGGREGATE_CELLS_MAX:
+        trees = [self._raw.model.hierarchies[name] for name in read if name in self._raw.model.trees]
+        read = [name for name in read if name not in self._raw.model.trees]
+        sizes = [self._sizes[name] for name in (*read, *(levels[-1].name for levels in trees))]
+        read += [level.name for levels in trees for level in levels]
+        if read and math.prod(sizes) <= AGGREGATE_CELLS_MAX:
             self._subject.prepare(read)
 
     def _difference(self, question: Question, *, whole: bool) -> Difference | None:

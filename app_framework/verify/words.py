@@ -16,6 +16,7 @@ from app_framework.verify.cell import Cell
 from app_framework.verify.conditions import alternatives_of, conditions_of, written
 from app_framework.verify.naive_model import NaiveLevel
 from app_framework.verify.names import named
+from app_framework.verify.trees.naive_tree import write_factor
 
 if TYPE_CHECKING:
     from app_framework.olap.model.definition import MeasureDefinition
@@ -38,7 +39,23 @@ def aggregation(statement: NaiveStatement, measure: MeasureDefinition, cell: Cel
         given.append(written(measure.options["q"]))
     if "array" in statement.model.families_in(measure.argument):
         raise NotVerifiedError("its values are arrays")
+    if "signs" in measure.options:
+        given[0] = f"({given[0]}) * CAST({_write_sign(statement, str(measure.options['signs']), cell)} AS BIGINT)"
     return f"SELECT {AGGREGATIONS[measure.kind].format(*given)} {statement.rows(cell)}"
+
+
+def _write_sign(statement: NaiveStatement, name: str, cell: Cell) -> str:
+    """Write how a row counts in the node of a cell: the finest one shown, or else the one that filters select."""
+    model = statement.model
+    tree = model.trees.get(model.hierarchy(name))
+    if tree is None:
+        raise NotVerifiedError("some levels of its tree are hidden")
+    alike = {place for place, each in model.trees.items() if each.nodes == tree.nodes}
+    depths = [str(len(model.path(level))) for level in cell.members if level.hierarchy in alike]
+    selecting = (each for each in (*cell.filters, *cell.fixed) if each.depth)
+    depths = depths or [each.depth for each in selecting if any(level.hierarchy in alike for level in each.levels)]
+    depth = f"greatest({', '.join(depths)})" if len(depths) > 1 else "".join(depths) or "0"
+    return write_factor(model.signs[tree.hierarchy], depth)
 
 
 def formula(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> str:
@@ -62,8 +79,7 @@ def filtered(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) 
 def at(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> str:
     """Write a measure at one member of some hierarchies, whatever members the cell has."""
     members = _mapping(measure, "members")
-    levels = [statement.model.level(name) for name in members]
-    chosen = frozenset(level.hierarchy for level in levels)
+    chosen = frozenset(statement.model.find_tree(name) or statement.model.level(name).hierarchy for name in members)
     rolled_up = [level for level in cell.members if level.hierarchy in chosen]
     there = cell.without(rolled_up).without_default(chosen).at_one(chosen, conditions_of(statement.model, members))
     return f"SELECT {statement.value(measure.argument, there)}"
