@@ -1,5 +1,6 @@
 // The fields of a cube by name: those of its model, the grains of its dates, and those that a layout defines.
 import { grainsOf, nameOfGrain, truncate } from "../period/period.js";
+import { treesOf } from "../tree/field.js";
 import { Fields } from "./derived.js";
 import { isNumeric } from "./format.js";
 import { isLinear, namesIn } from "./formula.js";
@@ -50,7 +51,7 @@ export const fieldsOf = ({ dimensions, measures, dates = [] }, define = {}) => {
   const all = [...levelsOf(dimensions), ...measures.map((measure) => ({ ...measure, short: measure.caption, role: "measure" }))];
   const fields = new Fields(all.map((field) => [field.name, field]));
   const add = (field) => fields.hasPlain(field.name) || fields.set(field.name, field);
-  grainFields(dates, fields).forEach(add);
+  [...treesOf(dimensions), ...grainFields(dates, fields)].forEach(add);
   for (const [name, body] of Object.entries(define)) add(definedField(name, body, fields));
   findSums(fields);
   return fields;

@@ -4,7 +4,8 @@ import { el, openMenu, rove } from "../dom.js";
 import { isNumeric } from "../model/format.js";
 import { describeFilter, describeOnly } from "../model/filter.js";
 import { hasRanges } from "../model/fields.js";
-import { PLACES, STYLES, move, placeOf, put, remove, withFilter } from "../model/layout.js";
+import { PLACES, STYLES, move, put, remove, withFilter } from "../model/layout.js";
+import { filteredBy, isPlaced, putField, removeField } from "../tree/field.js";
 
 const HINTS = { rows: "Drop or click a field", columns: "Drop a field here", values: "Drop or click a measure" };
 const FEW_FIELDS = 40;
@@ -33,7 +34,7 @@ export class FieldPanel {
     const singles = []; // dimensions with one level need no heading each
     for (const dimension of dimensions) {
       const hierarchies = dimension.hierarchies.filter(({ visible }) => visible);
-      const lists = hierarchies.map(({ caption, levels }) => [caption, levels.filter(({ visible }) => visible).map(({ name }) => name)]);
+      const lists = hierarchies.map(({ caption, levels, tree }) => [caption, [...(tree ? [tree] : []), ...levels.filter(({ visible }) => visible).map(({ name }) => name)]]);
       const names = lists.flatMap(([, each]) => each);
       if (names.length === 1 && fields.get(names[0]).caption.toLowerCase() === dimension.caption.toLowerCase()) singles.push(names[0]);
       else if (names.length) groups.push(this.#group(dimension.caption, lists, isOpen, dimension.description));
@@ -92,9 +93,9 @@ export class FieldPanel {
   }
 
   #click(name) {
-    const place = placeOf(this.layout, name);
-    if (place) this.act.change(remove(this.layout, name));
-    else this.act.change(put(this.layout, name, this.cube.fields.get(name).role === "measure" ? "values" : "rows"));
+    const { fields } = this.cube;
+    if (isPlaced(this.layout, name, fields)) this.act.change(removeField(this.layout, name, fields));
+    else this.act.change(putField(this.layout, name, fields, fields.get(name).role === "measure" ? "values" : "rows"));
   }
 
   #search(text) {
@@ -117,10 +118,10 @@ export class FieldPanel {
   #choose(button, name) {
     const { role, caption } = this.cube.fields.get(name);
     const places = role === "measure" ? ["values"] : ["rows", "columns"];
-    const choices = places.map((place) => [`Add to ${place}`, () => this.act.change(put(this.layout, name, place))]);
+    const choices = places.map((place) => [`Add to ${place}`, () => this.act.change(putField(this.layout, name, this.cube.fields, place))]);
     choices.push(["Filter\u2026", () => this.act.filter(name)], ...this.#ownChoices(name));
     if (this.cube.fields.get(name).isOwn) choices.push(["Delete", () => this.act.deleteField(name)]);
-    if (placeOf(this.layout, name)) choices.push(null, ["Remove", () => this.act.change(remove(this.layout, name))]);
+    if (isPlaced(this.layout, name, this.cube.fields)) choices.push(null, ["Remove", () => this.act.change(removeField(this.layout, name, this.cube.fields))]);
     openMenu(button, caption, choices);
   }
 
@@ -130,7 +131,7 @@ export class FieldPanel {
     const focus = this.shelves.contains(document.activeElement) ? document.activeElement.closest("[data-chip]")?.dataset.chip : null;
     this.layout = layout;
     this.#showOwn();
-    for (const button of this.tree.querySelectorAll("[data-field]")) button.setAttribute("aria-pressed", placeOf(layout, button.dataset.field) !== undefined);
+    for (const button of this.tree.querySelectorAll("[data-field]")) button.setAttribute("aria-pressed", isPlaced(layout, button.dataset.field, this.cube.fields));
     for (const place of PLACES) {
       const names = place === "filters" ? [...Object.keys(layout.where), ...Object.keys(layout.having)] : layout[place];
       const list = this.#list(place);
@@ -145,7 +146,7 @@ export class FieldPanel {
   #chooseFilter(button) {
     const fields = [...this.cube.fields.values()].filter(({ visible, name }) => visible && !(name in this.layout.where) && !(name in this.layout.having));
     const choices = (role) => fields.filter((field) => field.role === role).map(({ caption, name }) => [caption, () => this.act.filter(name)]);
-    openMenu(button, "Filter by", [...choices("level"), null, ...choices("measure")]);
+    openMenu(button, "Filter by", [...choices("tree"), ...choices("level"), null, ...choices("measure")]);
   }
 
   #list(place) {
@@ -190,7 +191,7 @@ export class FieldPanel {
       const all = isAll ? this.layout.all.filter((each) => each !== name) : [...this.layout.all, name];
       const { definition, measured } = this.cube.fields.get(name) ?? {};
       if (!definition && !measured) choices.push([isAll ? "Hide items with no data" : "Show items with no data", change({ ...this.layout, all })]);
-      choices.push([`Move to ${other}`, change(put(this.layout, name, other))], ["Filter\u2026", () => this.act.filter(name)]);
+      choices.push([`Move to ${other}`, change(put(this.layout, name, other))], ["Filter\u2026", () => this.act.filter(filteredBy(name, this.layout, this.cube.fields))]);
     }
     if (place === "rows" && at < count - 1) choices.push(["Collapse all groups", change({ ...this.layout, depth: at + 1, toggled: [] })]);
     if (place === "rows" && (this.layout.depth !== null || this.layout.toggled.length)) choices.push(["Expand all groups", change({ ...this.layout, depth: null, toggled: [] })]);
@@ -212,7 +213,7 @@ export class FieldPanel {
     const shelf = this.shelves.querySelector(`[data-place="${place}"]`);
     const accepts = (name) => {
       const role = this.cube.fields.get(name)?.role;
-      return place === "values" ? role === "measure" : role === "level";
+      return place === "values" ? role === "measure" : role === "level" || role === "tree";
     };
     shelf.addEventListener("dragover", (event) => {
       if (!accepts(dragged)) return;
@@ -229,7 +230,7 @@ export class FieldPanel {
         const box = chip.getBoundingClientRect();
         return event.clientY < box.bottom && event.clientX < box.left + box.width / 2;
       });
-      this.act.change(put(this.layout, dragged, place, next?.dataset.chip.slice(place.length + 1) ?? null));
+      this.act.change(putField(this.layout, dragged, this.cube.fields, place, next?.dataset.chip.slice(place.length + 1) ?? null));
     });
   }
 }

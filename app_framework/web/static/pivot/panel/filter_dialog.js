@@ -30,6 +30,7 @@ const rangeOf = (before, field) => {
 // Lets the reader choose a filter by a level: some members, all but some, or a range. `done` gets it, or undefined for none.
 export const editFilter = async (cube, layout, name, done) => {
   const field = cube.fields.get(name);
+  if (field.role === "tree") return (await import("../tree/filter_dialog.js")).editTreeFilter(cube, layout, name, done);
   const write = writerOf(field);
   const before = layout.where[name];
   const { members, isExcluded } = before === undefined ? { members: [], isExcluded: false } : membersOf(before);

@@ -1,6 +1,7 @@
 // Draws a grid as an HTML table. The visible part is there at once. The rest of a table of up to 10,000 cells follows while
 // the browser has nothing else to do, so that it can be searched and selected. A larger one only has its visible part.
 import { baseOf, comparisonOf } from "../model/derived.js";
+import { captionOfLevels, nameInOutline, namesOf } from "../tree/outline.js";
 import { el } from "../dom.js";
 import { putOnClipboard } from "./clipboard.js";
 import { isNumeric, writerOf } from "../model/format.js";
@@ -189,7 +190,7 @@ export class Table {
     const lines = Array.from({ length: levels.length + (hasMeasures ? 1 : 0) }, () => el("tr"));
     const corner = el("th", { scope: "col", rowspan: lines.length, class: "corner", "data-c": -1, "aria-sort": this.#direction(null) });
     if (!hasMeasures) corner.append(el("span", { class: "what" }, this.fields.get(values[0]).caption));
-    corner.append(el("span", {}, rows.map((name) => this.fields.get(name).caption).join(" \u203a ") || (hasMeasures ? "" : "All")));
+    corner.append(el("span", {}, captionOfLevels(rows, this.fields) || (hasMeasures ? "" : "All")));
     this.#reach(corner, -1, -1);
     lines[0].append(corner);
     const space = (columns) => {
@@ -229,7 +230,7 @@ export class Table {
       colspan: end - at > 1 ? end - at : null,
       rowspan: isTotal && levels.length - level > 1 ? levels.length - level : null,
       class: isTotal ? "total" : shown.member === null ? "missing" : null,
-    }, isTotal ? "Total" : this.name[1][level](shown.member));
+    }, isTotal ? "Total" : nameInOutline(shown, this.name[1][level](shown.member)));
     const isLast = isTotal || level === levels.length - 1;
     if (!isTotal) head.dataset.path = JSON.stringify(shown.path);
     line.append(!hasMeasures && isLast ? this.#sortable(head, at) : head);
@@ -251,7 +252,7 @@ export class Table {
   // ---- rows -----------------------------------------------------------------------------------------------------------
 
   #line({ row, isOpen, hasMembers, isMore, isBlank, others }, at) {
-    const depth = row.depth + (isMore ? 1 : 0);
+    const depth = (row.indent ?? row.depth) + (isMore ? 1 : 0);
     const line = el("tr", { "data-line": at, "aria-rowindex": at + 2, class: row.depth === 0 && !isMore ? "total" : hasMembers ? "group" : null });
     const head = el("th", { scope: "row", class: `depth-${Math.min(depth, 9)}` });
     if (isMore) {
@@ -415,7 +416,7 @@ export class Table {
     const [top, bottom, left, right] = this.#selected;
     const cell = (at, column) => {
       const line = this.rows[at];
-      if (at < 0) return column < 0 ? this.layout.rows.map((name) => this.fields.get(name).caption).join(" \u203a ") : this.nameOf(this.columns[column]);
+      if (at < 0) return column < 0 ? captionOfLevels(this.layout.rows, this.fields) : this.nameOf(this.columns[column]);
       if (column < 0) return line.isMore ? "Others" : this.rowName(line.row);
       const row = line.isMore ? line.others : line.row;
       const value = !row || line.isBlank ? null : (this.grid.value(row, this.columns[column]) ?? null);
@@ -427,13 +428,13 @@ export class Table {
 
   // The name of a row, as it is shown.
   rowName(row) {
-    return row.depth === 0 ? "Total" : this.name[0][row.depth - 1](row.member);
+    return row.depth === 0 ? "Total" : nameInOutline(row, this.name[0][row.depth - 1](row.member));
   }
 
   // The name of a column: its members and its measure.
   nameOf({ member, measure }) {
     const { columns, values } = this.layout;
-    const path = [...member.path.map((each, level) => this.name[1][level](each)), ...(member.depth < columns.length ? ["Total"] : [])];
+    const path = [...namesOf(member, (each, level) => this.name[1][level](each)), ...(member.depth < columns.length ? ["Total"] : [])];
     return [...path, ...(values.length > 1 || !columns.length ? [this.fields.get(values[measure]).caption] : [])].join(" \u203a ");
   }
 
