@@ -112,13 +112,12 @@ def test_a_printed_dashboard_has_every_row_and_no_buttons(page: Page, url: str) 
     cards = [{"cube": "sales", "title": "Customers", "layout": "#rows=customer&values=amount", "as": "both"}]
     open_dashboard(page, url, cards=cards)
     expect(card(page, "Customers").locator(".point")).to_have_count(40)
-    expect(card(page, "Customers").locator("tbody tr[data-line]")).to_have_count(41)
     page.emulate_media(media="print")
     try:
         expect(page.get_by_role("button")).to_have_count(0)
         hidden = "place => place.scrollHeight - place.clientHeight"
         assert card(page, "Customers").evaluate(hidden) <= 1
-        assert card(page, "Customers").locator(".sheet").evaluate(hidden) <= 1
+        expect(card(page, "Customers").locator("tbody tr:visible")).to_have_count(41)
     finally:
         page.emulate_media(media="screen")
 

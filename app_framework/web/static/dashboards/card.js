@@ -14,6 +14,7 @@ import { isNumeric } from "../pivot/model/format.js";
 import { CHARTS, fromHash } from "../pivot/model/layout.js";
 import { dateOf } from "../pivot/period/period.js";
 import { answerOf, describeAway, describeLeftOut, describeMissing, describePeriods } from "../pivot/query/answer.js";
+import { printWhole } from "../pivot/table/print.js";
 import { Table } from "../pivot/table/table.js";
 
 export class Card {
@@ -30,6 +31,7 @@ export class Card {
     this.element = el("article", { class: "tile", "aria-label": title, "aria-busy": true }, el("header", {}, el("h2", {}, this.link), this.button), this.about, this.note, this.figure.element, this.stage);
     const open = () => location.assign(this.link.href);
     this.table = new Table(this.sheet, { sort: open, toggle: open, more: open, cell: open, member: open });
+    printWhole(this.table, this.stage.appendChild(el("div", { class: "printed" })));
     new ResizeObserver(() => this.#drawChart()).observe(this.chart);
     this.started = this.#start(source, tellAway).catch((error) => {
       this.#fail(error);
@@ -135,6 +137,7 @@ export class Card {
   close() {
     this.isClosed = true;
     this.loader?.close();
+    this.table.clear();
     this.element.remove();
   }
 }
