@@ -71,6 +71,8 @@ class Timeline:
         kind, aggregate = statement.measures[of].kind, self._measure.options.get("aggregate")
         if aggregate is None and statement.is_aggregation(of):
             value = statement.value(of, inside)
+        elif statement.has_all_members(self.calendar) and statement.looks_along_time(of):
+            raise NotVerifiedError("it adds up a measure along time in periods that only `all-members` shows")
         else:
             table, other = statement.cells(inside, self.levels, [of])
             values = f"SELECT {statement.value(of, around.at(other.members))} AS value FROM {table}"
