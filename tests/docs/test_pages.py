@@ -29,6 +29,7 @@ STARTS_PROCESS = re.compile(r"^\$ .*\b(af|pytest|python) ", re.MULTILINE)
 PROCESSES_MAX = 1
 """The number of processes above which a page takes too long for `make test`, except the first page of all."""
 LATER = (
+    "build-a-profit-and-loss-statement.md",
     "coming-from-other-systems.md",
     "feed-a-table.md",
     "follow-a-cube.md",
