@@ -411,6 +411,12 @@ class CalculationPlan:
             return False
         if any(is_along(level, walk.level) for one in view.chosen for level in read_by(one)):
             return False  # `at` reads only the rows of its member, and none of them comes from another period
+        if walk.members and (total := self._find_total_of_all_days(cuboid, walk)):
+            text = (
+                f"{measure.kind}({measure.text}) would also move the total of all days that {total!r} reads, and lose "
+                "some of them. Shift the measure itself, and divide by the total in a formula."
+            )
+            raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
         left, empty = self._without(cuboid, walk.ignored), self._looks_along(walk.of)
         why = self._why_apart(walk.of) or self.time.explain_fixed(
             replace(cuboid, without=(*cuboid.without, *left)), walk
@@ -443,6 +449,18 @@ class CalculationPlan:
         self._require(view.of(earlier), earlier.read, moved)
         self.views[view][name] = replace(measure, calculation=earlier)
         return True
+
+    def _find_total_of_all_days(self, cuboid: Cuboid, walk: DateShift) -> str:
+        """Return a measure inside a shift that leaves the periods of the cells for all days, "" if there is none."""
+        read = [level for one in cuboid.held(self.filters) for level in read_by(one) if is_along(level, walk.level)]
+        shown = {key.level for key in cuboid.keys if is_along(key.level, walk.level)}
+        for each in built_on([walk.of], self._known) if shown else ():
+            total = each.calculation if isinstance(each, CalculatedMeasure) else None
+            if isinstance(total, Ancestor) and not total.parent:
+                is_rolled_up = shown <= {level for hierarchy in total.hierarchies for level in hierarchy.levels}
+                if is_rolled_up and all(level.full_name in total.ignored for level in read):
+                    return each.name
+        return ""
 
     def _looks_along(self, name: str) -> bool:
         """Return whether a measure, or one in its formula, reads other days, so that it needs no rows in a cell."""

@@ -215,3 +215,9 @@ def test_a_month_without_rows_has_a_balance_beside_a_level_of_another_hierarchy(
     with CubeTester.of(TABLES, **model, **BY_KEY) as cube:
         where = {"year": 2024, "month": [2, 3]}
         assert cube.query(["stock"], ["month", "fiscal"], where, all_members=["month"]).column("stock") == [10000] * 2
+
+
+def test_a_shift_by_members_of_a_share_of_all_days_is_refused(sales: CubeTester) -> None:
+    define = {"part": {"share": "v"}, "earlier": {"date_shift": "part", "level": "date", "by": {"year": 1}}}
+    with pytest.raises(QueryError, match="the total of all days that 'part' reads"):
+        sales.query(["earlier"], ["date"], define=define)
