@@ -63,7 +63,7 @@ def test_a_file_opens_with_a_first_view(
         "",
         "Saved as my shop/application.yml. Start it with: cd 'my shop' && af run",
         "",
-        f"  {facts['http']}/studio/cubes/sales",
+        f"  {facts['http']}/studio/cubes/sales/overview",
         "",
         "Press Ctrl+C to stop.",
     ]

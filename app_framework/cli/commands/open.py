@@ -1,4 +1,4 @@
-"""`af open`: data files as a pivot table in the browser, without a configuration."""
+"""`af open`: data files as an overview and a pivot table in the browser, without a configuration."""
 
 from __future__ import annotations
 
@@ -147,7 +147,7 @@ def _announce_when_ready(
     from app_framework.inference.application import InferredApplication
     from app_framework.inference.saved_application import save_application
     from app_framework.web.studio.properties import StudioProperties
-    from app_framework.web.studio.section import cube_url
+    from app_framework.web.studio.section import overview_url
 
     def announce(_: Ready) -> None:
         application = context[InferredApplication]
@@ -157,7 +157,7 @@ def _announce_when_ready(
             lines += ["", f"Saved as {file}. Start it with: cd {shlex.quote(str(save))} && af run"]
         if changed := [file for file, size in _sizes(application.tables).items() if size != sizes.get(file)]:
             lines += ["", f"{', '.join(changed)} changed while it was read. Open it again to see all of it."]
-        url = context.addresses.get("management", context.addresses["http"]) + cube_url(application.cube.name)
+        url = context.addresses.get("management", context.addresses["http"]) + overview_url(application.cube.name)
         click.echo("\n".join([*lines, "", f"  {url}", "", "Press Ctrl+C to stop."]))
         sys.stdout.flush()
         if opens_browser and _has_display():
