@@ -93,7 +93,7 @@ cluster: {secret: "a secret of at least thirty-two bytes", peers: ["production:8
 """
 
 
-@pytest.mark.acceptance
+@pytest.mark.slow
 def test_messenger_documents_cubes_and_logins_work(distribution: DistributionTestHelper, tmp_path: Path) -> None:
     (tmp_path / "application.yml").write_text(EVERYTHING)
     app = Application("everything", sources=[Greeter, router], directory=tmp_path)

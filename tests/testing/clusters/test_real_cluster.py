@@ -11,9 +11,7 @@ from tests.testing.clusters import shop
 REAL = [pytest.mark.distribution("nats"), pytest.mark.processes, pytest.mark.acceptance]
 
 
-@pytest.mark.parametrize(
-    "nodes", [pytest.param("simulated", marks=pytest.mark.acceptance), pytest.param("real", marks=REAL)]
-)
+@pytest.mark.parametrize("nodes", [pytest.param("simulated", marks=pytest.mark.slow), pytest.param("real", marks=REAL)])
 def test_a_cart_survives_failures(distribution: DistributionTestHelper, nodes: str) -> None:
     everyone = distribution.cluster(shop.app, nodes=3, properties=shop.PROPERTIES)
     first = distribution.until(lambda: distribution.leader)
