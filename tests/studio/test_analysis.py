@@ -87,6 +87,7 @@ class ClickedCell:
         self.pivot.choose(*choices)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(len(LAYOUTS), range(40)))
 def test_every_follow_up_reproduces_the_number_of_its_cell(pivot: Pivot, seed: int) -> None:
     layout, page = make_layout(seed), pivot.page
