@@ -13,7 +13,7 @@ from app_framework.olap import CubeQuery, QueryError
 from app_framework.security.cube_rules import CubeRule, CubeRules, ReadablePart
 from app_framework.security.principal import Principal
 from app_framework.testing import DistributionTestHelper
-from tests.olap.trees.books import LEVELS, MODEL, RESULTS, SHAPES, Chart, accounts, by_node, fill, postings
+from tests.olap.books import LEVELS, MODEL, RESULTS, SHAPES, Chart, accounts, by_node, fill, postings
 
 pytestmark = pytest.mark.slow
 

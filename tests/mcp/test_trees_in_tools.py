@@ -11,7 +11,7 @@ from app_framework.boot import ApplicationContext
 from app_framework.database import Database, Insert
 from app_framework.testing import ContextRunner
 from tests.mcp.test_mcp import AUTO, ask
-from tests.olap.trees.books import ACCOUNTS, LEVELS, MODEL, POSTINGS, accounts, postings
+from tests.olap.books import ACCOUNTS, LEVELS, MODEL, POSTINGS, accounts, postings
 
 pytestmark = pytest.mark.slow
 TOKEN = "the-token-of-the-board-0123456789"

@@ -12,7 +12,7 @@ from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog
 from app_framework.sql_endpoint.translation.cube_statements import CubeStatements
 from app_framework.testing import CubeTester
 from app_framework.web.access import AccessCheck
-from tests.olap.trees.books import MODEL, fill
+from tests.olap.books import MODEL, fill
 
 ANSWERS = {
     "account_2, sum(result) FROM books GROUP BY ROLLUP (1) ORDER BY 1": [

@@ -13,7 +13,7 @@ from playwright.sync_api import Page, expect
 from app_framework.database import Database, Insert
 from app_framework.testing import ContextRunner
 from tests.chromium import needs_chromium
-from tests.olap.trees.books import ACCOUNTS, LEVELS, MODEL, POSTINGS, accounts, postings
+from tests.olap.books import ACCOUNTS, LEVELS, MODEL, POSTINGS, accounts, postings
 from tests.studio.pivot_page import Pivot
 from tests.studio.shop import AUTO
 

@@ -22,7 +22,7 @@ from app_framework.testing import CubeTester, DistributionTestHelper, verify
 from app_framework.testing.verification import WrongAnswerError, waiting
 from app_framework.verify import prove
 from app_framework.verify.proof import DifferentNumberError
-from tests.olap.trees.books import LEVELS, MODEL, SHAPES, Chart, fill
+from tests.olap.books import LEVELS, MODEL, SHAPES, Chart, fill
 
 pytestmark = pytest.mark.slow
 

@@ -14,7 +14,7 @@ from app_framework.olap import CubeDefinition, CubeQuery, QueryError
 from app_framework.security.cube_rules import CubeRule, CubeRules
 from app_framework.security.principal import Principal
 from app_framework.testing import CubeTester
-from tests.olap.trees.books import LEVELS, MODEL, RESULTS, SHAPES, Chart, accounts, by_node, fill, postings
+from tests.olap.books import LEVELS, MODEL, RESULTS, SHAPES, Chart, accounts, by_node, fill, postings
 
 ALL = ("booked", "vouchers", "result")
 
