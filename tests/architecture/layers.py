@@ -123,6 +123,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "sqlalchemy": ("sql", "cli.commands.migrate", "testing.sql"),
     "pydantic": ("boot", "web", "distribution", "*.properties", "client.documents.models"),
     "pydantic_core": ("boot", "web"),
+    "pytest": ("testing.pytest_plugin", "testing.pytest_shrinking"),
     "sqlglot": ("engines",),
     "starlette": ("web", "login", "mcp", "sql_endpoint"),
     "typing_extensions": ("backup", "cluster", "documents", "login", "security", "sql", "tables", "testing", "web"),
