@@ -411,12 +411,6 @@ class CalculationPlan:
             return False
         if any(is_along(level, walk.level) for one in view.chosen for level in read_by(one)):
             return False  # `at` reads only the rows of its member, and none of them comes from another period
-        if walk.members and (total := self._find_total_of_all_days(cuboid, walk)):
-            text = (
-                f"{measure.kind}({measure.text}) would also move the total of all days that {total!r} reads, and lose "
-                "some of them. Shift the measure itself, and divide by the total in a formula."
-            )
-            raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
         left, empty = self._without(cuboid, walk.ignored), self._looks_along(walk.of)
         why = self._why_apart(walk.of) or self.time.explain_fixed(
             replace(cuboid, without=(*cuboid.without, *left)), walk
@@ -441,6 +435,13 @@ class CalculationPlan:
             return False
         if why:
             text = f"{measure.kind}({measure.text}) has no value in cells without level {walk.level.name!r}: {why}."
+            raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
+        shows_time = any(is_along(key.level, walk.level) for one in moved for _, key in cuboid.shown(one))
+        if (walk.members or shows_time) and (total := self._find_total_of_all_days(cuboid, walk)):
+            text = (
+                f"{measure.kind}({measure.text}) would also move the total of all days that {total!r} reads, and lose "
+                "some of them. Shift the measure itself, and divide by the total in a formula."
+            )
             raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
         earlier = Earlier(f"#each {name}", self._over_own_cells(cuboid, walk).of, walk, left, empty)
         if shown:
