@@ -137,7 +137,7 @@ def answers(
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """What the sender of a request needs."""
+    """The login and the role that a request needs."""
 
     role: Needs = ANYONE
     is_guarded: bool = False  # whether the route has `requires`

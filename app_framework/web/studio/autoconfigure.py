@@ -17,7 +17,7 @@ from app_framework.boot import (
 from app_framework.documents.properties import DocumentsProperties
 from app_framework.web.app import Later, Routes
 from app_framework.web.studio.properties import StudioProperties
-from app_framework.web.studio.section import CUBES_PAGE, DASHBOARDS_PAGE, VIEWS_PAGE, CubePages, overview_url
+from app_framework.web.studio.section import CUBES_PAGE, DASHBOARDS_PAGE, VIEWS_PAGE, CubePages, cube_url, overview_url
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
@@ -45,7 +45,7 @@ class StudioAutoConfiguration:
     @bean(on_missing_component(CubePages))
     def cube_pages(self) -> CubePages:
         """The addresses of overviews, to which the Studio's start page links."""
-        return CubePages(overview_url)
+        return CubePages(cube_url, overview_url)
 
     @bean
     def cubes_pages(self, context: ApplicationContext, properties: StudioProperties) -> Routes:

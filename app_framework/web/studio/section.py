@@ -65,6 +65,7 @@ class CubePages:
     """A component that provides the address of each cube's page."""
 
     url: Callable[[str], str]  # returns the path of the page for the name of a cube
+    overview: Callable[[str], str] | None = None  # the same for the page to begin with, if that is another one
 
 
 def cube_url(cube: str) -> str:
@@ -146,7 +147,8 @@ class CubesSection(StudioSection):
         """Return one entry for each cube."""
         manager = self._manager()
         names = widest_first(manager)
-        return [_cube_item(name, manager._outline(name), base_url, self._pages.url(name)) for name in names]
+        first_page = self._pages.overview or self._pages.url
+        return [_cube_item(name, manager._outline(name), base_url, first_page(name)) for name in names]
 
 
 class DatabasesSection(StudioSection):
