@@ -95,6 +95,7 @@ def test_the_exit_waits_for_work_and_not_for_timers(script: str, code: int, tmp_
     assert (done.returncode, done.stdout, done.stderr) == (code, "finished\n", "")
 
 
+@pytest.mark.slow
 def test_a_failed_start_ends_with_its_code_while_a_health_check_queries(tmp_path: Path) -> None:
     done = run(INDICATOR, tmp_path)
     assert done.returncode == 1, done.stderr

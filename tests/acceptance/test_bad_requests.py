@@ -93,6 +93,7 @@ def test_through_a_follower_the_words_are_the_same(tmp_path: Path) -> None:
         assert unknown["detail"] == "the cluster has no node 'c'; its members are a, b"
 
 
+@pytest.mark.slow
 def test_a_node_registers_itself_as_often_as_it_likes(node: ClusterNode) -> None:
     """It is a member already (JA11)."""
     for url in (node.url, node.url.replace("127.0.0.1", "localhost")):

@@ -64,6 +64,7 @@ def until_equal(nodes: DocumentCluster, database: str) -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_restored_database_is_equal_to_what_was_backed_up(nodes: DocumentCluster, tmp_path: Path) -> None:
     """A full backup by one node, and two incremental ones by both: what changed, what was deleted, and new files."""
     a, b = nodes["a"], nodes["b"]

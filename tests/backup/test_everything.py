@@ -125,6 +125,7 @@ def table(node: DocumentNode, name: str) -> object:
     return settings, entries
 
 
+@pytest.mark.slow
 def test_everything_is_restored_into_a_cluster_of_another_size(
     nodes: DocumentCluster, other: DocumentNode, tmp_path: Path
 ) -> None:
@@ -149,6 +150,7 @@ def test_everything_is_restored_into_a_cluster_of_another_size(
     assert send(other, "GET", "/tables/plain/entries/k/1").json()["value"] == "newer"
 
 
+@pytest.mark.slow
 def test_a_restore_continues_after_what_cannot_be_restored(
     nodes: DocumentCluster, other: DocumentNode, tmp_path: Path
 ) -> None:
@@ -182,6 +184,7 @@ def test_a_restore_continues_after_what_cannot_be_restored(
     assert {name: table(other, name) for name in TABLES} == {name: table(a, name) for name in TABLES}
 
 
+@pytest.mark.slow
 def test_everything_is_restored_beside_itself(nodes: DocumentCluster, tmp_path: Path) -> None:
     a, b, address = nodes["a"], nodes["b"], str(tmp_path / "backups")
     done(a, "backup", "--to", address)
@@ -215,6 +218,7 @@ def totals(http: httpx.Client) -> list[object]:
     ]
 
 
+@pytest.mark.slow
 def test_cubes_are_restored_with_their_branches_and_masks(tmp_path: Path) -> None:
     """The DuckDB file of the node, and what was decided while it ran."""
     address = str(tmp_path / "backups")

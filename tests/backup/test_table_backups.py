@@ -36,6 +36,7 @@ async def contents(nodes: Hive, table: str) -> dict[str, Any]:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{}, {"policy": "consensus", "storage": "disk"}], ids=["partitioned", "consensus"])
 def test_a_table_is_restored_with_what_has_changed_since_the_full_backup(
     tmp_path: Path, settings: dict[str, Any]

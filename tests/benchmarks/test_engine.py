@@ -55,6 +55,7 @@ def test_facts_are_made_once(ground: Ground) -> None:
     assert (made(ROWS, ground.files.parent) / "sales.parquet").stat().st_mtime_ns == before
 
 
+@pytest.mark.slow
 def test_polars_answers_every_question_as_our_cube_does(ground: Ground) -> None:
     """The opening compares rows and sums of all peers that are here before anything is timed."""
     (line, *_) = measure([partial(engine_suite, ground)], rounds=1, time_limit_s=60, tell=QUIET)

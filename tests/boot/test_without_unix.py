@@ -37,6 +37,7 @@ Application("shop", sources=[Shop]).run(["--server.port=0", "--sql-endpoint.enab
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_stops_the_application_in_order(tmp_path, monkeypatch, number):
     (tmp_path / "main.py").write_text(PROGRAM)

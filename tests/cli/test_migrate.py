@@ -40,6 +40,7 @@ def tables(folder: Path) -> set[str]:
     return found
 
 
+@pytest.mark.slow
 def test_a_migration_is_written_run_and_undone(project: Af, folder: Path) -> None:
     assert project("migrate").output == "No migrations to apply.\n"
     assert project("migrate", "status").output == "There are no migrations.\n"

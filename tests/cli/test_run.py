@@ -79,6 +79,7 @@ def test_a_configuration_file_may_be_named(af: Af, folder: Path) -> None:
     assert "there is no nowhere.yml" in af("run", "--config", "nowhere.yml").stderr
 
 
+@pytest.mark.slow
 def test_a_module_reads_variables_of_an_env_file(af: Af, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SHOP_NAME", "")
     monkeypatch.delenv("SHOP_NAME")  # restores the absence after the test

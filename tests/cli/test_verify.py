@@ -39,6 +39,7 @@ def test_equal_answers_are_counted(af: Af, url: str) -> None:
     assert report["answers"] > 0
 
 
+@pytest.mark.slow
 def test_a_difference_ends_with_exit_code_1(af: Af, url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The report has the question as a command, both answers and both statements."""
     MISTAKES["a lost null"].put(monkeypatch)

@@ -40,6 +40,7 @@ def client(nodes: DocumentCluster) -> Iterator[Client]:
         yield connected
 
 
+@pytest.mark.slow
 def test_values_are_json_or_bytes(client: Client, nodes: DocumentCluster) -> None:
     entries = client.tables["entries"]
     for key, value in (("text", "hello"), ("bytes", b"\x00\xff"), ("nested", {"a": [1, None]}), ("nothing", None)):
@@ -72,6 +73,7 @@ def test_the_shell_prints_exact_numbers_and_bytes_and_says_what_is_missing(nodes
     assert "members" not in missing.stderr
 
 
+@pytest.mark.slow
 def test_a_request_goes_straight_to_the_owner(client: Client) -> None:
     """Q13: the client learns by itself where partitions are."""
     entries = client.tables["entries"]
@@ -106,6 +108,7 @@ def test_a_change_whose_answer_was_lost_is_made_once(nodes: DocumentCluster) -> 
         assert (client.tables["entries"].get("lost"), transport.lost) == (5, 1)
 
 
+@pytest.mark.slow
 def test_an_owner_that_does_not_answer_is_asked_once_and_the_others_go_on(
     nodes: DocumentCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -157,6 +160,7 @@ def test_operations_return_what_was_there(client: Client) -> None:
     assert entries.keys(tag="red") == ["tagged"]
 
 
+@pytest.mark.slow
 def test_a_table_is_deleted_on_every_node(client: Client, nodes: DocumentCluster, af: Af) -> None:  # noqa: F811
     for delete in (
         lambda: client.tables.delete("prices"),
@@ -184,6 +188,7 @@ def test_coroutines_have_the_same_operations(client: Client) -> None:
     asyncio.run(main())
 
 
+@pytest.mark.slow
 def test_the_shell_lists_and_restores_what_both_sides_of_a_split_have_changed(
     af: Af,  # noqa: F811
     nodes: DocumentCluster,

@@ -40,6 +40,7 @@ def release(request: pytest.FixtureRequest) -> Iterator[Path]:
         yield request.param
 
 
+@pytest.mark.slow
 def test_the_folder_of_one_node_opens(release: Path, tmp_path: Path) -> None:
     """Everything that the release stored is there: rows, branches, versions, documents, entries, backups, members."""
     folder = unpacked(release / "one.tar.xz", tmp_path)

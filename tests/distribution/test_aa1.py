@@ -22,6 +22,7 @@ def engines() -> Iterator[EnginePool]:
         yield spare
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(5, soak=CASES // 3), suppress_health_check=[HealthCheck.too_slow])
 @given(case=distributed_cubes())
 def test_aa1_a_world_equals_its_parts(engines: EnginePool, case: DistributedCase) -> None:

@@ -221,6 +221,7 @@ class BadDay:
         self.held[name][node.version] = {each: count for each, count in self.now(name).items() if each != region}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(0, 259))
 def test_an_answer_is_that_of_its_versions_or_there_is_none(seed: int, spare_engines: EnginePool) -> None:
     """AA6, AA13: nothing is counted twice, nothing is left out without a word; in the end all of it is there.

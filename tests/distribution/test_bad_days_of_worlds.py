@@ -26,6 +26,7 @@ def engines() -> Iterator[EnginePool]:
         yield spare
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [*range(2), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 300))])
 def test_no_answer_is_wrong(engines: EnginePool, seed: int) -> None:
     """Each answer is that of all nodes that take part, of the versions that it names; at the end all is well again."""

@@ -41,6 +41,7 @@ def test_each_application_with_the_columns_takes_part(both: QueryNode) -> None:
     assert both.query(["best"], ["item"], define=define).rows == [("cup", 4), ("tea", 14)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("argument", "words"),
     [

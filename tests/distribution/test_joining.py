@@ -190,6 +190,7 @@ def test_two_cubes_of_one_node_are_two_data_cubes(distribution: DistributionTest
     assert world.cube.problems == ()
 
 
+@pytest.mark.slow
 def test_many_members_join_while_questions_are_answered(distribution: DistributionTestHelper) -> None:
     """AA14: they travel beside the question, in pieces, and only what changes does after that."""
     distribution.data_node("a", {"sales": OSLO})

@@ -149,6 +149,7 @@ def same(one: object, other: object) -> bool:
     return one == other or (isinstance(one, float) and isinstance(other, float) and isclose(one, other))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [*range(2), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 300))])
 def test_a_measure_has_the_same_numbers_with_and_without_others(
     distribution: DistributionTestHelper, seed: int

@@ -55,6 +55,7 @@ def world(_spare_engines: EnginePool) -> Iterator[QueryNode]:
         yield distribution.query_node("world", {"app": ["region"]})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rule", "of"),
     sample(1, [(rule, of) for rule in ("alternatives", "some shops", "one region") for of in (MIXED, MIXED[::-1])]),

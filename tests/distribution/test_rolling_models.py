@@ -147,6 +147,7 @@ def test_a_data_cube_that_joins_with_another_definition_is_refused(distribution:
 PATH = {"Geo": {"path": [["a", "Oslo"], ["c"]]}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("dimensions", "lacking"),
     [
@@ -204,6 +205,7 @@ def test_nothing_tells_of_what_another_node_conceals(distribution: DistributionT
     assert "peak" not in str(world.cube.discovery())
 
 
+@pytest.mark.slow
 def test_a_continuous_query_goes_on_when_one_of_its_data_cubes_gets_a_new_measure(tmp_path: Path) -> None:
     """Health names the difference; a follower of a measure that one data cube loses is told the reason."""
     cubes = """\

@@ -79,6 +79,7 @@ def distributed(
         yield Distributed(Cube(model, databases[0]), parts, world)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(4))
 @given(splits(), QUESTIONS)
 def test_what_a_query_cube_answers_is_what_one_cube_would(

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from app_framework.documents import DocumentDatabases
 from app_framework.testing import Client, ContextRunner
 
 
+@pytest.mark.slow
 def test_looking_at_a_node_does_not_begin_them_and_the_first_request_does(tmp_path: Path) -> None:
     """The next start finds the document, so it begins them with the node."""
     settings = {"server.enabled": False, "management.endpoints.web.exposure.include": "*"}

@@ -10,12 +10,14 @@ from tests.documents.service_simulation import ServiceSimulation
 from tests.examples import sample
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(3, [4, 6, 9, 0, 1, 2, 3, 5, 7, 8]))
 def test_databases_survive_bad_days(tmp_path: Path, seed: int) -> None:
     """RA21: nodes crash, are cut off, lose disks, leave and return; in the end every database has its replicas."""
     assert not ServiceSimulation(seed, tmp_path).run()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(1, [1088, 1085, 2899]))
 def test_databases_survive_days_that_were_once_wrong(tmp_path: Path, seed: int) -> None:
     """The last living copy was removed, and the new file of a node that had lost its disk was not followed.

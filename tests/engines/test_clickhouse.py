@@ -60,6 +60,7 @@ def clickhouse(tables: Client) -> Iterator[ApplicationContext]:
         yield context
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(1, range(1, 6)))
 def test_generated_questions_have_equal_answers(
     duckdb: ApplicationContext, clickhouse: ApplicationContext, seed: int

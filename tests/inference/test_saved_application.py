@@ -39,6 +39,7 @@ def shown(runner: ContextRunner) -> tuple[Any, Any]:
         return fields, answer["rows"]
 
 
+@pytest.mark.slow
 def test_it_shows_the_same_with_any_names(tmp_path: Path) -> None:
     rows = range(300)
     values = ([f"{row % 7}v" for row in rows], [1.5 * row for row in rows], [("red", "blue")[row % 2] for row in rows])

@@ -264,6 +264,7 @@ def test_access_ends_with_a_change_in_the_directory_of_the_application(tmp_path:
             directory.failure = UnauthenticatedError("invalid username or password")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", [{"password": "a new password"}, {"groups": "interns"}], ids=["password", "groups"])
 def test_a_changed_user_ends_the_sessions_for_good(tmp_path: Path, change: dict[str, str]) -> None:
     """Also one that release 0.2 began, and also if the change is undone. Other users stay logged in."""

@@ -104,6 +104,7 @@ def url(tmp_path_factory: pytest.TempPathFactory, provider: FakeProvider) -> Ite
         yield address
 
 
+@pytest.mark.slow
 def test_every_link_of_every_page_stays_below_the_prefix(url: str) -> None:
     with new_browser(url) as browser:
         assert browser.get("/").url.path == f"{PREFIX}/login"

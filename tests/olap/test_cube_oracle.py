@@ -8,6 +8,7 @@ from datetime import date
 from decimal import Decimal
 from typing import Any, cast
 
+import pytest
 from hypothesis import given, settings, strategies as st
 
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
@@ -203,6 +204,7 @@ def questions(draw: st.DrawFn) -> dict[str, Any]:
     }
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(30))
 @given(FACTS, SHOPS, REGIONS, CITIES, st.lists(questions(), min_size=1, max_size=8))
 def test_the_engine_and_the_oracle_agree(

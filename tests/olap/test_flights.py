@@ -24,6 +24,7 @@ def test_the_grand_total_is_known(flights: Cube) -> None:
     assert row == (336_776, 8_255, pytest.approx(12.639070, abs=5e-7), 4_043, 350_217_607)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("clock", sample(1, [time.thread_time, time.process_time]))
 def test_a_long_answer_does_not_stop_the_event_loop(flights: Cube, clock: Callable[[], float]) -> None:
     """337,000 rows become Python values while other tasks go on, in at least one of three trials.

@@ -137,6 +137,7 @@ def database() -> Iterator[Database]:
         yield database
 
 
+@pytest.mark.slow
 def test_eight_readers_beside_a_writer_see_whole_versions_only(database: Database) -> None:
     """Each commit writes twelve lines of one number and moves the shop along: whoever sees a mixture saw it torn."""
     cube = Cube.of(SALES, database)

@@ -313,6 +313,7 @@ def run_round_trip(
     assert describe(engines["postgresql"], schema) == {"enums": []}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("author", ["sqlite", pytest.param("postgresql", marks=pytest.mark.acceptance)])
 def test_all_changes_at_once_run_on_both_databases(
     databases: dict[str, SqlDatabase], tmp_path: Path, author: str

@@ -115,6 +115,7 @@ def test_components_of_the_application_take_precedence(sqlite_address: str) -> N
             assert shared.scalar(select(literal(1))) == 1
 
 
+@pytest.mark.slow
 def test_sqlmodel_is_optional(sqlite_address: str) -> None:
     code = f"""
 import sys

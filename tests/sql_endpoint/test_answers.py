@@ -147,6 +147,7 @@ def condition(level: str, filter_: Any) -> str:
     return f"{level} = {literal(filter_)}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", sample(1, [8, 500]))
 def test_every_way_has_the_same_answer(ways: Ways, count: int) -> None:
     """For generated questions. Beside expressions, some measures are refused with the reason."""

@@ -33,6 +33,7 @@ def comparison() -> Iterator[Comparison]:
         yield started
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "seed"),
     [(60, 1), pytest.param(10_000, None, marks=pytest.mark.soak, id="fresh seed")],

@@ -15,6 +15,7 @@ OTHER_VERSIONS = ("psql", "sqlalchemy14")
 RECORDED = sorted((Path(__file__).parent / "statements").glob("*.txt"), key=lambda file: file.stem in OTHER_VERSIONS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file", sample(len(RECORDED) - len(OTHER_VERSIONS), RECORDED), ids=lambda file: file.stem)
 def test_tools_get_the_columns_that_postgres_returns(cursor, file):
     differences = []

@@ -64,6 +64,7 @@ def test_a_deleted_table_is_gone_everywhere_and_a_new_one_is_empty(tmp_path: Pat
     simulate(main)
 
 
+@pytest.mark.slow
 @kinds
 @pytest.mark.parametrize("is_used_again", [False, True])
 def test_a_node_that_was_away_does_not_bring_a_deleted_table_back(

@@ -74,6 +74,7 @@ async def live(nodes: Hive, chance: random.Random) -> int:
     return reads
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS, ids=["copies", "disk", "available", "consensus"])
 @pytest.mark.parametrize("seed", sample(1, range(2)))
 def test_entries_expire_in_time_whoever_owns_them(tmp_path: Path, kind: Mapping[str, Any], seed: int) -> None:
@@ -87,6 +88,7 @@ def test_entries_expire_in_time_whoever_owns_them(tmp_path: Path, kind: Mapping[
     simulate(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS, ids=["copies", "disk", "available", "consensus"])
 @pytest.mark.parametrize("step_s", [HOUR_S, -HOUR_S])
 def test_entries_stay_when_the_clock_of_a_machine_is_set(

@@ -70,6 +70,7 @@ def test_a_table_follows_the_entries_of_all_nodes(tmp_path: Path) -> None:
     run_virtually(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{}, {"on_split": "available"}, {"policy": "consensus"}])
 def test_a_table_follows_a_new_table_with_the_name_of_a_deleted_one(tmp_path: Path, settings: dict[str, str]) -> None:
     """Its changes have the same numbers as those of the deleted one. Until it is there, the rows stay."""
@@ -118,6 +119,7 @@ def test_a_feed_goes_on_where_it_stopped(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{"policy": "consensus"}, {"on_split": "available"}])
 def test_tables_without_owners_are_followed_too(tmp_path: Path, settings: dict[str, str]) -> None:
     async def main() -> None:
@@ -157,6 +159,7 @@ def test_a_table_in_the_consensus_store_is_copied_again_only_if_it_has_changed(t
     run_virtually(main)
 
 
+@pytest.mark.slow
 def test_a_feed_of_an_available_table_gets_what_it_has_missed(tmp_path: Path) -> None:
     """Also if the first copy was interrupted between two of its commits."""
 

@@ -558,6 +558,7 @@ def test_the_simulation_notices_within_a_thousand_seeds_that_a_rule_is_missing(t
     pytest.fail("every run went well")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", [0, 25])
 def test_an_owner_with_an_earlier_disk_takes_over_what_the_other_replica_has_changed(
     tmp_path: Path, first: int

@@ -70,6 +70,7 @@ def test_each_node_lists_its_own_entries_and_the_cluster_all(tmp_path: Path) -> 
     run_virtually(main)
 
 
+@pytest.mark.slow
 def test_a_list_of_the_cluster_is_complete_or_names_what_is_missing_while_owners_change(tmp_path: Path) -> None:
     """QA11."""
 
@@ -155,6 +156,7 @@ def test_settings_of_a_joiner_do_not_change_an_existing_table(tmp_path: Path) ->
     run_virtually(main)
 
 
+@pytest.mark.slow
 def test_the_summary_has_every_partition_once_with_its_copies(tmp_path: Path) -> None:
     """QA13."""
 

@@ -471,6 +471,7 @@ class HandOvers(TableSimulation):
             self.change(self.record.change(epoch=self.record.epoch + 1, active=(*others, owner)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(4, [0, 3, 4, 5, 1, 2, *range(6, 12)]))
 def test_histories_are_right_with_hand_overs(tmp_path: Path, seed: int) -> None:
     assert not HandOvers(seed, tmp_path, nodes=("ABC", "AB")[seed % 2], snapshots=seed % 3 == 0).run()
@@ -481,6 +482,7 @@ def test_histories_are_right_on_days_that_were_once_wrong(tmp_path: Path, seed: 
     assert not TableSimulation(seed, tmp_path, nodes=("ABC", "AB")[seed % 2]).run()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", ["ABC", "AB"])
 @pytest.mark.parametrize("seed", sample(4, [6, 3, 5, 0, 1, 2, 4, 7, 8, 9]))
 def test_histories_are_right_although_disks_return_to_earlier_states(tmp_path: Path, seed: int, nodes: str) -> None:

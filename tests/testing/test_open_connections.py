@@ -41,6 +41,7 @@ kept = []
 """
 
 
+@pytest.mark.slow
 def test_it_is_named_where_it_was_left(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> None:
     """Not where it is collected, which may be much later."""
     monkeypatch.setenv("PYTHONPATH", str(Path(open_connections.__file__).parents[1]))

@@ -79,12 +79,14 @@ def ask(cube: Any, question: Question, without: str = "") -> Numbers:
     return read_numbers(cube.ask(CubeQuery.parse(question)).cells, question, without)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(4, OTHERS))
 def test_another_spelling_changes_no_number(cubes: Cubes, name: str) -> None:
     for question in draw_questions(name, 4):
         assert ask(cubes(name), question) == ask(cubes(PLAINEST[SPELLINGS[name].calendar]), question), question
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(2, TABLES_FIRST))
 @pytest.mark.parametrize(("levels", "decided"), [(["date"], "weekday"), (["year", "date"], "period")], ids=str)
 def test_a_level_that_the_others_decide_changes_no_number(
@@ -125,6 +127,7 @@ def test_aggregates_change_no_number(cubes: Cubes, name: str) -> None:
             assert ask(aggregated, question) == ask(cubes(name), question), question
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(1, TABLES_FIRST))
 def test_two_nodes_have_the_numbers_of_one_cube(cubes: Cubes, name: str, spare_engines: EnginePool) -> None:
     """Each shop has days on which only the other one sells."""
@@ -188,6 +191,7 @@ def test_a_running_total_along_weekdays_begins_on_monday(cubes: Cubes) -> None:
     assert monday[1] == monday[2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(1, TABLES_FIRST))
 def test_a_verification_checks_every_measure_of_every_spelling(cubes: Cubes, name: str) -> None:
     report = verify(cubes(name), questions_max=examples(8))

@@ -50,6 +50,7 @@ def world(spare_engines: EnginePool) -> Iterator[QueryNode]:
         yield distribution.query_node("world", {"app": ["region"]})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("questions", sample(1, [8, 80]))
 def test_answers_are_those_of_the_rows_of_all_nodes(world: QueryNode, questions: int) -> None:
     report = verify(world, seed=2, questions_max=questions)

@@ -62,6 +62,7 @@ def test_a_total_has_the_value_of_the_last_day_in_time(above: str, word: str, co
         assert verify(tester, questions_max=4).answers
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", AGGREGATIONS)
 def test_each_aggregation_is_verified_over_all_that_counts_as_numbers(kind: str) -> None:
     rows = [{"shop": "ab"[i % 2], "late": i % 3 == 0, "units": i} for i in range(9)]
@@ -92,6 +93,7 @@ def test_a_verification_that_compares_nothing_warns() -> None:
         verify(tester, questions_max=3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [*MISTAKES, *OF_DATES])
 def test_a_mistake_in_the_planner_is_found(shop: Cube, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     mistake = (MISTAKES | OF_DATES)[name]

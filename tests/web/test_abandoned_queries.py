@@ -110,6 +110,7 @@ def test_a_request_ends_with_its_answer(node: ApplicationContext) -> None:
         until(lambda: requests() == 0, "the requests are gone", lambda: f"{requests()} are left")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("runs", [100, pytest.param(20_000, marks=pytest.mark.soak)])
 def test_nothing_stays_of_queries_that_nobody_waits_for(node: ApplicationContext, runs: int) -> None:
     """Others are answered meanwhile, and sessions, streams and objects are as many as before."""

@@ -113,6 +113,7 @@ def answers(client: httpx.Client, method: str, path: str) -> Iterator[httpx.Resp
             return  # whatever is asked
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [None, "ana", "wim"])
 def test_no_route_shows_a_protected_cube(node: ApplicationContext, name: str | None) -> None:
     """Neither to a stranger nor to a user without the role, however it is asked for."""

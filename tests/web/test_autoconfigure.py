@@ -21,6 +21,7 @@ def test_a_node_without_its_libraries_runs_without_web(web: ContextRunner) -> No
         assert "on_module(fastapi) did not find the module" in context.conditions["web"].reason
 
 
+@pytest.mark.slow
 def test_the_auto_configuration_is_light_to_import() -> None:
     """Whoever reads all starters must not pay for those that are off."""
     code = f"import sys, app_framework.web.autoconfigure; print([name for name in {HEAVY} if name in sys.modules])"

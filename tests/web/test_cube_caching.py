@@ -54,6 +54,7 @@ ROWS = st.fixed_dictionaries(
 STEPS = st.lists(st.one_of(st.integers(0, len(QUESTIONS) - 1), st.lists(ROWS, min_size=1, unique_by=lambda r: r["id"])))
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(15), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(STEPS)
 def test_a_kept_answer_is_that_of_the_newest_data(context: ApplicationContext, steps: list[Any]) -> None:

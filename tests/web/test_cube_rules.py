@@ -158,6 +158,7 @@ def answers(node: ApplicationContext, client: httpx.Client, *cubes: str) -> Iter
                 break  # whatever is asked
 
 
+@pytest.mark.slow
 def test_no_route_shows_what_a_user_must_not_read(node: ApplicationContext) -> None:
     """Neither of a cube of this node, nor of one over the nodes of a cluster."""
     with as_user(node, "ana") as client:

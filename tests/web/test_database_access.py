@@ -59,6 +59,7 @@ def clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, http
         yield clients
 
 
+@pytest.mark.slow
 def test_every_route_needs_the_role_for_what_it_does(clients: dict[str, httpx.Client]) -> None:
     """All routes of the node below `/databases` are walked, also those that are added later."""
     paths = clients["admin"].get("/openapi.json").json()["paths"]

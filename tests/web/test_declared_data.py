@@ -168,6 +168,7 @@ def test_everything_has_a_declaration(node: ApplicationContext) -> None:
     assert {tool["name"] for tool in TOOLS} == TOOL_DATA.keys()
 
 
+@pytest.mark.slow
 def test_no_route_gets_a_restricted_user_past_a_rule(node: ApplicationContext) -> None:
     closed = node[EndpointRegistry].endpoints.keys() - {"aggregates"}  # which an access rule opens
     endpoints = {("GET", f"/actuator/{name}"): ENDPOINTS[name] for name in closed}

@@ -23,6 +23,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DocumentCluster]
         yield nodes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("control", sample(2, ["%0A", "%C2%85", "%00", "%09"]))
 def test_a_control_character_is_named_on_every_route(nodes: DocumentCluster, control: str) -> None:
     """Also at the end, where it must not lead to the document without it. Only keys of table entries may have some."""

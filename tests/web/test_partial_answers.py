@@ -11,6 +11,7 @@ from typing import Any
 
 import httpx
 import pyarrow as pa
+import pytest
 
 from app_framework.boot import ApplicationContext
 from app_framework.messaging.memory import MemoryNetwork
@@ -48,6 +49,7 @@ async def node(
         yield context
 
 
+@pytest.mark.slow
 def test_a_client_is_refused_or_told_what_is_missing(tmp_path: Path) -> None:
     """In each form of answer; a part is never kept, and never the answer to a question for the whole."""
 

@@ -34,6 +34,7 @@ def slowly(*parts: bytes) -> Iterator[bytes]:
         time.sleep(TIMEOUT_S / 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("node", ["a", "b"])
 def test_an_upload_has_time_as_long_as_it_goes_on(nodes: DocumentCluster, node: str) -> None:
     http = nodes[node].http

@@ -39,6 +39,7 @@ async def decide(nodes: World) -> None:
     await asyncio.sleep(0.1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", DAMAGES)
 def test_each_of_two_nodes_survives_the_damage_of_any_one_file(kind: str, tmp_path: Path) -> None:
     async def main() -> None:

@@ -29,6 +29,7 @@ def leads(nodes: World) -> list[tuple[int, str, str]]:
     return [(each.term, each.node, each.reason) for each in reversed(decisions) if each.command == "lead"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("away", "cut_s"), sample(3, [("b", 12.1), ("c", 12.6), ("c", 3.0), ("b", 3.0), ("b", 12.6), ("c", 12.1)])
 )
@@ -52,6 +53,7 @@ def test_a_follower_that_returns_leaves_the_lead_to_the_living_leader(away: str,
     run(tmp_path, scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("follower", ["b", "c"])
 def test_a_leader_that_one_follower_cannot_reach_goes_on(follower: str, tmp_path: Path) -> None:
     """It renews its lease, which that follower sees. Otherwise the two would take the lead from each other for ever."""
@@ -67,6 +69,7 @@ def test_a_leader_that_one_follower_cannot_reach_goes_on(follower: str, tmp_path
     run(tmp_path, scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("away_s", sample(2, [12.4, 21.0, 5.0, 9.0]))
 def test_a_leader_that_could_not_renew_because_no_server_answered_leads_again(away_s: float, tmp_path: Path) -> None:
     """The voting servers elect for some seconds. Nobody could have renewed a lease then."""

@@ -214,6 +214,7 @@ def test_a_watch_outlives_the_call_in_which_it_was_begun() -> None:
     run(use)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(10))
 @given(st.integers(0, 10**9))
 def test_whatever_the_network_does_everything_seen_has_an_explanation(seed: int) -> None:

@@ -176,6 +176,7 @@ class Model:
             assert rows_at(self.database, None, "keyed", "b") == sorted(self.branch[1].items())
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(10), deadline=None)
 @given(STEPS)
 def test_whatever_went_before_every_version_and_branch_is_what_it_was(steps: list[tuple[str, object]]) -> None:

@@ -257,6 +257,7 @@ class Model:
             assert rows(self.database, name, "log") == [(n,) for n in sorted(log)]
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(5), deadline=None)
 @given(steps=STEPS)
 def test_every_branch_is_what_was_made_of_it(steps: list[tuple[Any, ...]]) -> None:

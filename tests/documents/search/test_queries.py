@@ -193,6 +193,7 @@ def test_pages_have_each_document_once_and_in_order(
     assert found == wanted
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(100), deadline=None)
 @given(
     documents,

@@ -89,6 +89,7 @@ def pairs(definition: CubeDefinition) -> Iterator[dict[str, Pair]]:
         opened.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", sample(1, [2, 1]))
 @pytest.mark.parametrize("rule", RULES)
 def test_cells_are_those_of_the_readable_rows(pairs: dict[str, Pair], rule: str, step: int) -> None:
@@ -137,6 +138,7 @@ def test_a_filter_never_fails_for_the_rows_of_others(rule: dict[str, object], ag
             assert cube.query_sync(CubeQuery(["n"], where={"x": {"not": [1]}}, define=define)).rows == [(0,)]
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(16, soak=5000))
 @given(
     FACTS, SHOPS, REGIONS, CITIES, st.lists(FILTERS.filter(bool), min_size=1, max_size=2),

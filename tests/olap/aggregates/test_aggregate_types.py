@@ -168,6 +168,7 @@ def cube(database: Database) -> Cube:
     return Cube.of(CUBE, database)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(25))
 @given(ROWS, CITIES, covered_questions())
 def test_an_aggregate_and_the_tables_agree(
@@ -214,6 +215,7 @@ NUMBERS = st.recursive(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(8))
 @given(ROWS, st.lists(st.one_of(NUMBERS, conditions(NUMBERS)), min_size=1, max_size=6))
 def test_formulas_over_an_aggregate_and_over_the_tables_agree(

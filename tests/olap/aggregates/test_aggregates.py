@@ -40,6 +40,7 @@ COMMITS = st.lists(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(4))
 @given(
     FACTS, SHOPS, REGIONS, CITIES, KEPT, COMMITS, st.lists(calculated.questions(), min_size=1, max_size=3), st.data()

@@ -101,6 +101,7 @@ def question(random: Random) -> dict[str, object]:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 200))])
 def test_at_each_version_aggregates_answer_as_rows_do(seed: int) -> None:
     """Exact numbers without those that left, others from rows or from groups made anew; older versions too."""

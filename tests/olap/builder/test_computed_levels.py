@@ -71,6 +71,7 @@ def places(_spare_engines: EnginePool) -> Iterator[dict[str, Ask]]:
         }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", sample(1, [3, 1]))
 @pytest.mark.parametrize("place", PLACES)
 @pytest.mark.parametrize("own", [*SAME_MEMBERS])

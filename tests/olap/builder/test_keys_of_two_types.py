@@ -52,6 +52,7 @@ def cube_of(database: Database) -> Cube:
     return Cube.of(definition, database)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(20), deadline=None)
 @given(st.data(), st.sampled_from(sorted(TYPES)), st.sampled_from(sorted(TYPES)))
 def test_no_row_is_counted_twice_and_none_finds_another_number(data: st.DataObject, source: str, target: str) -> None:

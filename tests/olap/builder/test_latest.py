@@ -80,6 +80,7 @@ def by_segment(orders: Rows, customers: Rows, segments: Sequence[str | None]) ->
     return {cell: [len(amounts), sum(amounts)] for cell, amounts in cells.items()}
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(20))
 @given(ORDERS, CUSTOMERS, ORDERS, CUSTOMERS, st.sampled_from([["gold", "new", None], ["gold"], [None, "new"]]))
 def test_each_order_has_the_attributes_of_its_day(

@@ -6,6 +6,7 @@ import asyncio
 import random
 from typing import Any
 
+import pytest
 from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert
@@ -104,6 +105,7 @@ class Story:
                 assert not reader.troubles
 
 
+@pytest.mark.slow
 @given(seed=st.integers(0, 2**32))
 @settings(max_examples=examples(3))
 def test_view_and_changes_are_the_newest_answer(seed: int) -> None:

@@ -22,6 +22,7 @@ def received(cube: Cube, **question: Any) -> pa.Table:
     return pa.ipc.open_stream(b"".join(arrow.cell_pieces(stream))).read_all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "more",
     [

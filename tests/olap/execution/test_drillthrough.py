@@ -47,6 +47,7 @@ from tests.olap.test_cube_oracle import (
 NUMBERS = {"big_sum": "big", "price_sum": "price", "weight_sum": "weight"}
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(20), suppress_health_check=[HealthCheck.too_slow])
 @given(
     FACTS, SHOPS, REGIONS, CITIES, st.lists(st.sampled_from(LEVELS), max_size=3, unique=True), FILTERS,

@@ -149,6 +149,7 @@ DATABASES = SharedDatabases({"t": COLUMNS})
 MOMENTS = st.datetimes(datetime.fromisoformat("1600-01-01"), datetime.fromisoformat("2300-01-01"), timezones=ZONES)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(20))
 @given(
     st.lists(maybe(MOMENTS), max_size=12), st.lists(st.sampled_from(sorted(PARTS)), min_size=1, max_size=4, unique=True)

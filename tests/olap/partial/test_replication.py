@@ -136,6 +136,7 @@ def parts(draw: st.DrawFn) -> list[Part]:
     return made
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(8, soak=2500))
 @given(
     parts(),

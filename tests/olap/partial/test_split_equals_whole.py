@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import given, settings, strategies as st
 
 from app_framework.olap import CubeQuery
@@ -32,6 +33,7 @@ def calculated(draw: st.DrawFn) -> dict[str, Any]:
 QUESTIONS = st.lists(st.one_of(plain.questions(), calculated()), min_size=1, max_size=8)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(8, soak=2500))
 @given(splits(), QUESTIONS)
 def test_what_several_nodes_answer_is_what_one_would(

@@ -127,6 +127,7 @@ TRADE = st.fixed_dictionaries({
 })  # fmt: skip
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(8, soak=2500))
 @given(
     st.lists(st.tuples(TRADE, st.integers(0, 2)), max_size=12),

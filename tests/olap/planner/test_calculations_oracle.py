@@ -7,6 +7,7 @@ from dataclasses import replace
 from decimal import Decimal
 from typing import Any, cast
 
+import pytest
 from hypothesis import given, settings, strategies as st
 
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
@@ -133,6 +134,7 @@ def questions(draw: st.DrawFn) -> dict[str, Any]:
     }
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(20))
 @given(FACTS, SHOPS, REGIONS, CITIES, st.lists(questions(), min_size=1, max_size=6))
 def test_calculated_measures_and_the_oracle_agree(

@@ -146,6 +146,7 @@ def test_a_page_of_one_year_shows_what_was_before_it(distribution: DistributionT
         ]
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(25))
 @given(
     st.lists(

@@ -374,6 +374,7 @@ def test_every_word_of_the_language_has_its_pairs() -> None:
     assert {next(iter(written[word])) for word in WORDS} == {next(iter(written[word])) for word in INSIDE}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("asked", sample(1, ["some", "all"]))
 @pytest.mark.parametrize("word", PAIRS)
 def test_a_word_equals_plain_python_in_every_pair(cubes: Cubes, word: str, asked: str) -> None:

@@ -112,6 +112,7 @@ WHERE = st.fixed_dictionaries(
 LEVELS = st.lists(st.sampled_from(["orders_made", "size", "year", "shop", "customer"]), unique=True, max_size=3)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(30))
 @given(
     ORDERS, WHERE, LEVELS, st.lists(st.sampled_from([*MEASURES]), min_size=1, max_size=4, unique=True), st.booleans()
@@ -259,6 +260,7 @@ LEVELS_OF_MEASURES = {
 }
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(8))
 @given(
     ORDERS,

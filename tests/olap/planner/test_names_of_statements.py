@@ -46,6 +46,7 @@ def answers(database: Database, levels: list[str]) -> list[list[tuple[object, ..
     ]
 
 
+@pytest.mark.slow
 def test_names_change_no_answer(database: Database) -> None:
     """A level `day` was once taken for the days to which `date_shift` moves rows."""
     plain = answers(database, [f"{name} of delivery" for name in NAMES])

@@ -84,6 +84,7 @@ QUESTIONS: list[dict[str, Any]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("question", QUESTIONS, ids=str)
 def test_a_level_may_stand_in_another_hierarchy_of_the_same_date(
     cubes: tuple[Cube, Cube], nodes: QueryNode, question: Mapping[str, Any]

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from datetime import date
 from typing import Any
 
+import pytest
 from hypothesis import given, settings, strategies as st
 
 from app_framework.olap import CubeDefinition, CubeQuery
@@ -92,6 +93,7 @@ def questions(draw: st.DrawFn) -> dict[str, Any]:
     }
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(16, soak=5000))
 @given(FACTS, st.lists(questions(), min_size=1, max_size=8), st.sampled_from(["actual", "plan"]))
 def test_measures_never_combine_members_of_a_slicing_hierarchy(

@@ -136,6 +136,7 @@ def test_hidden_cubes_and_measures_do_not_exist(secured: ApplicationContext) -> 
             connection.execute("SELECT * FROM secrets")
 
 
+@pytest.mark.slow
 def test_sqlalchemy_finds_cubes_and_queries_them(secured: ApplicationContext) -> None:
     port = int(secured.addresses["postgresql"].rpartition(":")[2])
     url = URL.create("postgresql+psycopg", "bob", "sesame open", "127.0.0.1", port, "shop")
@@ -178,6 +179,7 @@ def test_the_certificate_is_that_of_the_http_server(tmp_path: Path) -> None:
             assert connection.execute(REVENUE).fetchone() == (7,)
 
 
+@pytest.mark.slow
 def test_a_taken_port_and_a_wrong_certificate_are_explained(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]

@@ -30,6 +30,7 @@ def test_permitted_functions_compute_from_their_arguments_alone(functions):
     assert (changing, depending) == ({"gen_random_uuid", "random"}, {"now"})
 
 
+@pytest.mark.slow
 def test_all_other_functions_of_duckdb_are_refused(cursor, functions, monkeypatch):
     monkeypatch.setattr("app_framework.sql_endpoint.typing.calls.near_matches", lambda *_: ())  # they take long
     reached = set()

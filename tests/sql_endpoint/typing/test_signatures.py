@@ -142,6 +142,7 @@ def call(row: Signature, given: Sequence[str]) -> str:
 ROWS = [row for rows in signatures().values() for row in rows if (row.name, *row.parameters) not in NOT_COMPARED]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", sample(1, range(6)))
 def test_each_row_has_the_values_and_the_type_of_postgres(comparison: Comparison, part: int) -> None:
     """PostgreSQL refuses some values, such as the root of a negative number, but at least one turn has to pass."""
