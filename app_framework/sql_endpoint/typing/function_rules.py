@@ -204,6 +204,28 @@ def _justify(call: RuleCall) -> TypedValue:
     return TypedValue(fill(template, months, days, time, tree.number(86_400_000_000)), call.result)
 
 
+def _move(call: RuleCall) -> TypedValue:
+    """Move a moment by months, then days, then time, and take the later of two equal local times.
+
+    DuckDB goes backwards in the opposite order, and keeps the offset in the hour that comes twice.
+    """
+    moment, interval = sorted(call.arguments, key=lambda each: each.type.name == "interval")
+    fill, copy, sign = call.casts.templates.fill, call.casts.templates.budget.copy, call.name
+
+    def move_local_time(start: str, by: str) -> str:
+        return f"CAST(CAST({start} AS TIMESTAMP) {sign} {by} AS TIMESTAMPTZ)"
+
+    if not interval.parameter and (unit := re.fullmatch(r"-?[1-9]\d* (\w+?)s?", interval.text or "")):
+        if unit[1] in ("second", "minute", "hour"):
+            return TypedValue(fill(f"$1 {sign} $2", moment.node, interval.node), call.result)
+        if unit[1] in ("day", "week", "month", "year"):
+            return TypedValue(fill(move_local_time("$1", "$2"), moment.node, interval.node), call.result)
+    parts = [fill(f"CAST({part} AS BIGINT)", copy(interval.node)) for part in INTERVAL_PARTS.values()]
+    moved = move_local_time(move_local_time("$1", "to_months($2)"), "to_days($3)")
+    template = f"CASE WHEN $2 = 0 AND $3 = 0 THEN $1 ELSE {moved} END {sign} to_microseconds($4)"
+    return TypedValue(fill(template, moment.node, *parts), call.result)
+
+
 def _replace_matches(call: RuleCall) -> TypedValue:
     value, pattern, new, *options = call.arguments
     written = new.node if new.text is None else tree.text(re.sub(r"\\.", lambda e: e[0].replace("&", "0"), new.text))
@@ -302,6 +324,7 @@ RULES: Mapping[str, Callable[[RuleCall], TypedValue]] = {
     "@groups": _find_groups,
     "@json_object": _build_json_object,
     "@justify": _justify,
+    "@move": _move,
     "@like": _match_like,
     "@matches": _match_pattern,
     "@power": _raise_to_power,

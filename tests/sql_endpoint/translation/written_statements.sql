@@ -256,3 +256,7 @@ SELECT power(qty, 0.5), count(*) FROM sales WHERE qty >= 0 GROUP BY 1
 SELECT country, avg(paid - placed) FROM sales GROUP BY 1
 SELECT avg(age(day, DATE '2020-02-03')), avg(placed - TIMESTAMP '2020-01-01') FROM sales GROUP BY city
 SELECT t::text, t IS NULL FROM (SELECT city, city || '"', '' AS e, online, day, count(*) FROM sales GROUP BY 1, 4, 5) t
+SELECT paid - INTERVAL '-1 day 22:30', paid - INTERVAL '1 day 2 hours', count(*) FROM sales GROUP BY 1, 2 -- America/New_York
+SELECT TIMESTAMPTZ '2024-03-31 12:00' - INTERVAL '1 month 1 day', INTERVAL '-1 month 3 days' + TIMESTAMPTZ '2024-03-30 02:30', TIMESTAMP '2024-03-31' - INTERVAL '1 month 1 day' -- Europe/Vienna
+SELECT count(*) FROM sales WHERE paid > TIMESTAMPTZ '2024-11-04 01:30' - INTERVAL '1 day 30 minutes' -- America/New_York
+SELECT t, t + INTERVAL '1 day', t - INTERVAL '1 day 1 hour', t + INTERVAL '1:30', t + NULL::interval FROM generate_series(TIMESTAMPTZ '2024-11-02 00:00', '2024-11-04 05:00', INTERVAL '30 minutes') t -- America/New_York
