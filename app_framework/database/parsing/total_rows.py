@@ -362,7 +362,7 @@ def _adds_up(suspect: _Suspect, sums: Sums) -> bool:
         return bool(equal)
     # Small numbers are often the sum of others by chance.
     least, most = 10 if suspect.is_end else 100, max((abs(values[at]) for at in equal), default=0)
-    return (2 * len(equal) >= len(filled) and most not in (1, 2)) or (most >= least and suspect.sign != "statistic")
+    return (2 * len(equal) >= len(filled) and most not in (1, 2, 3)) or (most >= least and suspect.sign != "statistic")
 
 
 def _stays_within(numbers: Iterable[float], most: float) -> bool:
