@@ -10,7 +10,14 @@ from app_framework.testing import GoldenFiles
 from docs.generate import PAGES
 from tests.docs.page import ROOT
 
-BY_HAND = ("distribution-test-helper.md", "file-formats.md", "measures.md", "type-hints.md")
+BY_HAND = (
+    "distribution-test-helper.md",
+    "file-formats.md",
+    "measures.md",
+    "simulated-clusters.md",
+    "trees.md",
+    "type-hints.md",
+)
 """Pages whose blocks run instead."""
 
 
