@@ -267,6 +267,18 @@ def _shift_to_zone(call: RuleCall) -> TypedValue:
     return call.write("timezone('UTC', $2) + $3" if is_local else "timezone('UTC', $2 - $3)", offset)
 
 
+def _truncate_time(call: RuleCall) -> TypedValue:
+    """Go back to the start of an hour or less, without changing the offset in the hour that comes twice."""
+    field, moment, *zone = call.arguments
+    fill, copied = call.casts.templates.fill, replace(moment, node=call.casts.templates.budget.copy(moment.node))
+    if zone:
+        local = _shift_to_zone(replace(call, arguments=[zone[0], copied], result=SqlType("timestamp"))).node
+    else:
+        local = tree.cast(copied.node, "TIMESTAMP")
+    template = "$2 - to_microseconds(epoch_us($3) - epoch_us(date_trunc($1, $3)))"
+    return TypedValue(fill(template, field.node, moment.node, local), call.result)
+
+
 def _truncate_in_zone(call: RuleCall) -> TypedValue:
     field, moment, zone = call.arguments
     local = _shift_to_zone(replace(call, arguments=[zone, moment], result=SqlType("timestamp")))
@@ -333,6 +345,7 @@ RULES: Mapping[str, Callable[[RuleCall], TypedValue]] = {
     "@rounded_now": _round_now,
     "@similar": _match_similar,
     "@start_in_zone": _truncate_in_zone,
+    "@start_of_time": _truncate_time,
     "@substring": _cut_text,
     "@type_name": _name_type,
     "@write_duration": _write_duration,

@@ -260,3 +260,4 @@ SELECT paid - INTERVAL '-1 day 22:30', paid - INTERVAL '1 day 2 hours', count(*)
 SELECT TIMESTAMPTZ '2024-03-31 12:00' - INTERVAL '1 month 1 day', INTERVAL '-1 month 3 days' + TIMESTAMPTZ '2024-03-30 02:30', TIMESTAMP '2024-03-31' - INTERVAL '1 month 1 day' -- Europe/Vienna
 SELECT count(*) FROM sales WHERE paid > TIMESTAMPTZ '2024-11-04 01:30' - INTERVAL '1 day 30 minutes' -- America/New_York
 SELECT t, t + INTERVAL '1 day', t - INTERVAL '1 day 1 hour', t + INTERVAL '1:30', t + NULL::interval FROM generate_series(TIMESTAMPTZ '2024-11-02 00:00', '2024-11-04 05:00', INTERVAL '30 minutes') t -- America/New_York
+SELECT date_trunc('hour', paid), date_trunc('minute', paid, 'America/New_York'), count(*) FROM sales GROUP BY 1, 2 -- Europe/Vienna
