@@ -163,15 +163,15 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
     async def _open(self) -> None:
         async with self._opening:  # several requests may need the first database at once
             if not self._is_open:
+                await asyncio.to_thread(self._folder.mkdir, parents=True, exist_ok=True)
                 self.registry.store  # noqa: B018 (without a cluster, this reserves the folder before anything changes)
-                await asyncio.to_thread(self._prepare_folder)
+                await asyncio.to_thread(self._remove_unfinished_files)
                 self._is_open = True
                 self.registry.open()
                 await self.local.open()
                 self.registry.follow()
 
-    def _prepare_folder(self) -> None:
-        self._folder.mkdir(parents=True, exist_ok=True)
+    def _remove_unfinished_files(self) -> None:
         for unfinished in self._folder.glob(f"*{SENDING}"):
             unfinished.unlink()
         for unfinished in self._folder.glob(f"*{RESTORING}"):
