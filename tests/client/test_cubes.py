@@ -247,7 +247,8 @@ def test_the_client_waits_as_long_as_the_slowest_query_of_a_batch_may_take(tmp_p
 
     def answer(request: httpx.Request) -> httpx.Response:
         waits.append(request.extensions["timeout"]["read"])
-        return httpx.Response(200, json=[] if request.method == "POST" else {"nodes": []})
+        refusals = [{"status": 404, "code": "UNKNOWN_CUBE", "detail": "There is no such cube."}] * 3
+        return httpx.Response(200, json=refusals if request.method == "POST" else {"nodes": []})
 
     with Client("http://a:1", cache=TopologyCache(tmp_path), transport=httpx.MockTransport(answer)) as client:
         client.cubes.query_all([{"measures": "n", "timeout": timeout} for timeout in (None, "2m", 1)])

@@ -13,6 +13,7 @@ from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import Client, ContextRunner
+from app_framework.testing.real_process import wait_until
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
 USERS = {
@@ -56,6 +57,7 @@ def clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, http
         for name in ("Spade", "Secret"):
             assert clients["admin"].post("/databases", json={"name": name}).status_code == 201
             assert clients["writer"].put("/databases/Spade/docs/users/1", json={}).is_success
+        wait_until(lambda: clients["admin"].post("/cubes/pay/query", json={"measures": ["total"]}).is_success, 60)
         yield clients
 
 
