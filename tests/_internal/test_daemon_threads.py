@@ -89,6 +89,7 @@ def run(script: str, folder: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=120, check=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("script", "code"), [(IN_THREAD, 3), (CACHED, 0)], ids=["call", "cached application"])
 def test_the_exit_waits_for_work_and_not_for_timers(script: str, code: int, tmp_path: Path) -> None:
     done = run(script, tmp_path)

@@ -127,6 +127,7 @@ def test_a_node_without_a_cluster_says_how_it_gets_one(node: ClusterNode, tmp_pa
         assert answer.status_code in (400, 503)
 
 
+@pytest.mark.slow
 def test_the_last_node_cannot_be_removed_and_the_words_are_about_that(node: ClusterNode) -> None:
     """It is not told that it cannot join."""
     answer = problem(node.post("/api/cluster/deregister", {"node": "node1"}), 409, "CONFLICT")

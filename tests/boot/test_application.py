@@ -88,6 +88,7 @@ class Process:
         return self.process.returncode, out, err
 
 
+@pytest.mark.slow
 def test_fa6_sigterm_closes_everything_in_reverse_and_exits_with_0(tmp_path: Path) -> None:
     """One finalizer hangs, one raises; the rest run, both are named, the exit code is 0."""
     running = Process(tmp_path, PROGRAM, "--app.lifecycle.stop-timeout=300ms")

@@ -244,6 +244,7 @@ class Blocking:
         return Database()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hanging", [Slow, Blocking])
 def test_a_start_that_hangs_ends_with_the_tree_of_what_waits(hanging: type) -> None:
     """Waiting and blocking factories are both bounded by app.lifecycle.start-timeout."""

@@ -214,6 +214,7 @@ def test_a_witness_runs_no_application(af: Af) -> None:
     assert "A witness runs no application" in af("witness", "main:app", "--peer", "a:1").stderr
 
 
+@pytest.mark.slow
 def test_without_the_cluster_starter_the_launch_names_it(af: Af) -> None:
     """The section has no owner (FA1)."""
     done = af("node", "start", "--name", "n1")

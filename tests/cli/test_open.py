@@ -194,6 +194,7 @@ def test_an_address_opens_and_a_file_that_changes_meanwhile_is_named(folder: Pat
     assert "sales.csv changed while it was read. Open it again to see all of it." in told
 
 
+@pytest.mark.slow
 def test_the_other_sheets_of_a_workbook_are_named(folder: Path, opened: Callable[..., str]) -> None:
     with xlsxwriter.Workbook(folder / "year.xlsx") as book:
         for month in ("January", "February", "March"):

@@ -71,6 +71,7 @@ def test_profiles_repeat_and_take_commas(af: Af, folder: Path, profiles: tuple[s
     assert "profiles: eu, prod" in af("config", "check", *profiles).stdout
 
 
+@pytest.mark.slow
 def test_a_configuration_file_may_be_named(af: Af, folder: Path) -> None:
     """In the place of the current folder's."""
     (folder / "application.yml").write_text("server: {port: 1}\n")

@@ -80,6 +80,7 @@ def test_an_import_that_is_misspelt_gets_a_suggestion(folder: Path) -> None:
     assert mistake("shop:app", folder).action.endswith("Did you mean: json")
 
 
+@pytest.mark.slow
 def test_a_mistake_leaves_with_1_and_without_a_traceback(af: Af, folder: Path) -> None:
     (folder / "broken.py").write_text("1 / 0\n")
     done = af("run", "broken:app")

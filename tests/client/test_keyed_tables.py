@@ -61,6 +61,7 @@ def test_values_are_json_or_bytes(client: Client, nodes: DocumentCluster) -> Non
     assert (entry["value"], entry["tags"]) == (b"new", ["raw"])
 
 
+@pytest.mark.slow
 def test_the_shell_prints_exact_numbers_and_bytes_and_says_what_is_missing(nodes: DocumentCluster, af: Af) -> None:  # noqa: F811
     price = '{"price":0.12345678901234567890123}'
     nodes["b"].http.put("/tables/entries/entries/price", content=f'{{"value":{price}}}')

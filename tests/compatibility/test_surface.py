@@ -21,6 +21,7 @@ def current() -> Surface:
     return surface()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("released", RELEASES, ids=lambda path: path.parent.name)
 def test_everything_that_a_release_offered_is_still_there(released: Path, current: Surface) -> None:
     gone = list(broken(json.loads(released.read_text(encoding="utf-8")), current))

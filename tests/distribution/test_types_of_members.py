@@ -26,6 +26,7 @@ MEMBERS: dict[str, tuple[list[object], list[object]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", MEMBERS)
 def test_each_member_is_asked_of_who_holds_it(distribution: DistributionTestHelper, kind: str) -> None:
     """Also not-a-number, which is no value that it is compared with, and a moment written in another zone."""

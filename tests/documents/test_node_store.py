@@ -68,6 +68,7 @@ def test_changes_are_followed_inside_a_node(nodes: dict[str, DocumentNode], name
         write(f"/databases/Spade/docs/{name}/{number}", json={}).raise_for_status()
 
 
+@pytest.mark.slow
 def test_a_node_that_cannot_be_reached_is_left_for_the_next_one(nodes: DocumentCluster) -> None:
     """Reads and writes of c go to b while a hears nothing from it."""
     nodes["a"].http.put("/databases/Spade/docs/cut/1", json={"n": 1}).raise_for_status()

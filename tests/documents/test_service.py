@@ -27,6 +27,7 @@ def test_databases_survive_days_that_were_once_wrong(tmp_path: Path, seed: int) 
     assert not ServiceSimulation(seed, tmp_path).run()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(2, [1484, 1916, 1120, 2, 3, 1050, 2372, 2244]))
 def test_databases_survive_disks_that_return_to_earlier_states(tmp_path: Path, seed: int) -> None:
     """Snapshots are brought back, also while all nodes are off. On day 1916, a node is removed beside a lost disk.

@@ -71,6 +71,7 @@ def test_generated_questions_have_equal_answers(
         assert are_equal(asked(duckdb, question), asked(clickhouse, question)), question
 
 
+@pytest.mark.slow
 def test_rows_behind_a_cell_are_equal(duckdb: ApplicationContext, clickhouse: ApplicationContext) -> None:
     cell = Drillthrough({"origin": "LGA"}, where={"carrier": "AA"})
     found = []
@@ -91,6 +92,7 @@ def test_a_user_sees_only_the_readable_rows(duckdb: ApplicationContext, clickhou
     assert len(found) == 2
 
 
+@pytest.mark.slow
 def test_expressions_are_computed_like_in_duckdb(clickhouse: ApplicationContext) -> None:
     assert [each for each in compare(clickhouse[CellEngine]) if not each.is_equal] == []
 

@@ -67,6 +67,7 @@ READERS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", sample(1, [*MERGED]))
 def test_rows_count_as_after_their_merge(client: Client, engine: str) -> None:
     (kind, inserts), name = MERGED[engine], engine.partition("(")[0]

@@ -118,6 +118,7 @@ def asked(context: ApplicationContext, **question: object) -> list[tuple[object,
     return [*context[Manager].query_sync("c", CubeQuery.parse({"measures": ["n"], **question})).rows]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", LEVELS, ids=LEVELS.values())
 def test_levels_and_filters_of_all_types_are_equal(
     duckdb: ApplicationContext, clickhouse: ApplicationContext, level: str

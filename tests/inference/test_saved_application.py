@@ -54,6 +54,7 @@ def test_it_shows_the_same_with_any_names(tmp_path: Path) -> None:
     assert len(answer) == 7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(3, ["weather", "airports", "planes", "airlines", "flights"]))
 def test_it_starts_and_answers_for_every_table(name: str, tmp_path: Path) -> None:
     file = FLIGHTS / f"{name}.parquet"

@@ -17,6 +17,7 @@ def references(application: InferredApplication) -> set[str]:
     return {str(each.reference) for each in application.references}
 
 
+@pytest.mark.slow
 def test_all_references_of_the_flights_are_found() -> None:
     """As the sample application declares them. Weather has no key of one column."""
     application = open_files(*FLIGHTS.glob("*.parquet"))

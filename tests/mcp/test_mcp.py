@@ -84,6 +84,7 @@ def ask(node: ApplicationContext, name: str, token: str = "", **arguments: objec
     return answer.json()["result"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["legacy", "auto"])
 def test_the_official_client_finds_and_calls_the_tools(node: ApplicationContext, mode: str) -> None:
     """In both generations of the protocol. The total counts nobody twice."""

@@ -189,6 +189,7 @@ def test_a_call_that_arrives_during_the_end_is_refused(wire: Wire) -> None:
     wire.run(talk)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("direct", [False, True])
 def test_draining_finishes_a_running_download(wire: Wire, direct: bool) -> None:
     """As the last answer of a node that stops, which may be large."""

@@ -54,6 +54,7 @@ async def back(server: NatsServer, *buses: NatsBus) -> None:
         await bus.flush()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trouble", [lost, silent])
 @pytest.mark.parametrize("queue", ["", "workers"])
 def test_what_is_given_up_without_a_server_hears_nothing_when_that_is_back(
@@ -92,6 +93,7 @@ def test_what_is_given_up_without_a_server_hears_nothing_when_that_is_back(
     asyncio.run(talk())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trouble", [lost, silent])
 def test_a_messenger_stops_quickly_without_its_server(
     server: NatsServer, trouble: Callable[..., Awaitable[None]]

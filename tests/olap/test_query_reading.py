@@ -92,6 +92,7 @@ def test_a_timeout_has_bounds(timeout: object) -> None:
     assert ("timeout" in {field for _, field in problems({"measures": ["m"], "timeout": timeout})}) is True
 
 
+@pytest.mark.slow
 @given(st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=5),
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(

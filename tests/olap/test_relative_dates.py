@@ -86,6 +86,7 @@ def draw_period(draw: random.Random, today: date, units: list[str]) -> tuple[str
     return words + ago, first, last
 
 
+@pytest.mark.slow
 def test_periods_have_the_days_of_another_calendar() -> None:
     draw = random.Random(1)
     for today in [*EDGES * 200, *DAYS * 3]:
@@ -218,6 +219,7 @@ def test_only_levels_in_queries_have_periods_and_not_too_many(cube: Cube) -> Non
         Cube.of(CubeDefinition.of("c", base="sales", dimensions=DIMENSIONS, measures=measures), cube.database)
 
 
+@pytest.mark.slow
 def test_a_query_cube_counts_from_its_clock_or_the_latest_of_all_nodes(distribution: DistributionTestHelper) -> None:
     today = distribution.clock.now().date()
     for name, back in (("a", 5), ("b", 2)):

@@ -168,6 +168,7 @@ def test_random_answers_over_tpc_h_are_those_of_its_rows(tpch: tuple[Manager, Da
     assert verify(tpch[0].cube("tpch"), questions_max=100).answers > 50
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", QUESTIONS)
 def test_a_question_of_tpc_h_gives_what_its_sql_gives(tpch: tuple[Manager, Database], number: int) -> None:
     """Decimals with all their digits, means as the same double, rows in the same order."""

@@ -127,7 +127,7 @@ class VersionsMachine(RuleBasedStateMachine):
             self.folder.cleanup()
 
 
-TestVersions = VersionsMachine.TestCase
+TestVersions = pytest.mark.slow(VersionsMachine.TestCase)
 TestVersions.settings = settings(max_examples=examples(12), stateful_step_count=12, deadline=None)
 
 

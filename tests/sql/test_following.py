@@ -314,6 +314,7 @@ VALUES = {
 """Values by their type in PostgreSQL, and the declared one."""
 
 
+@pytest.mark.slow
 def test_the_checksum_is_equal_for_equal_values_of_all_types_only(source: Source, full_reads: list[str]) -> None:
     columns = {f"c{number}": kinds for number, kinds in enumerate(VALUES)}
     listed = ", ".join(f"{name} {kind}" for name, (kind, _) in columns.items())

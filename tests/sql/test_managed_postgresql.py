@@ -87,6 +87,7 @@ def ask(address: str, statement: str) -> object:
         return context.call(work())
 
 
+@pytest.mark.slow
 @drivers
 def test_repeated_statements_pass_a_pooler(pooler: Pooler, driver: str) -> None:
     """Also with a cursor on the server, with a type that the driver has to look up, and without a transaction."""

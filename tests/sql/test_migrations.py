@@ -59,6 +59,7 @@ def tables(context: ApplicationContext) -> set[str]:
     return set(inspect(context[Engine]).get_table_names())
 
 
+@pytest.mark.slow
 def test_a_start_runs_what_was_written_from_the_models(empty: str, tmp_path: Path) -> None:
     folder = tmp_path / "migrations"
     first = write(empty, folder, models(), "orders of shops")
@@ -121,6 +122,7 @@ def test_the_statements_of_missing_migrations_can_be_read(empty: str, tmp_path: 
         assert context.call(context[Migrations].statements()) == ""
 
 
+@pytest.mark.slow
 def test_a_database_with_tables_is_taken_over(empty: str, tmp_path: Path) -> None:
     """They stay as they are, and an empty database gets the same ones."""
     folder = tmp_path / "migrations"

@@ -177,6 +177,7 @@ def test_numbers_without_fixed_digits_keep_them_all(address: str, engine: Engine
         until(lambda: "1.23456" in context[SqlTables].feeds[0].state.trouble)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("_no_wait_for_rows")
 def test_rows_without_a_key_of_their_own_are_refused(address: str, engine: Engine) -> None:
     with copying(address, "select 7 + 0 * id as id from orders", columns={"id": "bigint"}).run() as context:
@@ -280,6 +281,7 @@ def test_postgres_values_arrive_unchanged(postgres_address: str) -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_copy_can_be_larger_than_its_memory(postgres_address: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(row_copy, "MEMORY_BYTES", 150_000_000)
     query = "select i as id, repeat('x', 10000) || i as note from generate_series(1, 16000) as i"

@@ -270,6 +270,7 @@ def names(context: ApplicationContext) -> list[str]:
     return context.call(context[Stock].names())
 
 
+@pytest.mark.slow
 def test_a_request_is_one_transaction(context: ApplicationContext, client: Client) -> None:
     client.post("/items/tea").raise_for_status()
     assert (names(context), context[Stock].mails) == (["tea"], ["tea"])

@@ -62,6 +62,7 @@ def test_the_death_of_a_node_loses_nothing(tmp_path: Path) -> None:
     simulate(main)
 
 
+@pytest.mark.slow
 def test_a_planned_stop_refuses_nothing_and_delays_nothing_for_long(tmp_path: Path) -> None:
     """Nor does the return of the node, if writes have an id. Without one, an undecided write would fail."""
 

@@ -97,6 +97,7 @@ def test_a_level_that_the_others_decide_changes_no_number(
         assert ask(cubes(name), more, without=decided) == ask(cubes(name), question), more
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(1, TABLES_FIRST))
 def test_the_order_of_members_and_levels_changes_no_number(cubes: Cubes, name: str) -> None:
     with SPELLINGS[name].open(order={"descending": True}) as descending:
@@ -107,6 +108,7 @@ def test_the_order_of_members_and_levels_changes_no_number(cubes: Cubes, name: s
             assert ask(descending, turned) == ask(cubes(name), question), question
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(2, TABLES_FIRST))
 def test_a_cell_has_the_same_number_when_filters_select_it(cubes: Cubes, name: str) -> None:
     """The sales have no 29 February, the only day that a year earlier is not a single day."""
@@ -118,6 +120,7 @@ def test_a_cell_has_the_same_number_when_filters_select_it(cubes: Cubes, name: s
             assert ask(cubes(name), selected) == {frozenset(): numbers}, (question, cell)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(1, TABLES_FIRST))
 def test_aggregates_change_no_number(cubes: Cubes, name: str) -> None:
     with SPELLINGS[name].open() as aggregated:

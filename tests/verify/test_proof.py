@@ -136,6 +136,7 @@ def test_a_running_total_is_proved_however_its_week_is_written(week: str) -> Non
         assert prove(tester.cube, CubeQuery(measures=["so_far"], levels=["week"]), {"week": last}).value == 14
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("measures", sample(1, [["stock_last_year", "balance", "to_date"], ALONG_TIME]), ids=len)
 def test_the_proof_of_a_measure_along_time_has_its_calendar(
     measures: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -19,6 +19,7 @@ from tests.verify.conftest import SHOP
 from tests.verify.mistakes import AGAINST_LAWS, MISTAKES, OF_DATES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("questions", sample(1, [20, 200]))
 def test_right_answers_are_equal(shop: Cube, questions: int) -> None:
     report = verify(shop, seed=3, questions_max=questions)
@@ -26,11 +27,13 @@ def test_right_answers_are_equal(shop: Cube, questions: int) -> None:
     assert str(report).startswith(f"sales: {report.answers} answers equal")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("questions", sample(1, [15, 150]))
 def test_answers_in_other_time_zones_are_equal(calls: CubeTester, questions: int) -> None:
     assert verify(calls, questions_max=questions).answers > 2 / 3 * questions
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "levels", [["month", "date"], ["weekday", "date"], ["year", "month", "day"], ["month", "year", "day"]], ids=str
 )
@@ -48,6 +51,7 @@ def test_rows_that_count_later_end_with_the_last_day_in_time(levels: list[str], 
         assert verify(tester, questions_max=4).answers
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("above", ["month", "weekday"])
 @pytest.mark.parametrize(("word", "count"), [("cumulative", 4), ("closing", 1)])
 def test_a_total_has_the_value_of_the_last_day_in_time(above: str, word: str, count: int) -> None:
@@ -104,6 +108,7 @@ def test_a_mistake_in_the_planner_is_found(shop: Cube, name: str, monkeypatch: p
         verify(mistaken, seed=mistake.seed, questions_max=16)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("law", AGAINST_LAWS)
 def test_a_broken_law_is_found(shop: Cube, law: str, monkeypatch: pytest.MonkeyPatch) -> None:
     AGAINST_LAWS[law].put(monkeypatch)

@@ -129,6 +129,7 @@ def test_no_route_shows_a_protected_cube(node: ApplicationContext, name: str | N
         assert client.post("/cubes/salaries/query", json=QUERY).json()["rows"] == [["Zwetschge", PAY]]
 
 
+@pytest.mark.slow
 def test_the_walk_would_find_the_cube(node: ApplicationContext) -> None:
     """An admin is shown it on each route that answers about cubes: what is asked there asks for it."""
     shown = set()

@@ -176,6 +176,7 @@ def test_names_with_escapes_are_found(client: Client) -> None:
     client.delete("/databases/Spade/docs/streets/1")
 
 
+@pytest.mark.slow
 def test_words_are_found_as_soon_as_they_are_written(client: Client) -> None:
     search = {"search": "engines"}  # the first search creates the index
     until(lambda: not client.post("/databases/Spade/query", json=search).json()["stale"], "the index")

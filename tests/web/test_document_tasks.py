@@ -123,6 +123,7 @@ def test_another_cluster_gets_documents_deletions_revisions_and_attachments(
     until(lambda: task(a, "offsite")["lag"] == 0, "nothing to do")
 
 
+@pytest.mark.slow
 def test_two_databases_replicate_to_each_other_and_come_to_rest(
     nodes: DocumentCluster, others: DocumentCluster
 ) -> None:

@@ -61,6 +61,7 @@ def send(node: ApplicationContext, data: bytes) -> tuple[int, dict[str, Any]]:
     return (int(head.split()[1]), json.loads(body)) if head else (0, {})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "request_head",
     [
@@ -87,6 +88,7 @@ def test_a_head_within_the_limit_is_read(node: ApplicationContext) -> None:
         assert client.get("/actuator").status_code == 200
 
 
+@pytest.mark.slow
 def test_a_head_that_never_ends_is_given_up(hasty: ApplicationContext) -> None:
     """A connection that sends nothing is closed without a word, because nothing was asked."""
     status, problem = send(hasty, b"GET /actuator HTTP/1.1\r\nHost: local")
@@ -100,6 +102,7 @@ def test_what_is_no_request_is_refused_as_a_problem(node: ApplicationContext) ->
     assert (status, problem["code"]) == (400, "INVALID_REQUEST")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hosts", [b"", b"Host: localhost\r\nHost: localhost\r\n", b"Host: a\r\nhOST: b\r\n"])
 def test_a_request_has_one_host(node: ApplicationContext, hosts: bytes) -> None:
     """Two could mean one thing to a proxy and another to the node."""
@@ -129,6 +132,7 @@ def test_a_connection_is_closed_if_no_request_follows_the_answer(
             pass
 
 
+@pytest.mark.slow
 def test_a_websocket_after_a_request_stays_open(hasty: ApplicationContext) -> None:
     """The time limit for the next request ends with the upgrade of the connection."""
     address = httpx.URL(hasty.addresses["http"])

@@ -153,6 +153,7 @@ def test_a_later_run_knows_the_other_nodes(
     assert set(json.loads(file.read_text())["members"]) == {nodes["a"].url, nodes["b"].url}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["down", "frozen"])
 def test_users_do_not_notice_that_the_preferred_node_fails(
     connect: Connect, network: Network, nodes: dict[str, DocumentNode], how: str

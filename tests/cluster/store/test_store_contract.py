@@ -284,6 +284,7 @@ def test_a_watch_of_a_prefix_is_told_nothing_else(kind: StoreKind) -> None:
     run(kind, use)
 
 
+@pytest.mark.slow
 def test_many_changes_come_once_and_in_order(kind: StoreKind) -> None:
     """More than fit into one batch of anything, while they are being written."""
 
@@ -298,6 +299,7 @@ def test_many_changes_come_once_and_in_order(kind: StoreKind) -> None:
     run(kind, use)
 
 
+@pytest.mark.slow
 def test_many_entries_of_a_prefix_come_without_the_others(kind: StoreKind) -> None:
     """Servers need a second and more to filter a thousand messages by several subjects, so they send all of them."""
 

@@ -119,6 +119,7 @@ def exporting(requests: list[tuple[str, str]], answer: Callable[[str], dict[str,
     return Export
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("headers", [{}, {"Last-Modified": "Thu, 01 Jan 2026 00:00:00 GMT", "Content-Length": "5"}])
 def test_without_an_etag_the_content_tells_whether_a_file_has_changed(tmp_path: Path, headers: dict[str, str]) -> None:
     requests, served = list[tuple[str, str]](), {**headers, "Content": "id\n1\n"}

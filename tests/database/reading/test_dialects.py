@@ -11,6 +11,7 @@ from datetime import date, timedelta
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import pytest
 from hypothesis import given, settings, strategies as st
 
 from app_framework.database.files.errors import FileRefusedError
@@ -170,6 +171,7 @@ def read(reader: FileReader, written: bytes, given: dict[str, object]) -> list[o
             return list(table.cursor.rows(table.query))
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(25), deadline=timedelta(seconds=20))
 @given(rows=ROWS, dialect=dialects())
 def test_a_table_comes_back_from_every_dialect(reader: FileReader, rows: list[Row], dialect: Dialect) -> None:

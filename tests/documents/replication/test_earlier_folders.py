@@ -78,6 +78,7 @@ async def snapshot(nodes: Hive, names: Collection[str]) -> Callable[[], None]:
     return restore
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("older", "order"), sample(3, [("a", "abc"), ("bc", "cba"), ("b", "bca"), ("b", "abc"), ("ab", "abc")])
 )
@@ -105,6 +106,7 @@ def test_entries_survive_although_nodes_get_earlier_folders_back(tmp_path: Path,
     simulate(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("older", "order", "pause_s"),
     sample(

@@ -136,6 +136,7 @@ def run(rule: Rule, seed: int, folder: Path) -> Counter[str]:
     return rule.simulation(seed, folder).run()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", RULES)
 def test_a_run_goes_wrong_without_the_rule(tmp_path: Path, name: str) -> None:
     assert goes_wrong(RULES[name], RULES[name].seed, tmp_path), RULES[name].text
@@ -155,6 +156,7 @@ def test_replicas_agree_after_thousands_of_pages(tmp_path: Path, first: int) -> 
         assert not ReplicaSimulation(seed, folder).run(), f"{seed = }"
 
 
+@pytest.mark.slow
 def test_documents_survive_deletions_on_other_nodes(tmp_path: Path) -> None:
     """Cluster transactions waited for earlier ones, which were lost with the disks."""
     assert not DeletionsElsewhere(2, tmp_path, snapshots=True).run()

@@ -332,6 +332,7 @@ def scratch() -> Iterator[Database]:
         yield database
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(20))
 @given(
     ROWS,

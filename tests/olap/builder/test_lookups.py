@@ -211,6 +211,7 @@ def scratch() -> Iterator[Database]:
         yield database
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(25))
 @given(SOLD, KNOWN, LEVELS, st.lists(st.sampled_from(sorted(MEASURES)), min_size=1, max_size=4, unique=True))
 def test_lookups_and_the_oracle_agree(

@@ -62,6 +62,7 @@ def sales(request: pytest.FixtureRequest) -> Iterator[CubeTester]:
         yield cube
 
 
+@pytest.mark.slow
 def test_every_spelling_has_the_same_months(sales: CubeTester) -> None:
     """March has no rows, but balances. 1 April 2023 counts, because the data reach 10 April 2024."""
     assert sales.query(ALONG, ["year", "month"], {"year": 2024, "month": {"to": 4}}, all_members=["month"]).rows == [
@@ -72,6 +73,7 @@ def test_every_spelling_has_the_same_months(sales: CubeTester) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_a_filter_selects_a_cell_and_does_not_cut_its_history(sales: CubeTester) -> None:
     assert sales.query(ALONG, [], {"year": 2024, "month": 2}).rows == [FEBRUARY]
 
@@ -81,6 +83,7 @@ def test_all_members_reach_the_end_of_a_filter(sales: CubeTester) -> None:
     assert sales.query(["stock"], ["date"], days, all_members=["date"]).column("stock") == [100000] * 3
 
 
+@pytest.mark.slow
 def test_a_query_cube_knows_the_calendar_table(distribution: DistributionTestHelper) -> None:
     levels, references = SPELLINGS["a table by key"]
     model = model_of(levels)

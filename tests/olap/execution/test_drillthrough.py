@@ -249,6 +249,7 @@ def test_rows_that_are_not_read_are_let_go(streaming: tuple[Database, Cube]) -> 
     cube.drillthrough_sync(Drillthrough()).close()
 
 
+@pytest.mark.slow
 def test_a_reader_that_takes_too_long_loses_its_rows(streaming: tuple[Database, Cube]) -> None:
     """An open result holds a snapshot, so its time is bounded, whoever is slow."""
     _, cube = streaming

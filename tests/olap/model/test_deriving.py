@@ -144,6 +144,7 @@ MEASURES = ["count", "small.sum", "big.avg", "price.sum", "weight.avg"]
 LEVELS = ["shop", "from_city", "word", "flag", "year", "quarter", "month", "day_day", "day"]
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(25))
 @given(FACTS, st.lists(st.sampled_from(LEVELS), max_size=3, unique=True))
 def test_the_oracle_answers_the_same(facts: list[dict[str, Any]], asked: list[str]) -> None:

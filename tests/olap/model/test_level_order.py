@@ -227,6 +227,7 @@ def questions(draw: st.DrawFn) -> dict[str, Any]:
     }
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(20))
 @given(FACTS, SHOPS, CITIES, st.lists(questions(), min_size=1, max_size=6))
 def test_the_oracle_puts_members_in_the_same_order(

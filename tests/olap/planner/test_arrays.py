@@ -355,6 +355,7 @@ def scratch() -> Iterator[Database]:
         yield database
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(25))
 @given(TRADES, st.lists(st.sampled_from(sorted(MEASURES)), min_size=1, max_size=4, unique=True), st.booleans())
 def test_array_measures_and_the_oracle_agree(

@@ -69,6 +69,7 @@ def database() -> Iterator[Database]:
         yield opened
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(15))
 @given(ROWS, st.lists(QUESTIONS, min_size=1, max_size=4))
 def test_bitmaps_and_sets_count_the_same(
@@ -148,6 +149,7 @@ def test_windows_merge_bitmaps_of_numbered_texts(database: Database) -> None:
     assert "list(DISTINCT" not in sql
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("window", [[None, 0], [-1, 0], [-30, -7], [-2, 9], [40, 50], [0, None]], ids=str)
 def test_windows_of_any_length_are_counted_in_bitmaps(database: Database, window: list[int | None]) -> None:
     """Days without rows, values beyond the part of a bitmap that is combined at a time, totals, and empty windows."""

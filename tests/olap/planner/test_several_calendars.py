@@ -97,6 +97,7 @@ def test_a_level_may_stand_in_another_hierarchy_of_the_same_date(
     assert nodes.ask(query).cells.rows == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("where", [{"year": 2024}, {"season": "summer"}, {"year": 2024, "month": 4}], ids=str)
 def test_a_filter_on_another_hierarchy_of_the_date_only_decides_what_is_shown(
     cubes: tuple[Cube, Cube], nodes: QueryNode, where: Mapping[str, Any]

@@ -248,6 +248,7 @@ def test_defaults_stay_within_measures_that_read_others() -> None:
         assert both == [("cup", 1, 1000), ("new", 9, 7), ("tea", 102, None)]
 
 
+@pytest.mark.slow
 def test_each_scenario_has_a_last_day_of_its_own(distribution: DistributionTestHelper) -> None:
     """The plan ends in December, and the actual balances in June."""
     columns = {"t": {"scenario": "varchar", "day": "date", "item": "varchar", "v": "bigint"}}

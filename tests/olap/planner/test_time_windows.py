@@ -143,6 +143,7 @@ def days(first: int | None, last: int | None) -> Any:
     )
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(25))
 @given(
     ROWS,

@@ -77,6 +77,7 @@ def test_a_wrong_secret_is_refused(node: ApplicationContext, user: str, password
         log_in(node, user, password)
 
 
+@pytest.mark.slow
 def test_the_method_can_be_required(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     with runner(tmp_path, MODEL, **SECRETS, **{"sql-endpoint.authentication": "password"}).run() as node:
         assert log_in(node, "ana", "open sesame", require_auth="password") == "ana"

@@ -97,6 +97,7 @@ def is_same(one: Any, other: Any) -> bool:
     return bool(one == other) or (isinstance(one, float) and isinstance(other, float) and isnan(one) and isnan(other))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", [TEXT_FORMAT, BINARY_FORMAT])
 @given(column=columns())
 @example(column=(pa.float32(), [1.5, nan, inf, None]))

@@ -82,6 +82,7 @@ def test_a_measure_of_interval_groups_is_put_together_from_levels(comparison: Co
     assert comparison.endpoint.execute(text.format("MEASURE", "MEASURE")).fetchall() == expected
 
 
+@pytest.mark.slow
 def test_the_checks_for_divisions_by_zero_are_limited(comparison: Comparison) -> None:
     conditions = " AND ".join(f"1 / (qty + {number}) < 9" for number in range(201))
     with pytest.raises(ProgramLimitExceeded, match="at most 200 divisions"):

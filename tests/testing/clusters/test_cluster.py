@@ -24,6 +24,7 @@ from tests.testing.clusters.shop import World
 EMPTY = Application("empty")
 
 
+@pytest.mark.slow
 def test_invoices_are_sent_once_although_nodes_fail(distribution: DistributionTestHelper) -> None:
     world = World()
     a, b, c = distribution.cluster(shop.app, overrides={World: world}, properties=shop.PROPERTIES)

@@ -35,6 +35,7 @@ def test_time_is_virtual_and_chance_follows_from_the_seed() -> None:
     assert threading.active_count() <= threads
 
 
+@pytest.mark.slow
 def test_nodes_have_their_own_state_threads_and_connections(distribution: DistributionTestHelper) -> None:
     a, b, c = distribution.cluster(web_shop.app)
 
@@ -68,6 +69,7 @@ def test_nodes_have_their_own_state_threads_and_connections(distribution: Distri
     assert ask_b() == 200
 
 
+@pytest.mark.slow
 def test_a_killed_node_runs_nothing_more(distribution: DistributionTestHelper) -> None:
     web_shop.EVENTS.clear()
     a, b = distribution.cluster(web_shop.app, nodes=2)
