@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from app_framework.olap.aggregates import aggregate
-from app_framework.olap.calendars import day_sets, levels, membership
+from app_framework.olap.calendars import day_sets, levels, membership, spans
 from app_framework.olap.calendars.membership import CalendarFinder
 from app_framework.olap.model.calendar import Period
 from app_framework.olap.model.dimension import JoinTree
@@ -59,7 +59,7 @@ OF_DATES = {
         Period.before, '("to_months", self.months)', '("to_days", 30 * self.months)', seed=8791
     ),
     "a filter that cuts the past": Mistake(look_back_filters.left_behind, " or decides(path, level)", "", seed=3985),
-    "an opening on the first day": Mistake(day_sets.write_last_days, "({dated}) - 1", "({dated})", seed=4362),
+    "an opening on the first day": Mistake(spans._DayReader._find_balance, "dated[0] - 1", "dated[0]", seed=4362),
     "a shift by a member too many": Mistake(day_sets._match_positions, "s.run0 + ", "s.run0 + 1 + ", seed=5556),
     "a lost shift inside a shift": Mistake(day_sets.chain_pairs, 'f"i.{READ}"', 'f"o.{READ}"', seed=30371),
     "an ignored calendar table": Mistake(
