@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import atexit
 import gc
 import inspect
@@ -10,6 +11,7 @@ import signal
 import ssl
 import sys
 from collections.abc import Generator, Iterator
+from contextlib import nullcontext
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -118,6 +120,22 @@ class DocstringExamples:
         if file_path.suffix == ".py" and not file_path.name.startswith("test_") and b">>> " in file_path.read_bytes():
             return found
         return [each for each in found if not isinstance(each, DoctestModule)]
+
+
+@pytest.fixture
+def clock_waits_for_queries(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Stop a virtual clock while a task waits for the threads of a database. It would jump to the query's timeout."""
+    from app_framework.database.engine.query_pool import PendingResult
+    from app_framework.testing.virtual_time import VirtualLoop
+
+    wait = PendingResult.wait
+
+    async def wait_in_real_time(pending: PendingResult[object]) -> object:
+        loop = asyncio.get_running_loop()
+        with loop.real_work() if isinstance(loop, VirtualLoop) else nullcontext():
+            return await wait(pending)
+
+    monkeypatch.setattr(PendingResult, "wait", wait_in_real_time)
 
 
 @pytest.fixture(scope="session")

@@ -19,6 +19,8 @@ from app_framework.tables.keyed_tables import KeyedTables
 from app_framework.testing.virtual_time import run_virtually
 from tests.tables.hive import Hive, do, hive
 
+pytestmark = pytest.mark.usefixtures("clock_waits_for_queries")
+
 
 def backups_of(nodes: Hive, node: str) -> NodeBackups:
     return NodeBackups(nodes.folder / f"{node}-backups", nodes.databases[node], nodes.nodes[node])

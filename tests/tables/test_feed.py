@@ -19,9 +19,10 @@ from app_framework.tables.record import TableSettings
 from app_framework.testing.virtual_time import run_virtually
 from tests.tables.hive import Hive, do, hive
 
+pytestmark = pytest.mark.usefixtures("clock_waits_for_queries")
+
 COLUMNS = {"key": "varchar", "gate": "varchar", "value": "bigint"}
 PATIENCE_S = 3_000.0
-"""Virtual time does not wait for the threads of the database: this much of it passes within a minute."""
 
 
 @asynccontextmanager

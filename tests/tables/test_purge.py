@@ -15,6 +15,8 @@ from app_framework.tables.operations import PURGED_AT_ONCE
 from app_framework.testing.virtual_time import run_virtually, until
 from tests.tables.hive import do, hive, value
 
+pytestmark = pytest.mark.usefixtures("clock_waits_for_queries")
+
 PURGEABLE = ["entries"]
 POLICIES = [
     {},
