@@ -63,9 +63,11 @@ TOOLS_MUST_BE_HERE = os.environ.get("CI", "").lower() in {"1", "true", "yes"}
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Let a test of load go on for longer than a suite has time for."""
+    """Add the options for runs that a suite has no time for."""
     text = "how long impatient clients load a node; 600 shows slow leaks"
     parser.addoption("--impatient-seconds", type=float, default=30.0, help=text)
+    text = "the mode of the planner's rewrites in cubes that set none; most pay only for large tables"
+    parser.addoption("--rewrites", choices=("auto", "always", "never"), default="auto", help=text)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -83,6 +85,10 @@ def pytest_configure(config: pytest.Config) -> None:
         providers._get_local_constants = lambda: providers._local_constants
     cache, patch = TemporaryDirectory(prefix="cache-", ignore_cleanup_errors=True), pytest.MonkeyPatch()
     patch.setenv("XDG_CACHE_HOME", cache.name)
+    if (mode := config.getoption("--rewrites")) != "auto":
+        from app_framework.olap import Rewrites
+
+        patch.setattr("app_framework.olap.cube.DEFAULT_REWRITES", Rewrites(default=mode))
     config.add_cleanup(cache.cleanup)
     config.add_cleanup(patch.undo)
 

@@ -70,6 +70,7 @@ if TYPE_CHECKING:
         build_cubes as build_cubes,
     )
     from app_framework.olap.planner.plan import QueryPlan as QueryPlan
+    from app_framework.olap.planner.rewrites import Rewrites as Rewrites
     from app_framework.olap.query import CubeQuery as CubeQuery, Order as Order, Top as Top
 
 

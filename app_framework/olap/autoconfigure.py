@@ -37,6 +37,7 @@ from app_framework.olap.health import AggregatesEndpoint, CubesHealth
 from app_framework.olap.manager import CubeSource, Manager
 from app_framework.olap.model.definition import CubeDefinition
 from app_framework.olap.modeler import ModelChange, Modeler
+from app_framework.olap.planner.rewrites import Rewrites
 from app_framework.olap.properties import OlapProperties
 from app_framework.security.cube_rules import CubeRules
 
@@ -176,6 +177,7 @@ class OlapAutoConfiguration:
             node=context.node_name,
             rows_max=bounds.max_rows,
             limits=bounds.aggregates.limits,
+            rewrites=Rewrites(bounds.rewrites) if bounds.rewrites else None,
             rules=rules,
             outside=outside,
             origins=table_origins(context.environment.bind(DatabaseProperties)) if rules else {},

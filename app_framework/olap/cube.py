@@ -27,6 +27,7 @@ from app_framework.olap.errors import (
     QueryProblem,
 )
 from app_framework.olap.long_queries import is_long, run_aside
+from app_framework.olap.planner.rewrites import DEFAULT_REWRITES, Rewrites
 
 if TYPE_CHECKING:
     from app_framework.database import CommitListener, Database, RowStream
@@ -125,6 +126,7 @@ class Cube:
         aggregations: the aggregations that measures of queries may use.
         cluster: has no effect. Earlier releases changed the meaning of queries in clusters with older nodes.
         outside: has its rows, if they are not in the database.
+        rewrites: which rewrites the planner applies.
     """
 
     def __init__(
@@ -139,8 +141,10 @@ class Cube:
         aggregations: Aggregations | None = None,
         cluster: ClusterFeatures | None = None,
         outside: OutsideRows | None = None,
+        rewrites: Rewrites | None = None,
     ) -> None:
         self.model = model
+        self.rewrites = rewrites or DEFAULT_REWRITES
         self.outside = outside
         self._aggregations = aggregations
         self.node = node
@@ -155,7 +159,13 @@ class Cube:
             self.aggregates.keep_declared()
 
     @staticmethod
-    def of(definition: CubeDefinition, database: Database, *, limits: AggregateLimits | None = None) -> Cube:
+    def of(
+        definition: CubeDefinition,
+        database: Database,
+        *,
+        limits: AggregateLimits | None = None,
+        rewrites: Rewrites | None = None,
+    ) -> Cube:
         """Return one cube, for a script or a test.
 
         Raises:
@@ -163,7 +173,7 @@ class Cube:
         """
         from app_framework.olap.modeler import build_cubes
 
-        return build_cubes([definition], database, limits=limits)[0]
+        return build_cubes([definition], database, limits=limits, rewrites=rewrites)[0]
 
     @cached_property
     def _model_fingerprint(self) -> str:
@@ -377,6 +387,7 @@ class Cube:
         return {
             "cube": self.name,
             "plan": repr(reading.plan),
+            "rewrites": [*dict.fromkeys(applied.name for applied in reading.plan.rewritten)],
             "sql": ";\n\n".join(text for text, _ in reading.statements),
             "parameters": [value for _, parameters in reading.statements for value in parameters],
             "nodes": [{"node": self.node, "version": reading.version, "rows": len(reading.rows)}],

@@ -19,6 +19,7 @@ from app_framework.olap.manager import Catalog, CubeSource, Queryable
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.model.definition import CatalogDefinition, CubeDefinition, ModelDefinition
 from app_framework.olap.model.dimension import why_cut
+from app_framework.olap.planner.rewrites import Rewrites
 
 if TYPE_CHECKING:
     from app_framework.olap.execution.external_engine import OutsideTables
@@ -73,6 +74,7 @@ class Modeler:
         rules: the parts of the cubes that users may read.
         outside: knows which tables are in engines.
         origins: the sources of the tables, by which rules also protect their copies.
+        rewrites: which rewrites the planner applies.
 
     Attributes:
         cubes: the present cubes.
@@ -92,6 +94,7 @@ class Modeler:
         rules: CubeRules | None = None,
         outside: OutsideTables | None = None,
         origins: Origins | None = None,
+        rewrites: Rewrites | None = None,
     ) -> None:
         self.cubes: tuple[Cube, ...] = ()
         self.origins = origins or {}
@@ -104,6 +107,7 @@ class Modeler:
             limits=limits,
             aggregations=aggregations,
             outside=outside,
+            rewrites=rewrites,
         )
         self._contributed = tuple(contributed)
         self._sources = tuple(sources)
@@ -225,6 +229,7 @@ def build_cubes(
     known: Iterable[ModelProblem] = (),
     replaced: Iterable[Cube] = (),
     check: CheckModels = lambda models: (),
+    rewrites: Rewrites | None = None,
 ) -> list[Cube]:
     """Return the cubes of a model. From now on, the database refuses commits that violate the constraints of the model.
 
@@ -272,6 +277,7 @@ def build_cubes(
             limits=limits,
             aggregations=aggregations,
             outside=rows.get(model.name),
+            rewrites=rewrites,
         )
         for model in models
     ]

@@ -14,6 +14,7 @@ from app_framework.olap.manager import BATCH_MAX
 from app_framework.olap.model.aggregation import AGGREGATIONS, FORMULA
 from app_framework.olap.model.calendar import PARTS
 from app_framework.olap.model.language import FORMS, LOOKUP, PYTHON, SIGNS
+from app_framework.olap.planner.rewrites import Rewrite, RewriteMode
 
 _AGGREGATE_LIMITS = AggregateLimits()
 _NO_EFFECT = Deprecated(reason="it has no effect")
@@ -170,6 +171,10 @@ class OlapLimitsProperties(ConfigProperties):
     follow: FollowProperties = Field(default_factory=FollowProperties, description="Continuous queries.")
     aggregates: AggregatesProperties = Field(
         default_factory=AggregatesProperties, description="The aggregates that are kept for large cubes."
+    )
+    rewrites: dict[Rewrite, RewriteMode] = Field(
+        default_factory=dict,
+        description="Rewrites of the planner by name, each `auto`, `always` or `never`. Answers are the same.",
     )
 
 

@@ -49,6 +49,7 @@ class ReadableCube(Cube):
             bitmaps_from=whole._bitmaps_from,
             aggregations=whole._aggregations,
             outside=whole.outside,
+            rewrites=whole.rewrites,
         )
 
     @property
@@ -90,4 +91,4 @@ def without_statement(explained: dict[str, object], query: CubeQuery) -> dict[st
     """Return an explanation without plan and SQL, which have the members of the rule and those in the model."""
     levels = f" by {', '.join(query.levels)}" if query.levels else ""
     plan = f"{', '.join(query.measures)}{levels}. Cube rules hide the rest of the plan."
-    return {**explained, "plan": plan, "sql": MASK, "parameters": []}
+    return {**explained, "plan": plan, "rewrites": [], "sql": MASK, "parameters": []}

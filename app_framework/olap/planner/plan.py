@@ -64,6 +64,7 @@ from app_framework.olap.planner.cuboids import (
 )
 from app_framework.olap.planner.measure_levels import MeasuredRows
 from app_framework.olap.planner.requirements import CalculationPlan, asked_groupings
+from app_framework.olap.planner.rewrites import AppliedRewrite
 from app_framework.olap.planner.span_cells import SpanCells
 from app_framework.olap.query import (
     AtPath,
@@ -128,6 +129,7 @@ class QueryPlan:
         measured: for each level from a measure that the query reads, the plan of its members.
         calendars: the calendars that are known already, so that the statement does not compute them.
         spans: the cells, if they are merged from spans of days.
+        rewritten: the rewrites that were applied.
     """
 
     cube: str
@@ -149,6 +151,7 @@ class QueryPlan:
     measured: tuple[tuple[Level, QueryPlan], ...] = ()
     calendars: Mapping[CalendarSource, DayTable] | None = None
     spans: SpanCells | None = None
+    rewritten: tuple[AppliedRewrite, ...] = ()
 
     @property
     def common_conditions(self) -> tuple[Condition, ...]:
@@ -295,6 +298,7 @@ class QueryPlan:
         for level, plan in self.measured:
             where = " and ".join(map(shown, plan.common_conditions))
             steps.append(f"Join {level.full_name} = {level.expression.text}{where and f' where {where}'}")
+        steps += map(str, self.rewritten)
         yield from enumerate(steps)
         depth = len(steps)
         facts = self.facts or {}
