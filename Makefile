@@ -24,6 +24,9 @@ VENV := $(ENV)/.folder-$(shell pwd | cksum | tr ' ' '-')
 LIBRARIES := $(ENV)/.libraries-$(shell cksum < requirements.lock | tr ' ' '-')
 PEERS := $(ENV)/.peers-$(shell cat benchmarks/requirements.lock requirements.lock | cksum | tr ' ' '-')
 READY := $(ENV)/.ready-$(shell cat requirements.lock pyproject.toml starters/*/pyproject.toml | cksum | tr ' ' '-')
+# Litestar serves requests without these. Installed, they would change what the tests and the benchmarks measure: faker
+# is a plugin of pytest, and httpx imports rich.
+NOT_FOR_PEERS := faker markdown-it-py mdurl polyfactory rich rich-click
 
 .DEFAULT_GOAL := help
 .PHONY: help demo run test test-slow test-processes check acceptance soak peers bench docs lock release clean
@@ -77,7 +80,7 @@ lock: .make/uv/bin/uv ## resolve requirements.lock again (newer versions: make l
 		--generate-hashes --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
 		--quiet --output-file requirements.lock $(ARGS)
 	@.make/uv/bin/uv pip compile pyproject.toml --extra bench --universal --python-version 3.11 \
-		--constraint requirements.lock \
+		--constraint requirements.lock $(addprefix --no-emit-package ,$(NOT_FOR_PEERS)) \
 		--generate-hashes --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
 		--quiet --output-file benchmarks/requirements.lock $(ARGS)
 	@! grep -nE 'https?://|file:' requirements.lock benchmarks/requirements.lock
