@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import inspect
 import os
 import re
@@ -164,6 +165,13 @@ class Definition:
         if protocol not in _BY_METHODS or self.scope != "application":
             return False
         return all(_takes_no_arguments(self.provided_class, method) for method in _BY_METHODS[protocol])
+
+    @cached_property
+    def _context_manager(self) -> Callable[..., Any]:
+        """The factory of a generator as one of a context manager."""
+        if self.kind is FactoryKind.ASYNC_GENERATOR:
+            return contextlib.asynccontextmanager(self.factory)
+        return contextlib.contextmanager(self.factory)
 
     @cached_property
     def _is_union(self) -> bool:

@@ -58,7 +58,7 @@ class RequestScope:
         self._find = find
         self._exits: list[Exit] = []
         self._made: dict[str, Any] = {}
-        self._creating: dict[str, asyncio.Lock] = {}
+        self._creating: dict[str, list[asyncio.Event]] = {}  # with the tasks that wait for each
         self._deferred: list[Callable[[], object]] = []
         self._is_over = False
         if exits is not None:
@@ -137,23 +137,31 @@ class RequestScope:
     async def _resolve(self, definition: Definition) -> Any:
         if definition.scope == "application":
             return self._store.get(definition.name)
-        if definition.name not in self._made:
-            # Several tasks of one request may need the component at the same time. Dependencies have no cycles, so
-            # these locks cannot wait for each other.
-            async with self._creating.setdefault(definition.name, asyncio.Lock()):
-                if definition.name not in self._made:
-                    self._made[definition.name] = await self._created(definition)
-        return self._made[definition.name]
+        name = definition.name
+        # Several tasks of one request may need the component at the same time. Dependencies have no cycles, so they
+        # cannot wait for each other.
+        while name in self._creating and name not in self._made:
+            self._creating[name].append(over := asyncio.Event())
+            await over.wait()
+        if name not in self._made:
+            self._creating[name] = []
+            try:
+                self._made[name] = await self._created(definition)
+            finally:
+                for over in self._creating.pop(name):
+                    over.set()
+        return self._made[name]
 
     async def _created(self, definition: Definition) -> Any:
-        needed = {
-            each: await self._resolve(self._store.wiring.definitions[each])
-            for each in self._store.wiring.dependencies(definition.name)
-        }
+        wiring, needed = self._store.wiring, {}
+        bindings = wiring.bindings[definition.name]
+        for each in wiring.dependencies(definition.name) if bindings else ():
+            needed[each] = await self._resolve(wiring.definitions[each])
         before = _CREATING.get()
         _CREATING.set(True)
         try:
-            value = await self._enter(definition, self._store.arguments(definition.name, needed.__getitem__))
+            arguments = self._store.arguments_of(bindings, needed.__getitem__) if bindings else {}
+            value = await self._enter(definition, arguments)
         finally:
             _CREATING.set(before)
         if value is None:
@@ -167,7 +175,7 @@ class RequestScope:
             case FactoryKind.GENERATOR:
                 return await self._enter_in_thread(definition, arguments)
             case FactoryKind.ASYNC_GENERATOR:
-                manager = contextlib.asynccontextmanager(definition.factory)(**arguments)
+                manager = definition._context_manager(**arguments)
                 value = await manager.__aenter__()
                 self._exits.append(manager.__aexit__)
                 return value
@@ -175,7 +183,7 @@ class RequestScope:
                 return definition.factory(**arguments)
 
     async def _enter_in_thread(self, definition: Definition, arguments: dict[str, Any]) -> Any:
-        manager = contextlib.contextmanager(definition.factory)(**arguments)
+        manager = definition._context_manager(**arguments)
         context = contextvars.copy_context()  # shared by both ends of the generator, which may reset variables it set
 
         def enter() -> Any:

@@ -31,6 +31,7 @@ from app_framework.web.autowired import REQUEST_CONTEXT, HandlerComponents
 from app_framework.web.exception_handlers import ExceptionHandlers
 from app_framework.web.problems import Mistake, Problem, ProblemPages, explained, problem_of
 from app_framework.web.request_middleware import BehindMiddleware, MiddlewareSettings, RequestMiddleware
+from app_framework.web.request_scope import direct_wiring
 from app_framework.web.request_scope.router_layer import wrap_routers
 from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, NodeRoutes, usable
 from app_framework.web.studio.assets import Assets
@@ -106,6 +107,7 @@ def build_api(
         api.router.routes.append(NodeRoutes(node))
         _add_own_routes(api, owners, handlers)
     wrap_routers(api.router)
+    direct_wiring.install()
     return api
 
 

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 
     from app_framework.boot.wiring import Binding
     from app_framework.web.request_middleware import RequestContext
+    from app_framework.web.request_scope.direct_wiring import WiringPlan
 
 T = TypeVar("T")
 
@@ -71,8 +72,13 @@ class Resolver:
 
     async def __call__(self, connection: HTTPConnection) -> Any:
         """Return the component of the application, or the one that belongs to this request."""
-        components: HandlerComponents = connection.scope[REQUEST_CONTEXT].state.components
-        found = components.found[self] if self in components.found else await components.find(self, connection.scope)
+        return await self.resolve(connection)
+
+    async def resolve(self, connection: HTTPConnection, *, after_yield: bool | None = None) -> Any:
+        """Do the same for a caller that may know whether a dependency uses the component after its `yield`."""
+        scope = connection.scope
+        components: HandlerComponents = scope[REQUEST_CONTEXT].state.components
+        found = components.found[self] if self in components.found else await components.find(self, scope, after_yield)
         return as_seen_by(connection, found) if hasattr(found, "seen_by") else found
 
     def __repr__(self) -> str:
@@ -96,10 +102,20 @@ class HandlerComponents:
 
     def __init__(self, context: ApplicationContext) -> None:
         self.found: dict[Resolver, Any] = {}
+        self.plans: dict[int, WiringPlan] = {}  # by the `id` of FastAPI's description of a handler
         self._bindings: dict[Resolver, Binding] = {}
+        self._of_requests: set[Resolver] = set()
         self._context = context
 
-    async def find(self, resolver: Resolver, request: Scope) -> Any:
+    def knows(self, resolver: Resolver) -> bool:
+        """Return whether a parameter was resolved before."""
+        return resolver in self.found or resolver in self._of_requests
+
+    def is_constant(self, resolver: Resolver) -> bool:
+        """Return whether a parameter is known to receive the same object in every request."""
+        return resolver in self.found and not hasattr(self.found[resolver], "seen_by")
+
+    async def find(self, resolver: Resolver, request: Scope, after_yield: bool | None = None) -> Any:
         """Return the components for a parameter. Those with the scope of a request come from this request.
 
         Raises:
@@ -116,9 +132,13 @@ class HandlerComponents:
                 self.found[resolver] = parameter.default
                 return parameter.default
         wiring = self._context.wiring
-        if any(wiring.definitions[name].scope == "request" or name in wiring.looked_up for name in binding.names):
+        if resolver in self._of_requests or any(
+            wiring.definitions[name].scope == "request" or name in wiring.looked_up for name in binding.names
+        ):
+            self._of_requests.add(resolver)
             components = self.request_scope(request)
-            request[REQUEST_CONTEXT].scoped.use_here(after_yield=_is_used_after_yield(resolver, request))
+            after_yield = _is_used_after_yield(resolver, request) if after_yield is None else after_yield
+            request[REQUEST_CONTEXT].scoped.use_here(after_yield=after_yield)
             return await components.value_of(binding)
         store = self._context.store
         value = self.found[resolver] = store.argument(binding, store.get)

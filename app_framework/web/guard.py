@@ -39,6 +39,7 @@ class RequestGuard:
     def __init__(self, allowed_hosts: Iterable[str] = (), cors: CorsPolicy | None = None) -> None:
         self._allowed = frozenset(split_host(name) for name in allowed_hosts)
         self._cors = cors
+        self._last_host: tuple[str | None, str | None] | None = None  # with the local address on which it was accepted
 
     def check(
         self,
@@ -61,9 +62,12 @@ class RequestGuard:
         Raises:
             ForeignRequestError: if the host is unknown or the origin is foreign.
         """
+        if origin is None and (host, own_address) == self._last_host:  # parsing addresses is slow
+            return
         name, port = split_host(host or "")
         if not self._is_own(name, port, own_address):
             raise ForeignRequestError("Host", host or "")
+        self._last_host = host, own_address
         if origin is None or self._is_own_origin(origin, port, own_address):
             return
         if own_cors is not None and own_cors.accepts(origin, has_credentials=has_credentials):

@@ -11,7 +11,6 @@ from app_framework.security import Principal
 if TYPE_CHECKING:
     from starlette.datastructures import Headers
     from starlette.requests import HTTPConnection, Request
-    from starlette.types import Scope
 
 
 def __getattr__(name: str) -> object:
@@ -22,15 +21,6 @@ def __getattr__(name: str) -> object:
 
     found: object = getattr(datastructures if name == "Headers" else requests, name)
     return found
-
-
-def of_request(scope: Scope, principal: Principal | None) -> dict[str, object]:
-    """Return the components of a request or a WebSocket by name."""
-    from starlette.requests import HTTPConnection, Request
-
-    connection = Request(scope) if scope["type"] == "http" else HTTPConnection(scope)
-    found: dict[str, object] = {"http_connection": connection, "headers": connection.headers, "principal": principal}
-    return found | ({"http_request": connection} if isinstance(connection, Request) else {})
 
 
 class RequestComponents:

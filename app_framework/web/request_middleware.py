@@ -13,8 +13,8 @@ import asyncio
 import contextlib
 import logging
 import math
+import random
 import re
-import secrets
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextvars import ContextVar
@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from weakref import ReferenceType, ref
 
 from starlette.exceptions import HTTPException
-from starlette.requests import ClientDisconnect, Request
+from starlette.requests import ClientDisconnect, HTTPConnection, Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
@@ -65,6 +65,7 @@ from app_framework.web.guard import SAFE_METHODS, RequestGuard
 from app_framework.web.logins.guarded_socket import GuardedSocket
 from app_framework.web.problems import Problem, explained, problem_of, refuse_websocket
 from app_framework.web.request_scope.scoped_answer import ScopedAnswer
+from app_framework.web.request_scope.time_limits import TimeLimits
 from app_framework.web.server import OpenRequests
 
 if TYPE_CHECKING:
@@ -198,6 +199,7 @@ class RequestContext:
         login: ends the request when its login does; None without a login.
         sessions: recognises the session in the cookies; None if the request has other credentials.
         socket: the messages of a WebSocket; None for other requests.
+        due_s: the time of the event loop at which the answer must have begun, unless it gets more time.
         error: the error that was answered with a problem.
         is_complete: whether all of the answer was sent, or the handler of a WebSocket knows that its connection ended.
         refusal: the reason of the refusal for the access log.
@@ -222,6 +224,7 @@ class RequestContext:
         "deadline",
         "decided_for",
         "destination",
+        "due_s",
         "error",
         "is_complete",
         "is_long_poll",
@@ -246,6 +249,7 @@ class RequestContext:
         self.status = 0
         self.is_complete = False
         self.deadline: asyncio.Timeout | None = None
+        self.due_s = 0.0
         self.principal: Principal | None = None
         self.reads: list[AuditedRead] = []
         self.written: dict[str, object] | None = None
@@ -284,7 +288,7 @@ class RequestContext:
             headers = self._headers = message["headers"] = [*message.get("headers", ()), *self._tail]
             if self.cors_headers and all(name != b"access-control-allow-origin" for name, _ in headers):
                 headers += self.cors_headers
-            if self.deadline is not None and not self.deadline.expired():
+            if self.deadline is not None and self.deadline.when() is not None and not self.deadline.expired():
                 self.deadline.reschedule(None)
         elif message["type"] == "http.response.body" and not message.get("more_body"):
             self.is_complete = True
@@ -297,11 +301,8 @@ class RequestContext:
     def request_scope(self, context: ApplicationContext, scope: Scope) -> RequestScope:
         """Return the scope with this request's own components. The first call opens it."""
         if self.scoped is None:
-            from app_framework.web.request_components import of_request
-
             components = RequestScope(context.store, context.wiring, context.binding_of)
-            for name, value in of_request(scope, self.principal).items():
-                components.give(name, value)
+            _give_request(components, scope, self.principal)
             self.scoped = ScopedAnswer(components)
         self.scoped.watch(scope)
         return self.scoped.components
@@ -323,7 +324,7 @@ class RequestContext:
         """Give the request more time, because a part of its body has arrived. An answer that has begun has no limit."""
         if not self.status and self.deadline is not None and not self.deadline.expired():
             until_s = asyncio.get_running_loop().time() + BODY_PAUSE_S
-            self.deadline.reschedule(max(self.deadline.when() or 0, until_s))
+            self.deadline.reschedule(max(self.deadline.when() or 0, self.due_s, until_s))
 
     def end(self) -> None:
         """Stop answering, as after a timeout."""
@@ -396,6 +397,8 @@ class RequestMiddleware:
         self._settings = settings
         self._open = settings.open_requests
         self._defects: dict[str, float] = {}
+        self._time_limits = TimeLimits(settings.timeout_s)
+        self._ids = random.Random()  # noqa: S311 - ids are no secrets, and `secrets` would make a system call for each
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request or WebSocket."""
@@ -430,7 +433,8 @@ class RequestMiddleware:
                 return
             bounded = self._limit(path if context.destination.is_node else "", headers, receive)
             with _traced(headers):
-                async with asyncio.timeout(self._settings.timeout_s) as context.deadline:
+                async with asyncio.Timeout(None) as context.deadline:
+                    self._time_limits.begin(context, context.deadline)
                     try:
                         if self._outer is None:
                             await self._authorize(scope, path, headers, context)
@@ -441,8 +445,11 @@ class RequestMiddleware:
                         if context.scoped is not None:
                             await context.scoped.fail(error)
                         raise
-                    if context.scoped is not None:
-                        await context.scoped.finish(context._send_now, is_outermost=True)
+                    else:
+                        if context.scoped is not None:
+                            await context.scoped.finish(context._send_now, is_outermost=True)
+                    finally:
+                        self._time_limits.end(context)
         except ClientDisconnect:
             _logger.debug("%s %s: the client disconnected", scope["method"], _shown_path(scope))
         except Exception as error:
@@ -493,7 +500,7 @@ class RequestMiddleware:
             await socket.wait_closed()
 
     def _begin(self, scope: Scope, headers: dict[bytes, bytes], send: Send) -> RequestContext:
-        context = scope[REQUEST_CONTEXT] = RequestContext(_request_id(headers), send)
+        context = scope[REQUEST_CONTEXT] = RequestContext(_request_id(headers, self._ids), send)
         context.middleware, context.state = self, getattr(scope.get("app"), "state", None)
         return context
 
@@ -643,8 +650,9 @@ class RequestMiddleware:
 
     def _check_read(self, scope: Scope, headers: dict[bytes, bytes], rules: AccessRules) -> None:
         """Refuse reads under an unknown host name. Pages of other origins cannot read the answer anyway."""
+        server = scope.get("server")
         try:
-            self._check(scope, {name: value for name, value in headers.items() if name != b"origin"})
+            self._settings.guard.check(_text(headers.get(b"host")), None, server[0] if server else None)
         except ForeignRequestError:
             if rules.needs(scope["method"], routed_path(scope)) is not ANYONE:
                 raise
@@ -798,6 +806,16 @@ def route_template(scope: Scope) -> str:
     return f"{mounted}/**" if mounted else "UNKNOWN"
 
 
+def _give_request(components: RequestScope, scope: Scope, principal: Principal | None) -> None:
+    """Add the components that `RequestComponents` declares."""
+    connection = Request(scope) if scope["type"] == "http" else HTTPConnection(scope)
+    components.give("http_connection", connection)
+    components.give("headers", connection.headers)
+    components.give("principal", principal)
+    if scope["type"] == "http":
+        components.give("http_request", connection)
+
+
 def _check_port(path: str, context: RequestContext) -> None:
     """Refuse a request to the main port for a path that the node reserves."""
     if context.destination.is_elsewhere:
@@ -836,9 +854,9 @@ def _text(value: bytes | None) -> str | None:
     return value.decode("latin-1") if value is not None else None
 
 
-def _request_id(headers: dict[bytes, bytes]) -> bytes:
+def _request_id(headers: dict[bytes, bytes], ids: random.Random) -> bytes:
     given = headers.get(b"x-request-id")
-    return given if given and _WELL_FORMED_ID.match(given) else secrets.token_hex(8).encode()
+    return given if given and _WELL_FORMED_ID.match(given) else b"%016x" % ids.getrandbits(64)
 
 
 def _trace(headers: dict[bytes, bytes]) -> dict[str, str]:

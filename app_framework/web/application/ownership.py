@@ -95,7 +95,9 @@ class Owners:
         self._context = context
         self._login = login
         self._docs = DOCS if docs else ()
-        self._prefixes: list[str] = sorted({*prefixes, ASSETS, *self._docs, *(STUDIO_DOCS if docs else ())}, key=len)
+        known = {*prefixes, ASSETS, *self._docs, *(STUDIO_DOCS if docs else ())}
+        self._prefixes: tuple[str, ...] = tuple(sorted(known, key=len))
+        self._folders = tuple(f"{each}/" for each in self._prefixes)
 
     @cached_property
     def _probes(self) -> list[str]:
@@ -227,9 +229,8 @@ class Owners:
 
     def _prefix_of(self, path: str) -> str | None:
         """Return the shortest prefix of the node that covers a path."""
-        for each in self._prefixes:
-            if path.startswith(each) and covers((each,), path):
-                return each
+        if path in self._prefixes or path.startswith(self._folders):
+            return next(each for each in self._prefixes if covers((each,), path))
         return None
 
     def _node_match(self, scope: Scope) -> Match:

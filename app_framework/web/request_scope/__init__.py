@@ -1,1 +1,1 @@
-"""The end of a request's own components, such as its transaction, and the answer that waits for it."""
+"""The life of one request: its components, its time limit, and the answer that waits until they are closed."""

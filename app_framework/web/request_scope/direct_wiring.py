@@ -1,0 +1,119 @@
+"""Gives handlers their `Autowired` parameters without FastAPI's solver, where the order of events stays the same.
+
+The solver treats each dependency as a handler with parameters of its own, which takes far longer than the look-up. A
+parameter is taken out of its hands in two cases:
+
+- It receives a component of the application that is the same for every request.
+- No other dependency comes before it. It is then resolved directly before the solver runs: after the body is read, and
+  before the other parameters are validated.
+
+Everything else stays with the solver: the first request of a route, parameters of dependencies, and all parameters
+while there are `dependency_overrides`.
+
+FastAPI has no hook between the body and the dependencies, so `install` wraps the function that its handlers call. No
+route is changed, and requests that no application context serves pass through.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import dataclass, replace
+from functools import cache, wraps
+from typing import TYPE_CHECKING, Any
+
+from fastapi import routing
+
+from app_framework.web.autowired import REQUEST_CONTEXT, HandlerComponents, Resolver
+
+if TYPE_CHECKING:
+    from fastapi.dependencies.models import Dependant
+    from starlette.requests import HTTPConnection
+
+Solver = Callable[..., Awaitable[Any]]
+
+PLANS_MAX = 10_000
+"""The most handlers with a plan. FastAPI describes all handlers of a router again whenever it gets another route."""
+
+
+@cache
+def install() -> None:
+    """Wrap FastAPI's solver, once for each process."""
+    solve: Solver | None = getattr(routing, "solve_dependencies", None)
+    if solve is None:
+        return
+
+    @wraps(solve)
+    async def solve_dependencies(**arguments: Any) -> Any:
+        request = arguments.get("request")
+        plan = _find_plan(request, arguments) if request is not None else None
+        if plan is None or request is None:
+            return await solve(**arguments)
+        values = plan.values.copy()
+        for name, resolver in plan.leading:
+            values[name] = await resolver.resolve(request, after_yield=False)
+        arguments["dependant"] = plan.rest
+        solved = await solve(**arguments)
+        solved.values = values | solved.values
+        return solved
+
+    vars(routing)["solve_dependencies"] = solve_dependencies
+
+
+@dataclass(frozen=True, slots=True)
+class WiringPlan:
+    """The division of one handler's dependencies between the framework and the solver."""
+
+    handler: Dependant  # kept, so that no other object gets its `id`
+    dependencies: list[Dependant]  # those that it had when the plan was made
+    values: dict[str, Any]  # all of them by name, in their order; None where each request has its own value
+    leading: list[tuple[str, Resolver]]  # the parameters that are resolved before the solver runs
+    rest: Dependant  # the handler with the dependencies that the solver gets
+
+
+def _find_plan(request: HTTPConnection, arguments: dict[str, Any]) -> WiringPlan | None:
+    """Return the plan for the handler of a request, or None if the solver has to do everything."""
+    handler: Dependant = arguments["dependant"]
+    context = request.scope.get(REQUEST_CONTEXT) if handler.dependencies else None
+    if context is None or getattr(arguments.get("dependency_overrides_provider"), "dependency_overrides", None):
+        return None
+    components: HandlerComponents | None = getattr(context.state, "components", None)
+    if components is None:
+        return None
+    plan = components.plans.get(id(handler))
+    if plan is None or plan.dependencies != handler.dependencies:  # libraries add dependencies to finished routes
+        plan = _make_plan(handler, components)
+        if plan is not None:
+            if len(components.plans) >= PLANS_MAX:
+                components.plans.clear()
+            components.plans[id(handler)] = plan
+    return plan
+
+
+def _make_plan(handler: Dependant, components: HandlerComponents) -> WiringPlan | None:
+    """Divide the dependencies of a handler. Return None until the solver has resolved each `Autowired` once."""
+    if not all(components.knows(each.call) for each in handler.dependencies if isinstance(each.call, Resolver)):
+        return None
+    uses = Counter(_all_resolvers(handler))
+    values: dict[str, Any] = dict.fromkeys(each.name for each in handler.dependencies if each.name)
+    leading: list[tuple[str, Resolver]] = []
+    rest: list[Dependant] = []
+    for each in handler.dependencies:
+        if not isinstance(each.call, Resolver) or not each.name:
+            rest.append(each)
+        elif components.is_constant(each.call):
+            values[each.name] = components.found[each.call]
+        elif not rest and uses[each.call] == 1:  # the solver shares one value between all uses
+            leading.append((each.name, each.call))
+        else:
+            rest.append(each)
+    is_whole = len(rest) == len(handler.dependencies)
+    solved = handler if is_whole else replace(handler, dependencies=rest)
+    return WiringPlan(handler, list(handler.dependencies), values, leading, solved)
+
+
+def _all_resolvers(dependant: Dependant) -> Iterator[Resolver]:
+    for each in dependant.dependencies:
+        if isinstance(each.call, Resolver):
+            yield each.call
+        yield from _all_resolvers(each)

@@ -1,0 +1,45 @@
+"""A request ends exactly at its time limit, although it gets its timer later."""
+
+import asyncio
+
+import pytest
+
+from app_framework.testing.virtual_time import VirtualLoop
+from app_framework.web.request_middleware import BODY_PAUSE_S, RequestContext
+from app_framework.web.request_scope.time_limits import TimeLimits
+
+
+async def ignore(_: object) -> None: ...
+
+
+async def wait_for_end(limits: TimeLimits, after_s: float, action: str) -> float | None:
+    """Return the seconds after which a request was ended, or None if it never was."""
+    await asyncio.sleep(after_s)
+    request, loop = RequestContext(b"id", ignore), asyncio.get_running_loop()
+    began_s = loop.time()
+    try:
+        async with asyncio.timeout(None) as request.deadline:
+            limits.begin(request, request.deadline)
+            if action == "answer":
+                await request.send({"type": "http.response.start", "status": 200})
+            elif action:
+                getattr(request, action)()
+            await asyncio.sleep(1000)
+    except TimeoutError:
+        return round(loop.time() - began_s, 3)
+    finally:
+        limits.end(request)
+    return None
+
+
+@pytest.mark.parametrize("timeout_s", [0.02, 30, 300])
+def test_each_request_has_its_own_time(timeout_s: float) -> None:
+    expected = {"": timeout_s, "answer": None, "end": 0, "extend": max(timeout_s, BODY_PAUSE_S)}
+    limits = TimeLimits(timeout_s)
+
+    async def main() -> list[float | None]:
+        return await asyncio.gather(*(wait_for_end(limits, at, each) for at in (0, 0.01, 5) for each in expected))
+
+    for _ in range(2):  # also on another event loop than the first
+        with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+            assert runner.run(main()) == [*expected.values()] * 3
