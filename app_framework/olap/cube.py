@@ -44,6 +44,8 @@ if TYPE_CHECKING:
     from app_framework.olap.execution.drillthrough import Drillthrough, RowPlan, RowSet
     from app_framework.olap.execution.external_engine import OutsideRows
     from app_framework.olap.execution.kept_calendars import CalendarReader, KeptCalendars
+    from app_framework.olap.execution.kept_keys import KeptKeys, KeyReader
+    from app_framework.olap.execution.member_counts import MemberCounts
     from app_framework.olap.execution.tree_nodes import NodeFinder, Run
     from app_framework.olap.function_run import FunctionRun
     from app_framework.olap.model.aggregation import Aggregations
@@ -256,6 +258,20 @@ class Cube:
         return KeptCalendars()
 
     @cached_property
+    def _counts(self) -> MemberCounts:
+        """The estimates of the numbers of rows and members."""
+        from app_framework.olap.execution.member_counts import MemberCounts
+
+        return MemberCounts(self.model.joins, self.database)
+
+    @cached_property
+    def _keys(self) -> KeptKeys:
+        """The keys of joined tables that the rows use."""
+        from app_framework.olap.execution.kept_keys import KeptKeys
+
+        return KeptKeys(self.database)
+
+    @cached_property
     def _nodes(self) -> NodeFinder | None:
         """The finder of the nodes that filters name; None if the cube has no tree."""
         if not any(join.flat for join in self.model.joins.joins.values()):
@@ -420,14 +436,18 @@ class Cube:
         stale = self._state_problems(CubeQuery(measures=("-",), branch=branch, version=version))
         plan = plan_members(self.model, level, prefix, stale)
 
-        def read(cursor: Cursor, view: DataView) -> list[Row]:
+        def read(cursor: Cursor, view: DataView) -> tuple[list[Row], KeyReader | None]:
             with self._seen(plan, view, branch) as seen, self._aggregating(cursor) as aggregate:
-                statement = write_sql(replace(seen, limit=limit), aggregate=aggregate)
-                return cursor.rows(statement.text, statement.parameters)
+                keys = self._read_keys(cursor, seen, view, branch)
+                with keys.prepare(seen) if keys else nullcontext(seen) as final:
+                    statement = write_sql(replace(final, limit=limit), aggregate=aggregate)
+                    return cursor.rows(statement.text, statement.parameters), keys
 
-        rows = await self.database.submit_job(
+        rows, keys = await self.database.submit_job(
             lambda cursor: self.database.read(cursor, partial(read, cursor), version, branch)
         ).wait()
+        if keys is not None:  # those of a first attempt may have rows of two versions
+            keys.keep()
         zoned = [0] if plan.keys[0].level.type.family == "zoned" else []
         return tuple(row[0] for row in with_utc(rows, zoned))
 
@@ -658,6 +678,15 @@ class Cube:
 
         choose = partial(self._seen, view=view, branch=branch, among=[*(self._answering or ())])
         return CalendarReader(self._calendars, cursor, (branch, view.version), choose)
+
+    def _read_keys(self, cursor: Cursor, plan: QueryPlan, view: DataView, branch: str) -> KeyReader | None:
+        """Return the reader of the keys that have the members of a level, None if they are read in another way."""
+        from app_framework.olap.execution.kept_keys import KeyReader, list_key_columns
+
+        if self.outside is not None or not plan.of_rows or not list_key_columns(plan):
+            return None
+        applies = self.rewrites.applies("kept-keys", pays=self._counts.is_large(cursor))
+        return KeyReader(self._keys, cursor, view, branch) if applies else None
 
     def _aggregating(
         self, cursor: Cursor, timeout_s: float = MEMBERS_TIMEOUT_S

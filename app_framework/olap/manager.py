@@ -226,15 +226,19 @@ class Manager:
     async def query_all(self, questions: Sequence[Question]) -> list[CellSet | Exception]:
         """Answer several queries concurrently. Each has an answer or an error of its own.
 
+        Queries to a large cube with the same filters read its rows together.
+
         Args:
             questions: pairs of cube and query, or errors, which are returned in their place.
 
         Raises:
             TooManyQuestionsError: there are more queries than a batch may have; none is answered.
         """
+        from app_framework.olap.batch import answer_batch
+
         if len(questions) > self.batch_max:
             raise TooManyQuestionsError(self.batch_max)
-        return await answer_all(questions, self.query, self.batch_rows_max)
+        return await answer_batch(self, questions)
 
     def query_sync(self, cube: str, query: CubeQuery) -> CellSet:
         """Answer a query and block this thread until then. See `query`."""

@@ -51,6 +51,8 @@ class ReadableCube(Cube):
             outside=whole.outside,
             rewrites=whole.rewrites,
         )
+        # The users of a cube share one limit of memory. Keys are kept apart for each rule.
+        self._counts, self._keys = whole._counts, whole._keys
 
     @property
     def aggregates(self) -> AggregateStore:

@@ -13,6 +13,8 @@ Rewrite = Literal[
     "integer-lists",
     "filter-to-keys",
     "join-after-grouping",
+    "shared-scan",
+    "kept-keys",
 ]
 REWRITES: tuple[Rewrite, ...] = get_args(Rewrite)
 

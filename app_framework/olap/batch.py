@@ -1,0 +1,180 @@
+"""The queries of a batch that share scans: those to one cube with the same filters, data and time limit.
+
+Sharing is only an attempt. A query that it does not answer, for whatever reason, runs alone and has its own error.
+"""
+
+
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections import Counter
+from collections.abc import Hashable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from math import ceil
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import DatabaseError, EngineError, EngineLostError
+from app_framework.database.model.quoting import quote
+from app_framework.database.versions.branches import MASTER
+from app_framework.olap.aggregates.aggregate import covers, requirements_of
+from app_framework.olap.cube import Cube, Reading
+from app_framework.olap.errors import QueryError
+from app_framework.olap.manager import ABREAST, Manager, Question, answer_all
+from app_framework.olap.planner.shared_scan import CountGroups, ScanNeed, SharedScan, plan_scans
+from app_framework.olap.planner.statement import write_sql
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.versions.history import DataView
+    from app_framework.olap.cellset import CellSet
+    from app_framework.olap.planner.plan import QueryPlan
+    from app_framework.olap.query import CubeQuery
+
+_log = logging.getLogger("app_framework.olap.rewrites")
+
+TABLE_ROWS_MAX = 1_000_000
+"""The most groups of one scan, in case the estimates are wrong."""
+_TABLE = quote("#shared scan")
+
+
+async def answer_batch(manager: Manager, questions: Sequence[Question]) -> list[CellSet | Exception]:
+    """Return the answer or the error of each query, like `answer_all`."""
+    questions = [*questions]
+    groups: dict[Hashable, _QueryGroup] = {}
+    found: dict[tuple[str, int], _QueryGroup] = {}
+    asked = Counter(question[0] for question in questions if not isinstance(question, Exception))
+    for position, question in enumerate(questions):
+        if isinstance(question, Exception) or asked[question[0]] < 2:
+            continue
+        name, query = question
+        try:
+            if not isinstance(cube := manager.cube(name), Cube) or not _may_share(cube):
+                continue
+            query = await cube._dates.pin(query)
+            plan = await cube._plan_aside(query)
+        except Exception as error:  # queries fail independently; the caller judges the errors
+            questions[position] = error
+            continue
+        if not _is_covered(cube, plan, query) and ScanNeed.of(plan) is not None:
+            data = query.branch, cube._version_of(query), plan.time_zone
+            key = cube, frozenset(plan.conditions), data, query.timeout_s
+            group = found[name, id(query)] = groups.setdefault(key, _QueryGroup(cube))
+            group.queries.append((query, plan))
+            questions[position] = name, query
+        await asyncio.sleep(0)  # serve other requests between two queries
+
+    async def ask(name: str, query: CubeQuery) -> CellSet:
+        group = found.get((name, id(query)))
+        cells = await group.answer(query) if group is not None and len(group.queries) > 1 else None
+        return await manager.query(name, query) if cells is None else cells
+
+    try:
+        return await answer_all(questions, ask, manager.batch_rows_max)
+    finally:
+        for group in groups.values():
+            group.cancel()
+
+
+def _may_share(cube: Cube) -> bool:
+    return cube.outside is None and cube.rewrites.applies("shared-scan", pays=not cube._counts.is_known_small)
+
+
+def _is_covered(cube: Cube, plan: QueryPlan, query: CubeQuery) -> bool:
+    """Return whether aggregates have the cells of a query, so that it needs no scan."""
+    if query.branch != MASTER or plan.time_zone or cube._version_of(query) not in (None, cube.database.version):
+        return False
+    shapes = [aggregate.shape for aggregate in cube._answering or ()]
+    return bool(shapes) and all(any(covers(shape, need) for shape in shapes) for _, need in requirements_of(plan))
+
+
+@dataclass(eq=False, repr=False)
+class _QueryGroup:
+    """Queries that may share scans. One job answers them all, when the first one has its turn."""
+
+    cube: Cube
+    queries: list[tuple[CubeQuery, QueryPlan]] = field(default_factory=list)
+    _task: asyncio.Task[dict[int, CellSet]] | None = None
+
+    async def answer(self, query: CubeQuery) -> CellSet | None:
+        """Return the answer to one of the queries, None if it has to run alone."""
+        if self._task is None:
+            # Alone, the queries would take turns, and the time of each would begin with its turn.
+            turns = ceil(len(self.queries) / ABREAST)
+            timeout_s = turns * (query.timeout_s or self.cube.database.limits.query_timeout_s)
+            started = time.perf_counter()
+            pending = self.cube.database.submit_job(lambda cursor: self._answer_all(cursor, started), timeout_s)
+            self._task = asyncio.ensure_future(pending.wait())
+            self._task.add_done_callback(lambda _: pending.cancel())  # also if it is cancelled before it begins
+        cells = (await self._task).pop(id(query), None)
+        return None if cells is None else self.cube._annotated(cells, query)
+
+    def cancel(self) -> None:
+        """Stop the job if it still runs."""
+        if self._task is not None:
+            self._task.cancel()
+
+    def _answer_all(self, cursor: Cursor, started: float) -> dict[int, CellSet]:
+        """Return the answers that shared scans give, by the identity of their queries."""
+        cube, (first, plan) = self.cube, self.queries[0]
+        if not cube.rewrites.applies("shared-scan", pays=cube._counts.is_large(cursor)):
+            return {}
+
+        def read(view: DataView) -> dict[int, CellSet]:
+            answers: dict[int, CellSet] = {}
+            try:
+                needs = self._list_needs(cursor, view)
+                count: CountGroups = cube._counts.estimate(cursor, [need.levels for need in needs])
+                for scan in plan_scans([*needs], count, only_if_faster=cube.rewrites.mode("shared-scan") == "auto"):
+                    self._read_scan(cursor, view, scan, needs, answers, started)
+            except EngineLostError:
+                raise
+            except Exception as error:  # it may be that of one query, which gets it again when it runs alone
+                if isinstance(error, EngineError) and error.kind == "interrupted":
+                    raise
+                _log.debug("cube %r: queries run alone after an error of their shared scan: %s", cube.name, error)
+            return answers
+
+        with cursor.in_time_zone(plan.time_zone):
+            return cube.database.read(cursor, read, cube._version_of(first), first.branch)
+
+    def _list_needs(self, cursor: Cursor, view: DataView) -> dict[ScanNeed, CubeQuery]:
+        needs = {}
+        for query, plan in self.queries:
+            with suppress(QueryError):  # it names a node that does not exist
+                if need := ScanNeed.of(self.cube._with_nodes(plan, view, cursor.rows).at(view.sources)):
+                    needs[need] = query
+        return needs
+
+    def _read_scan(
+        self,
+        cursor: Cursor,
+        view: DataView,
+        scan: SharedScan,
+        queries: Mapping[ScanNeed, CubeQuery],
+        answers: dict[int, CellSet],
+        started: float,
+    ) -> None:
+        """Run a scan, and add the answers of its queries to `answers`."""
+        cube = self.cube
+        text, parameters = scan.write(scan.plan)
+        try:
+            create = f"CREATE OR REPLACE TEMP TABLE {_TABLE} AS {text}\nLIMIT {TABLE_ROWS_MAX + 1}"
+            if cursor.count(create, parameters) > TABLE_ROWS_MAX:
+                cube._counts.forget()
+                return
+            _log.debug("cube %r: %s", cube.name, scan.applied)
+            for need in scan.needs:
+                cursor.check_wanted()
+                query, plan = queries[need], scan.rewrite(need, f"temp.{_TABLE}")
+                statement = write_sql(plan)
+                rows = cursor.rows(statement.text, statement.parameters, cube.rows_max)
+                answers[id(query)] = cube._answer(plan, Reading(view.version, plan, statement, rows), started)
+                with cube._seen(need.plan, view, query.branch):
+                    pass  # the advisor of aggregates learns that the query had to read rows
+        finally:
+            with suppress(DatabaseError):  # a failed transaction has removed it
+                cursor.execute(f"DROP TABLE IF EXISTS temp.{_TABLE}")

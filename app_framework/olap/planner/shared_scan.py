@@ -1,0 +1,229 @@
+"""The rewrite `shared-scan`: several queries with the same filters read the rows once. It is pure.
+
+One statement filters the rows and aggregates them by GROUPING SETS to the parts that aggregates store. The ordinary
+statement of each query then merges its cells from these groups, so totals, formulas, order and limit do not change.
+
+Each grouping set costs most of what a query of its own would, so queries with few cells also share one set.
+"""
+
+# ruff: noqa: S608 - names are quoted, values are bound
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from app_framework.database.model.quoting import quote
+from app_framework.olap.model.aggregation import ROWS, PartialState
+from app_framework.olap.model.cube_model import AggregateMeasure
+from app_framework.olap.model.dimension import FirstMember, Level, Path, Slice
+from app_framework.olap.planner.cells import ConditionWriter, RowSource, key_expressions, select_cells
+from app_framework.olap.planner.cuboids import GROUPING, Cuboid, Key
+from app_framework.olap.planner.plan import QueryPlan
+from app_framework.olap.planner.rewrites import AppliedRewrite
+
+Levels = frozenset[Level]
+CountGroups = Callable[[Levels], int]
+"""Estimates the number of combinations of members that some levels have."""
+
+GROUPS_MAX = 20_000
+"""The most groups that a query may need. With more, building them takes longer than reading the rows."""
+MERGED_GROUPS_MAX = 256
+"""The most groups of a set for several queries. Larger hash tables cost more than another set."""
+LEVELS_MAX = 30
+"""The most levels of one scan, each of which has a bit in the number of a set."""
+
+# The time per row of the steps of a scan, measured in relation to each other.
+_SCAN, _FILTER, _JOIN, _SET, _LEVEL, _PART = 2, 3, 3, 2, 1, 1
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class ScanNeed:
+    """The groups from which a query can compute its cells."""
+
+    plan: QueryPlan
+    levels: Levels  # the levels of its cells, and those by which its measures are filtered
+    parts: frozenset[str]  # the SQL of the parts of its measures
+    joins: frozenset[Path]
+
+    @staticmethod
+    def of(plan: QueryPlan) -> ScanNeed | None:
+        """Return the need of a plan, None if it cannot be answered from groups of the rows that pass its filters."""
+        calculations = plan.calculations
+        if plan.measured or plan.has_functions or (calculations is not None and calculations.calendars):
+            return None
+        if any(frame != Cuboid(frame.keys) for frame in plan.frames):
+            return None
+        if any(isinstance(condition, Slice) for condition in plan.conditions):
+            return None
+        if any(level.derived for frame in plan.frames for level in plan.levels_read(frame)):
+            return None
+        measures = [*plan.aggregates]
+        for needs in calculations.cuboids.values() if calculations is not None else ():
+            # The first member is that of all rows, which the groups do not have.
+            if any(isinstance(one, FirstMember | Slice) for context, _ in needs.aggregates for one in context):
+                return None
+            measures += needs.aggregates.values()
+        parts: set[str] = set()
+        for measure in measures:
+            if (state := measure.stored_state) is None:
+                return None
+            parts |= {part.sql for part in state.sent}
+        unfiltered = replace(plan, conditions=())
+        levels = frozenset(level for frame in plan.frames for level in unfiltered.levels_read(frame))
+        joins = frozenset(join.path for frame in plan.frames for join in plan.joins_of(frame))
+        return ScanNeed(plan, levels, frozenset(parts), joins) if len(levels) <= LEVELS_MAX else None
+
+
+def plan_scans(needs: Sequence[ScanNeed], count: CountGroups, *, only_if_faster: bool) -> list[SharedScan]:
+    """Return the scans for queries with the same filters. Queries that are in none of them run alone.
+
+    Every set of a scan computes all of its parts. Queries with many different measures are therefore faster apart.
+    """
+    scans: list[SharedScan] = []
+    for need in needs:
+        if only_if_faster and count(need.levels) > GROUPS_MAX:
+            continue
+        alone = SharedScan((need,), (need.levels,))
+        wider = {i: scan.plus(need, count) for i, scan in enumerate(scans)}
+        costs = {i: scan.cost - scans[i].cost for i, scan in wider.items() if len(scan.levels) <= LEVELS_MAX}
+        best = min(costs, key=costs.__getitem__, default=None)
+        if best is not None and (costs[best] < alone.cost or not only_if_faster):
+            scans[best] = wider[best]
+        else:
+            scans.append(alone)
+    return [scan for scan in scans if len(scan.needs) > 1]
+
+
+@dataclass(frozen=True, slots=True)
+class SharedScan:
+    """One aggregation of the rows for several queries."""
+
+    needs: tuple[ScanNeed, ...]
+    sets: tuple[Levels, ...]  # the grouping sets. For each query, one of them has all its levels.
+
+    def plus(self, need: ScanNeed, count: CountGroups) -> SharedScan:
+        """Return the scan for one more query, with the set that grows least, or with another set."""
+        needs = (*self.needs, need)
+        if any(need.levels <= each for each in self.sets):
+            return SharedScan(needs, self.sets)
+        sets = [each for each in self.sets if not each <= need.levels]
+        if len(sets) == len(self.sets):
+            near = min(sets, key=lambda each: count(each | need.levels))
+            if count(near | need.levels) <= MERGED_GROUPS_MAX:
+                merged = near | need.levels
+                return SharedScan(needs, (*(each for each in sets if not each <= merged), merged))
+        return SharedScan(needs, (*sets, need.levels))
+
+    @property
+    def levels(self) -> list[Level]:
+        """The levels of all sets, in the order of their columns."""
+        return sorted(frozenset[Level]().union(*self.sets), key=lambda level: level.full_name)
+
+    @property
+    def parts(self) -> list[str]:
+        """The SQL of the parts of all measures, in the order of their columns."""
+        return sorted({part for need in self.needs for part in need.parts}) or [ROWS.sql]
+
+    @property
+    def cost(self) -> int:
+        """The expected time per row."""
+        joins, parts = {path for need in self.needs for path in need.joins}, len(self.parts)
+        reading = _SCAN + _FILTER * bool(self.needs[0].plan.conditions) + _JOIN * len(joins)
+        return reading + sum(_SET + _LEVEL * len(each) + _PART * parts for each in self.sets)
+
+    @property
+    def plan(self) -> QueryPlan:
+        """The plan of the rows that are read: their tables, filters and levels."""
+        first = self.needs[0].plan
+        joins = first.tree.needed(path for need in self.needs for path in need.joins)
+        keys = tuple(Key(f"level {i}", level) for i, level in enumerate(self.levels))
+        measures = {measure.sql: measure for need in self.needs for measure in need.plan.aggregates}
+        return QueryPlan(
+            first.cube,
+            first.tree,
+            joins,
+            first.conditions,
+            keys,
+            aggregates=tuple(measures.values()),
+            time_zone=first.time_zone,
+        )
+
+    def write(self, plan: QueryPlan) -> tuple[str, list[object]]:
+        """Return the query for the groups with its bound values, given `plan` after the rewrites of its filters."""
+        facts = plan.facts_of(Cuboid(plan.keys))
+        keys = dict(zip(self.levels, key_expressions(plan.keys, facts), strict=True))
+        columns = [f"{sql} AS l{i}" for i, sql in enumerate(keys.values())]
+        columns += [
+            f"min({facts.sort_key(level, sql)}) AS o{i}"
+            for i, (level, sql) in enumerate(keys.items())
+            if level.order.key
+        ]
+        columns += [f"{sql} AS p{i}" for i, sql in enumerate(self.parts)]
+        sets = [", ".join(sql for level, sql in keys.items() if level in each) for each in self.sets]
+        bits, group_by = "0", sets[0]
+        if len(sets) > 1:
+            bits = f"GROUPING({', '.join(reversed(keys.values()))})"
+            group_by = f"GROUPING SETS ({', '.join(f'({each})' for each in sets)})"
+        where = ConditionWriter(facts)
+        source, conditions = facts.source(join.path for join in plan.joins), [*map(where.write, plan.conditions)]
+        return select_cells([*columns, f"{bits} AS {quote(GROUPING)}"], source, conditions, group_by), where.parameters
+
+    def rewrite(self, need: ScanNeed, table: str) -> QueryPlan:
+        """Return the plan of a query over the groups in a table. They have passed its filters already."""
+        own = next(each for each in self.sets if need.levels <= each)
+        grouping = sum(1 << i for i, level in enumerate(self.levels) if level not in own)
+        rows = SharedRows(
+            f"(SELECT * FROM {table} WHERE {quote(GROUPING)} = {grouping})",
+            {level: i for i, level in enumerate(self.levels)},
+            {sql: f"shared.p{i}" for i, sql in enumerate(self.parts)},
+        )
+        plan = need.plan
+        return replace(
+            plan, conditions=(), facts=dict.fromkeys(plan.frames, rows), rewritten=(*plan.rewritten, self.applied)
+        )
+
+    @property
+    def applied(self) -> AppliedRewrite:
+        """The description of this step."""
+        sets = ", ".join(f"({', '.join(sorted(level.name for level in each))})" for each in self.sets)
+        return AppliedRewrite("shared-scan", f"{len(self.needs)} queries read groups by {sets}")
+
+
+@dataclass(eq=False, repr=False)
+class SharedRows(RowSource):
+    """The groups of one set of a shared scan as the row source of a query."""
+
+    groups: str  # the SQL of the groups
+    places: Mapping[Level, int]  # the number in the columns of each level
+    columns: Mapping[str, str]  # the column of each part, by its SQL over rows
+
+    def level(self, level: Level) -> str:
+        """Return the column of a level."""
+        return f"shared.l{self.places[level]}"
+
+    def sort_key(self, level: Level, member: str) -> str:
+        """Return the column of a level's sort key."""
+        return f"shared.o{self.places[level]}"
+
+    def measure(self, measure: AggregateMeasure) -> str:
+        """Return the SQL of a measure over its merged parts."""
+        return self.filtered(measure, "")[0]
+
+    def filtered(self, measure: AggregateMeasure, condition: str) -> tuple[str, int]:
+        """Return the SQL of a measure over the groups that pass a condition, and how often that is in the SQL."""
+        state, merged = self.parts(measure, condition)
+        return state.answer.format(*merged), sum(state.answer.count(f"{{{i}}}") for i in range(len(merged)))
+
+    def parts(self, measure: AggregateMeasure, condition: str) -> tuple[PartialState, list[str]]:
+        """Return the partial state of a measure, and the SQL of its parts over the groups that pass a condition."""
+        state = measure.stored_state
+        assert state is not None, "queries with other measures run alone"
+        return state, [part.merged(self.columns, condition) for part in state.sent]
+
+    def source(self, joins: Iterable[Path]) -> str:
+        """Return the SQL after FROM."""
+        return f"{self.groups} AS shared"
+
+    def __str__(self) -> str:
+        return "the groups of a shared scan"
