@@ -28,7 +28,7 @@ CountGroups = Callable[[Levels], int]
 
 GROUPS_MAX = 20_000
 """The most groups that a query may need. With more, building them takes longer than reading the rows."""
-MERGED_GROUPS_MAX = 256
+MERGED_GROUPS_MAX = 1_000
 """The most groups of a set for several queries. Larger hash tables cost more than another set."""
 LEVELS_MAX = 30
 """The most levels of one scan, each of which has a bit in the number of a set."""
@@ -81,7 +81,8 @@ def plan_scans(needs: Sequence[ScanNeed], count: CountGroups, *, only_if_faster:
     Every set of a scan computes all of its parts. Queries with many different measures are therefore faster apart.
     """
     scans: list[SharedScan] = []
-    for need in needs:
+    # Queries with many levels come first, so that the others find their levels in a set.
+    for need in sorted(needs, key=lambda need: (-len(need.levels), count(need.levels))):
         if only_if_faster and count(need.levels) > GROUPS_MAX:
             continue
         alone = SharedScan((need,), (need.levels,))
