@@ -55,20 +55,22 @@ def covered_queries(ground: Ground) -> Iterator[Sequence[Case]]:
         yield [
             Case(
                 "covered",
-                "Uncached query that an aggregate answers, p50 over HTTP",
+                "Uncached query from an aggregate, over HTTP",
                 lambda: connection.p50_ms([_request() for _ in range(BLOCK)]),
                 {
-                    "the same SQL over the same groups in a bare FastAPI route": lambda: bare.p50_ms(
+                    "FastAPI + DuckDB with a summary table": lambda: bare.p50_ms(
                         [post("/rows", _by_hand(covered_question())) for _ in range(BLOCK)]
                     ),
-                    "an answer from the cache": lambda: connection.p50_ms(repeat(same, BLOCK)),
-                    "the same from the rows": lambda: connection.p50_ms([_request(FACTS) for _ in range(FACTS_BLOCK)]),
+                    "a cached response": lambda: connection.p50_ms(repeat(same, BLOCK)),
+                    "the same query from the rows": lambda: connection.p50_ms(
+                        [_request(FACTS) for _ in range(FACTS_BLOCK)]
+                    ),
                 },
                 Target(1.3),
             ),
             Case(
                 "covered-clients",
-                f"{CLIENTS} clients, uncached queries that an aggregate answers, time for each (the inverse of req/s)",
+                f"… with {CLIENTS} clients, total time divided by the number of queries",
                 all_at_once(stack, ground.node.port, _request, CLIENTS_EACH),
             ),
         ]

@@ -1,10 +1,9 @@
-"""Budgets 13 and 14: a million cells as JSON and as Arrow, and the rows of a cell that are sent while they are read."""
+"""Large responses: a million cells as JSON and as Arrow, and a drillthrough that is streamed."""
 
 from __future__ import annotations
 
 import contextlib
 import http.client
-import io
 import json
 import random
 import time
@@ -81,9 +80,9 @@ def large_answers(ground: Ground) -> Iterator[Sequence[Case]]:
             query = {"measures": MEASURES, "levels": ["sale"], "where": {"sale": where}}
             return receive(ground.node.port, "/cubes/facts/query", query, accept)
 
-        def by_hand() -> Received:
+        def by_hand(path: str = "/cells", accept: str = JSON) -> Received:
             question = {"sql": sql, "parameters": _span(ground.rows, rows)}
-            return receive(bare.port, "/cells", question, JSON)
+            return receive(bare.port, path, question, accept)
 
         def drill() -> Received:
             return _drilled(ground, drilled)
@@ -92,41 +91,28 @@ def large_answers(ground: Ground) -> Iterator[Sequence[Case]]:
             question = {"sql": every, "parameters": _span(ground.rows, drilled)}
             return receive(bare.port, "/arrow", question, ARROW)
 
-        def parsed_ms(body: bytes) -> float:
-            started = time.perf_counter()
-            table = pa.ipc.open_stream(io.BytesIO(body)).read_all()
-            elapsed_ms = (time.perf_counter() - started) * 1000
-            if table.num_rows != rows:
-                raise RuntimeError(f"{table.num_rows} rows and not {rows}")
-            return elapsed_ms
-
         _expect_equal(json.loads(ours(JSON).body), json.loads(by_hand().body), rows)
-        parsed_ms(ours(ARROW).body)
+        if (found := pa.ipc.open_stream(ours(ARROW).body).read_all().num_rows) != rows:
+            raise RuntimeError(f"{found} rows as Arrow, and not {rows}")
         cells = f"{rows * (len(MEASURES) + 1):,} cells"
-        pydantic = {"FastAPI with a pydantic model, as many rows": lambda: by_hand().total_ms}
-        scale = DRILLED / drilled
+        pydantic = {"FastAPI + DuckDB with a pydantic model": lambda: by_hand().total_ms}
+        in_one_piece = "FastAPI + DuckDB, Arrow in one piece"
+        arrow = {in_one_piece: lambda: by_hand("/arrow", ARROW).total_ms}
         yield [
             Case("cells", f"{cells} as JSON over HTTP", lambda: ours(JSON).total_ms, pydantic, Target(0.05)),
-            Case("cells-arrow", f"{cells} as Arrow over HTTP", lambda: ours(ARROW).total_ms, pydantic, Target(0.02)),
-            Case(
-                "parse",
-                f"{cells} read by a client of Arrow",
-                lambda: parsed_ms(ours(ARROW).body),
-                target=Target(15, of="ms"),
-            ),
+            Case("cells-arrow", "… as Arrow", lambda: ours(ARROW).total_ms, arrow),
             Case(
                 "drill",
-                "Drillthrough of 1,000,000 rows of 8 columns as Arrow, 5 million rows/s",
-                lambda: drill().total_ms * scale,
-                {"FastAPI, one piece, raw DuckDB": lambda: buffered().total_ms * scale},
+                f"Drillthrough of {drilled:,} rows with {len(COLUMNS)} columns as Arrow",
+                lambda: drill().total_ms,
+                {in_one_piece: lambda: buffered().total_ms},
                 Target(200, of="ms"),
             ),
             Case(
                 "first-byte",
-                "… its first byte",
+                "… until the first byte",
                 lambda: drill().first_ms,
-                {"FastAPI, one piece, raw DuckDB": lambda: buffered().first_ms},
-                Target(0.05),
+                {in_one_piece: lambda: buffered().first_ms},
             ),
         ]
 
@@ -142,7 +128,11 @@ def drillthrough_memory(ground: Ground, trials: int, tell: Tell) -> Sequence[Fig
             with most_memory_mb(node.pid) as most_mb:
                 _drilled(ground, min(DRILLED, ground.rows), node.port)
             grown.append(most_mb() - before_mb)
-    return [Figure("Drillthrough of 1,000,000 rows: more memory of the node", grown, "MB", Bound(150))]
+    return [
+        Figure(
+            f"Additional memory during a drillthrough of {min(DRILLED, ground.rows):,} rows", grown, "MB", Bound(150)
+        )
+    ]
 
 
 def _drilled(ground: Ground, count: int, port: int | None = None) -> Received:

@@ -43,16 +43,14 @@ def compare_with_sums(facts: int, clock: Callable[[], float] = time.perf_counter
         kept.aggregates.build(kept.aggregates.shape(["year", "month", "date", "region"])).result()
         cases = []
         for name, title in TITLES.items():
-            for suffix, text, cube in (
-                ("", f"{title}, by month and region", rows),
-                ("-kept", "… from an aggregate", kept),
+            for suffix, text, cube, target in (
+                ("", f"{title} with a calendar table, by month and region", rows, Target(RATIO_MAX)),
+                ("-kept", "… from an aggregate", kept, None),
             ):
-                plain = {"the sum": _time_query(cube, "amount", clock)}
-                cases.append(
-                    Case(f"calendar-{name}{suffix}", text, _time_query(cube, name, clock), plain, Target(RATIO_MAX))
-                )
-            first, plain = _time_first_query(short, name, clock), {"the sum": _time_query(rows, "amount", clock)}
-            cases.append(Case(f"calendar-{name}-first", "… from the rows, before the calendar is known", first, plain))
+                plain = {"a plain sum": _time_query(cube, "amount", clock)}
+                cases.append(Case(f"calendar-{name}{suffix}", text, _time_query(cube, name, clock), plain, target))
+            first, plain = _time_first_query(short, name, clock), {"a plain sum": _time_query(rows, "amount", clock)}
+            cases.append(Case(f"calendar-{name}-first", "… first query after a commit, from the rows", first, plain))
             fewer, linear = {f"{YEARS[0]} years": _time_query(rows, name, clock)}, Target(YEARS[1] / YEARS[0])
             cases.append(
                 Case(

@@ -7,7 +7,7 @@ themselves take of the machine.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 
 from benchmarks.cluster_nodes import (
     ClusterNode,
@@ -20,7 +20,7 @@ from benchmarks.cluster_nodes import (
     watching,
     write,
 )
-from benchmarks.trials import Bound, Figure, Tell, Trials
+from benchmarks.trials import Bound, Figure, Tell
 from benchmarks.wire import get, post, request
 
 WARM_UP_S = 0.5
@@ -52,9 +52,9 @@ def formation(trials: int, tell: Tell) -> Sequence[Figure]:
             f"formation {number}: {working[-1]:.2f} s, {after_up[-1]:.2f} s after the last is up, safe {safe[-1]:.2f} s"
         )
     return [
-        Figure("Three nodes are a cluster: three ACTIVE, one leader, a write; from first exec", working, "s", Bound(8)),
-        Figure("… from the last process being up", after_up, "s", Bound(3)),
-        Figure("… and `tolerates` is 1; from first exec", safe, "s", Bound(15)),
+        Figure("Three nodes form a cluster and accept a write, from the first launch", working, "s", Bound(8)),
+        Figure("… from the moment when all three processes are up", after_up, "s", Bound(3)),
+        Figure("… until the cluster tolerates one failure, from the first launch", safe, "s", Bound(15)),
     ]
 
 
@@ -91,11 +91,16 @@ def handover(trials: int, tell: Tell) -> Sequence[Figure]:
                 f" writes pause {unwritten[-1]:.2f} s; lost {lost[-1]}"
             )
     return [
-        Figure("The leader is stopped: without a leader, as the followers see it", gaps, "s", Bound(0.2)),
-        Figure("… from its last look as leader to the next one on both", from_giving_back, "s", Bound(0.2)),
-        Figure("… from SIGTERM to the next leader on both", from_signal),
+        Figure("Graceful stop of the leader: time without a leader, as followers see it", gaps, "s", Bound(0.2)),
+        Figure(
+            "… from its last response as leader until both followers know the new one",
+            from_giving_back,
+            "s",
+            Bound(0.2),
+        ),
+        Figure("… from SIGTERM until both followers know the new leader", from_signal),
         Figure("… longest pause of acknowledged writes", unwritten),
-        Figure(f"… lost of {acknowledged:,} acknowledged writes", lost, "", NONE_LOST),
+        Figure(f"… writes lost, of {acknowledged:,} acknowledged", lost, "", NONE_LOST),
     ]
 
 
@@ -139,22 +144,28 @@ def _death(what: str, kill: Callable[[ClusterNode], None], trials: int, tell: Te
                 f" requests {requests[-1]:.3f} s, writes {unwritten[-1]:.2f} s; lost {lost[-1]}"
             )
     return [
-        Figure(f"The leader's {what} is killed with -9: next leader on both", leaderless, "s", Bound(10, most=15)),
-        Figure("… longest pause of reads, `GET /api/cluster` on both", reads, "s", Bound(PAUSE_MAX_S)),
-        Figure("… longest pause of messenger requests between both", requests, "s", Bound(PAUSE_MAX_S)),
+        Figure(
+            f"`kill -9` of the leader's {what}: time until a new leader",
+            leaderless,
+            "s",
+            Bound(10, most=15),
+            f"{what}-death",
+        ),
+        Figure("… longest pause of reads", reads, "s", Bound(PAUSE_MAX_S)),
+        Figure("… longest pause of messenger requests", requests, "s", Bound(PAUSE_MAX_S)),
         Figure("… longest pause of acknowledged writes", unwritten),
-        Figure(f"… lost of {acknowledged:,} acknowledged writes", lost, "", NONE_LOST),
+        Figure(f"… writes lost, of {acknowledged:,} acknowledged", lost, "", NONE_LOST),
     ]
 
 
 def idle(trials: int, tell: Tell) -> Sequence[Figure]:
-    """Nobody asks anything: what the nodes and their servers take of a core. A fifth of the trials, each of 20 s."""
+    """Nobody asks anything: what the nodes and their servers take of a core."""
     whole, own = [], []
     with Trio() as trio:
         trio.until_safe()
         time.sleep(SETTLE_S)
         leader = trio.leader().name
-        for number in range(1, max(1, trials // 5) + 1):
+        for number in range(1, trials + 1):
             before, started_s = _taken(trio), time.monotonic()
             time.sleep(IDLE_S)
             after, elapsed_s = _taken(trio), time.monotonic() - started_s
@@ -167,18 +178,9 @@ def idle(trials: int, tell: Tell) -> Sequence[Figure]:
             told = ", ".join(f"{name} {share[0]:.2f} % + servers {share[1]:.2f} %" for name, share in shares.items())
             tell(f"idle {number}, {leader} leads: {told}")
     return [
-        Figure("Idle: share of a core, each node with its servers", whole, "%", Bound(2)),
-        Figure("… the node's process alone", own, "%"),
+        Figure("Idle node with its NATS servers, share of one core", whole, "%", Bound(2)),
+        Figure("… the node alone", own, "%"),
     ]
-
-
-TRIALS: Mapping[str, Trials] = {
-    "formation": formation,
-    "handover": handover,
-    "node-death": node_death,
-    "machine-death": machine_death,
-    "idle": idle,
-}
 
 
 def _until_up(trio: Trio) -> float:

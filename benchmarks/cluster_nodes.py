@@ -11,7 +11,6 @@ import json
 import os
 import signal
 import subprocess
-import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -22,6 +21,7 @@ from tempfile import TemporaryDirectory
 from types import TracebackType
 from typing import Any
 
+from benchmarks.machine import read_processor_time_s
 from benchmarks.processes import ROOT, af, environment, free_port
 from benchmarks.wire import Answer, KeepAlive, get, request
 
@@ -33,8 +33,6 @@ DEADLINE_S = 60.0
 LOOK_AGAIN_S = 0.004
 VIEW = get("/api/cluster")
 LAST_WORDS = 3000
-PROCESS_CLOCK = 2
-"""The kind of clock of `clock_getcpuclockid`: of a whole process, by its scheduler."""
 
 JsonObject = Mapping[str, Any]
 
@@ -157,7 +155,7 @@ class ClusterNode:
 
     def cpu_s(self) -> tuple[float, float]:
         """Return how much time of a core its process and its servers have taken so far."""
-        return _cpu_s(self.pid), sum(_cpu_s(pid) for pid in self.servers())
+        return read_processor_time_s(self.pid), sum(map(read_processor_time_s, self.servers()))
 
     def log(self) -> str:
         """Return its last words."""
@@ -406,10 +404,3 @@ def is_working(views: Sequence[JsonObject]) -> bool:
     active = [each["_id"] for each in views[0].get("nodes", ()) if each["status"] == "ACTIVE"]
     leading = [view["nodeId"] for view in views if view.get("state") == "LEADER"]
     return len(active) == len(views) and len(leading) == 1 and {view["leaderId"] for view in views} == set(leading)
-
-
-def _cpu_s(pid: int) -> float:
-    """The processor time of a process with all its threads; the same as in /proc/PID/stat, in finer steps."""
-    if not sys.platform.startswith("linux"):
-        raise RuntimeError("the processor time of other processes is read as Linux tells it")
-    return time.clock_gettime(~pid << 3 | PROCESS_CLOCK)

@@ -12,6 +12,7 @@ from statistics import median
 from typing import Literal
 
 OURS = "ours"
+NOT_INSTALLED = "not measured: it is not installed"
 
 Side = Callable[[], float]
 """Measures once and returns milliseconds; a side with many operations returns the p50 of a block of them."""
@@ -152,6 +153,7 @@ def measure(
     time_limit_s: float,
     tell: Callable[[str], None],
     failed: dict[str, str] | None = None,
+    rounds_min: int = 1,
 ) -> list[Line]:
     """Measure cases in rounds and return a line for each case and reference, in the order of the cases.
 
@@ -161,13 +163,14 @@ def measure(
         time_limit_s: bound of the rounds.
         tell: hears how it goes.
         failed: gets the name and the error of each case that could not be measured; without, such an error is raised.
+        rounds_min: the number of rounds that are measured even if the time is over.
     """
     with ExitStack() as stack:
         cases = [case for opening in openings for case in stack.enter_context(opening())]
         deadline = time.monotonic() + time_limit_s
         found: dict[tuple[str, str], list[float]] = {}
         lost: dict[str, str] = {}
-        for number, _ in enumerate(_rounds(rounds, deadline), start=1):
+        for number, _ in enumerate(_rounds(rounds, rounds_min, deadline), start=1):
             tell(f"round {number} of {rounds}")
             for case, name, side in _shuffled([case for case in cases if case.name not in lost]):
                 gc.collect()  # nobody pays for the garbage of the side before
@@ -182,19 +185,19 @@ def measure(
         return [line for case in cases if case.name not in lost for line in _lines(case, found)]
 
 
-def _rounds(count: int, deadline: float) -> Iterator[int]:
-    """Count the rounds for which there is time, judged by the longest so far; one at least."""
+def _rounds(count: int, least: int, deadline: float) -> Iterator[int]:
+    """Count the rounds for which there is time, judged by the longest so far."""
     longest = 0.0
     for number in range(count):
         started = time.monotonic()
-        if number and started + longest > deadline:
+        if number >= least and started + longest > deadline:
             return
         yield number
         longest = max(longest, time.monotonic() - started)
 
 
 def _shuffled(cases: Sequence[Case]) -> Iterator[tuple[Case, str, Side]]:
-    """Yield every side of every case; the sides of one case stay neighbours, so that they share the weather."""
+    """Yield every side of every case; the sides of one case stay neighbours, so that they meet the same load."""
     for case in random.sample(cases, len(cases)):
         sides = [(OURS, case.ours), *case.references.items()]
         for name, side in random.sample(sides, len(sides)):

@@ -1,4 +1,4 @@
-"""Budgets 3, 4 and 21: many clients at once, answers that are kept, and eight questions in one request."""
+"""Concurrent clients, cached responses, and a dashboard of eight queries in one request."""
 
 from __future__ import annotations
 
@@ -9,17 +9,18 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from statistics import median, quantiles
+from statistics import median
 
+from app_framework.olap import CubeQuery
 from benchmarks.comparison import Case, Side, Target
-from benchmarks.cube import Statement, filled
+from benchmarks.cube import explain_queries, is_same_answer
 from benchmarks.facts import Ground
 from benchmarks.processes import python, served
 from benchmarks.wire import KeepAlive, get, post
 
 QUERY = "/cubes/facts/query"
 CLIENTS = 8
-EACH = 5
+EACH = 2
 """Questions of a client for one sample."""
 
 KEPT_EACH = 150
@@ -57,7 +58,7 @@ def many_clients(ground: Ground) -> Iterator[Sequence[Case]]:
         connections = [stack.enter_context(KeepAlive(ground.node.port)) for _ in range(CLIENTS)]
         cursors = [stack.enter_context(contextlib.closing(ground.raw.cursor())) for _ in range(CLIENTS)]
         threads = stack.enter_context(ThreadPoolExecutor(CLIENTS))
-        statement = _statement(connections[0])
+        statements = explain_queries(connections[0], "facts", [heavy(some_days()) for _ in range(EACH)], ground.raw)
 
         def ours(client: int) -> None:
             answer = connections[client].exchange(post(QUERY, heavy(some_days())))
@@ -65,7 +66,7 @@ def many_clients(ground: Ground) -> Iterator[Sequence[Case]]:
                 raise RuntimeError(f"answered {answer.status}: {answer.body.decode(errors='replace')}")
 
         def theirs(client: int) -> None:
-            cursors[client].execute(statement.sql, filled(statement.shape, iter(some_days()))).fetchall()
+            random.choice(statements).run(cursors[client])
 
         def times(ask: Callable[[int], None]) -> tuple[float, list[float]]:
             """Return milliseconds for a question with all clients at it, and those that each question took."""
@@ -75,20 +76,19 @@ def many_clients(ground: Ground) -> Iterator[Sequence[Case]]:
             ]
             return (time.perf_counter() - started) * 1000 / len(each), each
 
-        times(ours), times(theirs)
         yield [
             Case(
                 "clients",
-                f"{CLIENTS} clients, uncached cube queries, time for each (the inverse of throughput)",
+                f"{CLIENTS} clients with uncached queries, total time divided by the number of queries",
                 lambda: times(ours)[0],
-                {"raw DuckDB, as many threads with the same SQL": lambda: times(theirs)[0]},
+                {"the same SQL in DuckDB alone, 8 threads": lambda: times(theirs)[0]},
                 Target(1 / 0.85),
             ),
             Case(
                 "clients-p99",
-                f"{CLIENTS} clients, uncached cube queries, p99",
-                lambda: quantiles(times(ours)[1], n=100)[98],
-                {"their p50": lambda: median(times(ours)[1])},
+                "… the slowest query",
+                lambda: max(times(ours)[1]),
+                {"the median query": lambda: median(times(ours)[1])},
                 Target(10),
             ),
         ]
@@ -101,14 +101,6 @@ def _asked_ms(ask: Callable[[int], None], client: int) -> list[float]:
         ask(client)
         took.append((time.perf_counter() - started) * 1000)
     return took
-
-
-def _statement(node: KeepAlive) -> Statement:
-    days = some_days()
-    told = json.loads(node.post("/cubes/facts/explain", heavy(days)).body)
-    if told["parameters"] != filled(told["parameters"], iter(days)):
-        raise RuntimeError(f"the node binds {told['parameters']} and not the days that were asked for")
-    return Statement(told["sql"], told["parameters"])
 
 
 @contextlib.contextmanager
@@ -125,10 +117,10 @@ def kept_answers(ground: Ground) -> Iterator[Sequence[Case]]:
             for port, request in ((ground.node.port, ask), (edge.port, get(HELLO_PATH)), (bare.port, get(HELLO_PATH)))
         ]
         references: dict[str, Side] = {
-            "hello of a FastAPI route behind the same middleware": sides[1],
-            "hello of a FastAPI route, no middleware, no log": sides[2],
+            "trivial FastAPI route with the same middleware": sides[1],
+            "trivial FastAPI route without middleware or log": sides[2],
         }
-        title = f"{CLIENTS} clients, a kept answer, time for each (the inverse of req/s)"
+        title = f"{CLIENTS} clients with a cached response, total time divided by the number of requests"
         yield [Case("kept", title, sides[0], references, Target(1 / 0.9))]
 
 
@@ -176,13 +168,25 @@ def dashboard(ground: Ground) -> Iterator[Sequence[Case]]:
                 connection.p50_ms([post(QUERY, each)])
             return (time.perf_counter() - started) * 1000
 
-        batch(), one_by_one()
+        _check_dashboard(ground, connection, questions())
         yield [
             Case(
                 "dashboard",
-                f"Dashboard of {len(WIDGETS)} pictures with one filter, in one request, uncached",
-                lambda: median([batch() for _ in range(3)]),
-                {f"{len(WIDGETS)} requests, one after the other": lambda: median([one_by_one() for _ in range(3)])},
-                Target(0.6),
+                f"Dashboard of {len(WIDGETS)} uncached queries with one filter, in one request",
+                batch,
+                {f"{len(WIDGETS)} requests, one after the other": one_by_one},
+                Target(0.45),
             )
         ]
+
+
+def _check_dashboard(ground: Ground, connection: KeepAlive, queries: Sequence[dict[str, object]]) -> None:
+    """Compare the answers to one request with those to single queries, which no cache of the node has seen.
+
+    Raises:
+        RuntimeError: they differ.
+    """
+    answers = json.loads(connection.post("/cubes/query", [{"cube": "facts", **query} for query in queries]).body)
+    for query, answer in zip(queries, answers, strict=True):
+        if not is_same_answer(ground.cube.query_sync(CubeQuery.parse(query)).rows, answer["rows"]):
+            raise RuntimeError(f"the dashboard has another answer to {query} than the query alone")

@@ -65,9 +65,9 @@ def large_configuration(lines: int = LINES) -> Iterator[Sequence[Case]]:
     yield [
         Case(
             "configuration",
-            f"Configuration of {lines:,} lines: load, claim, check, bind",
+            f"Load, validate and bind {lines:,} lines of configuration",
             lambda: _ours_ms(text),
-            {f"PyYAML {READER.__name__} + pydantic, no origins": lambda: _plain_ms(text)},
+            {f"PyYAML {READER.__name__} and pydantic alone": lambda: _plain_ms(text)},
         )
     ]
 

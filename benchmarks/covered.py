@@ -1,10 +1,9 @@
-"""Budgets 7 to 10: what a cube keeps because of what it was asked, what that gains, and what it costs a commit."""
+"""Automatic aggregates: their size, the time that they save, and the time that they add to a commit."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import math
 import random
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -17,8 +16,9 @@ import pyarrow as pa
 from app_framework.database import Database, Insert
 from app_framework.olap import Cube, CubeQuery
 from app_framework.olap.aggregates.limits import AggregateLimits
+from benchmarks.cube import is_same_answer
 from benchmarks.facts import Ground
-from benchmarks.trials import Bound, Figure, Tell
+from benchmarks.trials import Bound, Figure, Tell, merge_trials
 
 QUESTIONS = 150
 BATCH_ROWS = 10_000
@@ -93,11 +93,7 @@ def kept_aggregates(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]
         tell(f"aggregates, {trial + 1} of {trials}")
         with ground.fresh_database() as database:
             tried.append(_trial(ground, database, random.Random(trial)))
-    return [
-        Figure(first.title, [value for figure in same for value in figure.values], first.unit, first.bound)
-        for same in zip(*tried, strict=True)
-        for first in same[:1]
-    ]
+    return merge_trials(tried)
 
 
 def _trial(ground: Ground, database: Database, chance: random.Random) -> Sequence[Figure]:
@@ -111,7 +107,7 @@ def _trial(ground: Ground, database: Database, chance: random.Random) -> Sequenc
     after = _ask(covered, questions)
     routed = sum(_is_routed(covered, question) for question in questions)
     gain = geometric_mean([new / old for new, old in zip(after.times_ms, before.times_ms, strict=True)])
-    wrong = sum(not _equal(*pair) for pair in zip(after.rows, before.rows, strict=True))
+    wrong = sum(not is_same_answer(*pair) for pair in zip(after.rows, before.rows, strict=True))
 
     refreshed, computed = [], []
     for number in range(COMMITS):
@@ -119,7 +115,7 @@ def _trial(ground: Ground, database: Database, chance: random.Random) -> Sequenc
         question = next(filter(partial(_is_routed, covered), questions[number:]), questions[number])
         refreshed += _times(1, partial(covered.query_sync, question))
         computed += _times(1, partial(plain.query_sync, question))
-        wrong += not _equal(covered.query_sync(question).rows, plain.query_sync(question).rows)
+        wrong += not is_same_answer(covered.query_sync(question).rows, plain.query_sync(question).rows)
 
     upheld = ground.cubes_of(database, AggregateLimits(questions=NEVER))["covered"]
     upheld.aggregates.build(*(upheld.aggregates.shape(levels.split()) for levels in KEPT)).result()
@@ -130,19 +126,22 @@ def _trial(ground: Ground, database: Database, chance: random.Random) -> Sequenc
         along += _times(1, lambda: _commit_and_advance(database, upheld, batch))
     return [
         Figure(
-            f"Aggregates by the advisor for {QUESTIONS} questions: rows more", [100 * rows / ground.rows], "%", Bound(5)
+            f"Automatic aggregates for {QUESTIONS} random queries: additional rows",
+            [100 * rows / ground.rows],
+            "%",
+            Bound(5),
         ),
-        Figure("… questions that still read the facts", [100 * (1 - routed / QUESTIONS)], "%", Bound(20)),
-        Figure("… time of a question by that without, geometric mean", [gain], "x", Bound(0.083, noisy=True)),
-        Figure("… answers that differ (floats by 1e-9)", [wrong], "", Bound(0, most=0)),
+        Figure("… queries that still read the fact table", [100 * (1 - routed / QUESTIONS)], "%", Bound(20)),
+        Figure("… query time relative to no aggregates, geometric mean", [gain], "x", Bound(0.083, noisy=True)),
+        Figure("… answers that differ", [wrong], "", Bound(0, most=0)),
         Figure(
-            f"Question after a commit of {BATCH_ROWS:,} rows, from what was kept, by the time without",
+            f"First query after a commit of {BATCH_ROWS:,} rows, relative to no aggregates",
             [median(refreshed) / median(computed)],
             "x",
             Bound(0.1, noisy=True),
         ),
         Figure(
-            f"Commit of {BATCH_ROWS:,} rows with {len(KEPT)} aggregates brought along, by the commit alone",
+            f"Commit of {BATCH_ROWS:,} rows that updates {len(KEPT)} aggregates, relative to the commit alone",
             [median(along) / median(alone)],
             "x",
             Bound(2.5, noisy=True),
@@ -162,14 +161,6 @@ def _ask(cube: Cube, questions: Sequence[CubeQuery]) -> Asked:
 
 def _is_routed(cube: Cube, question: CubeQuery) -> bool:
     return "Scan sales" not in str(asyncio.run(cube.explain(question))["plan"])
-
-
-def _equal(rows: Sequence[Sequence[object]], others: Sequence[Sequence[object]]) -> bool:
-    return len(rows) == len(others) and all(
-        math.isclose(a, b, rel_tol=1e-9) if isinstance(a, float) and isinstance(b, float) else a == b
-        for row, other in zip(rows, others, strict=True)
-        for a, b in zip(row, other, strict=True)
-    )
 
 
 def _commit_and_advance(database: Database, cube: Cube, batch: pa.Table) -> None:

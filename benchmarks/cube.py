@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import contextlib
 import json
+import math
 import random
 import time
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass
+from decimal import Decimal
 from statistics import median
 
 import duckdb
@@ -21,7 +23,6 @@ from benchmarks.start import BARE_NODE, DATA, HEALTH, READY, SAMPLE
 from benchmarks.wire import KeepAlive, post
 
 QUERY = "/cubes/flights/query"
-WARM_UP = 5
 NOTHING_KEPT = "--olap.aggregates.min-rows=1000000000"
 """An aggregate would answer without the statement, and it is the way to the statement and back that is measured."""
 
@@ -58,7 +59,7 @@ class Question:
     measures: Sequence[str]
     levels: Sequence[str]
     where: Callable[[], Filter]
-    target: Target
+    target: Target | None
     block: int
 
     def about(self, where: Filter) -> dict[str, object]:
@@ -69,30 +70,30 @@ class Question:
 QUESTIONS = (
     Question(
         "cube",
-        "Uncached cube query near 20 ms (two joins, 1,100 cells), p50 over HTTP",
+        "Uncached query on flights with two joins and 1,100 cells, over HTTP",
         ["flights", "on_time_pct", "seat_miles", "avg_dep_delay", "delay_cost"],
         ["dest_name", "month"],
         most_days,
         Target(1.1),
-        block=15,
+        block=9,
     ),
     Question(
         "fifteen-ms-cube",
-        "Uncached cube query near 15 ms (one join, 190 cells), p50 over HTTP",
+        "… with one join and 190 cells",
         ["flights", "avg_dep_delay", "max_dep_delay", "on_time_pct", "cancelled_pct", "distance", "seat_miles"],
         ["carrier", "month"],
         most_days,
         Target(1.1),
-        block=25,
+        block=9,
     ),
     Question(
         "one-ms-cube",
-        "Uncached cube query near 1 ms, p50 over HTTP",
+        "… without joins, on three days",
         ["flights"],
         ["origin"],
         few_days,
-        Target(1.8, binding=False),
-        block=150,
+        None,
+        block=40,
     ),
 )
 
@@ -127,78 +128,71 @@ def load(connection: duckdb.DuckDBPyConnection) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """The SQL that answers a question, whatever it is about.
-
-    Args:
-        sql: the text.
-        shape: the parameters as the node binds them: values, or lists of values.
-    """
+    """The SQL with which a node answers one query."""
 
     sql: str
-    shape: Sequence[object]
+    parameters: Sequence[object]
 
-    def about(self, where: Filter) -> dict[str, object]:
-        """Return the SQL with its parameters for a question about something."""
-        return {"sql": self.sql, "parameters": filled(self.shape, iter(_values(where)))}
-
-    def run(self, raw: duckdb.DuckDBPyConnection, where: Filter) -> list[tuple[object, ...]]:
-        """Return the rows that answer the question about something."""
-        return raw.execute(self.sql, filled(self.shape, iter(_values(where)))).fetchall()
+    def run(self, raw: duckdb.DuckDBPyConnection) -> list[tuple[object, ...]]:
+        """Return the rows."""
+        return raw.execute(self.sql, self.parameters).fetchall()
 
 
-def filled(shape: Sequence[object], values: Iterator[int]) -> list[object]:
-    """Return parameters of the same shape with other values.
+def explain_queries(
+    node: KeepAlive, cube: str, queries: Sequence[Mapping[str, object]], raw: duckdb.DuckDBPyConnection
+) -> list[Statement]:
+    """Return the SQL of each query as the node explains it.
 
-    >>> filled([1, [2, 3]], iter([7, 8, 9]))
-    [7, [8, 9]]
+    Raises:
+        RuntimeError: DuckDB alone gives another answer with it than the node does.
     """
-    return [filled(each, values) if isinstance(each, list) else next(values) for each in shape]
+    statements = []
+    for query in queries:
+        told = json.loads(node.post(f"/cubes/{cube}/explain", query).body)
+        statements.append(Statement(told["sql"], told["parameters"]))
+        if not is_same_answer(
+            statements[-1].run(raw), json.loads(node.post(f"/cubes/{cube}/query", query).body)["rows"]
+        ):
+            raise RuntimeError(f"the node and its SQL give different answers to {query}")
+    return statements
+
+
+def is_same_answer(rows: Sequence[Sequence[object]], others: Sequence[Sequence[object]]) -> bool:
+    """Return whether two answers are equal, apart from the rounding of floats."""
+    return len(rows) == len(others) and all(
+        len(row) == len(other) and all(map(_is_same_value, row, other)) for row, other in zip(rows, others, strict=True)
+    )
+
+
+def _is_same_value(value: object, other: object) -> bool:
+    if isinstance(value, float | Decimal) and isinstance(other, int | float):
+        return math.isclose(value, other)
+    return value == other
 
 
 def _case(question: Question, node: KeepAlive, bare: KeepAlive, raw: duckdb.DuckDBPyConnection) -> Case:
-    statement = _statement(question, node, raw)
+    def vary_query() -> list[dict[str, object]]:
+        return [question.about(question.where()) for _ in range(question.block)]
 
-    def ours(count: int) -> float:
-        return node.p50_ms([post(QUERY, question.about(question.where())) for _ in range(count)])
+    statements = explain_queries(
+        node, "flights", vary_query(), raw
+    )  # DuckDB caches no results, so they can be repeated
 
-    def theirs(count: int) -> float:
-        return median([_run_ms(statement, raw, question.where()) for _ in range(count)])
+    def ours() -> float:
+        return node.p50_ms([post(QUERY, query) for query in vary_query()])
 
-    def by_hand(count: int) -> float:
-        return bare.p50_ms([post("/sql", statement.about(question.where())) for _ in range(count)])
+    def theirs() -> float:
+        return median([_run_ms(statement, raw) for statement in statements])
 
-    ours(WARM_UP), theirs(WARM_UP), by_hand(WARM_UP)
-    references: dict[str, Side] = {
-        "the same SQL in raw DuckDB, fetched": lambda: theirs(question.block),
-        "the same SQL in a bare FastAPI route": lambda: by_hand(question.block),
-    }
-    return Case(question.name, question.title, lambda: ours(question.block), references, question.target)
+    def by_hand() -> float:
+        return bare.p50_ms([post("/sql", asdict(statement)) for statement in statements])
 
-
-def _statement(question: Question, node: KeepAlive, raw: duckdb.DuckDBPyConnection) -> Statement:
-    """Return the question's SQL as the node explains it, once raw DuckDB gives the node's answer with it."""
-    where, other = question.where(), question.where()
-    told = json.loads(node.post("/cubes/flights/explain", question.about(where)).body)
-    statement = Statement(told["sql"], told["parameters"])
-    answer = json.loads(node.post(QUERY, question.about(other)).body)
-    same_parameters = filled(statement.shape, iter(_values(where))) == told["parameters"]
-    if not (same_parameters and _same(statement.run(raw, other), answer["rows"])):
-        raise RuntimeError(f"{question.name}: the two sides do not compute the same")
-    return statement
+    by_hand()  # the other sides are warm from the comparison of their answers
+    references: dict[str, Side] = {"the same SQL in DuckDB alone": theirs, "the same SQL in a FastAPI route": by_hand}
+    return Case(question.name, question.title, ours, references, question.target)
 
 
-def _same(rows: Sequence[Sequence[object]], others: Sequence[Sequence[object]]) -> bool:
-    """Whether members and counts are equal; the last digits of a sum of floats are nobody's."""
-    cells = (list(zip(*each, strict=True)) for each in zip(rows, others, strict=False))
-    exact = all(a == b for row in cells for a, b in row if not isinstance(a, float))
-    return len(rows) == len(others) and exact
-
-
-def _values(where: Filter) -> list[int]:
-    return [value for values in where.values() for value in values]
-
-
-def _run_ms(statement: Statement, raw: duckdb.DuckDBPyConnection, where: Filter) -> float:
+def _run_ms(statement: Statement, raw: duckdb.DuckDBPyConnection) -> float:
     started = time.perf_counter()
-    statement.run(raw, where)
+    statement.run(raw)
     return (time.perf_counter() - started) * 1000

@@ -14,7 +14,7 @@ import httpx
 from benchmarks.comparison import Case, Target
 from benchmarks.facts import Ground
 
-ASKED = 10
+ASKED = 5
 """The number of queries of which the p50 is one sample."""
 
 FILTER = {"region": ["region 0", "region 1"], "department": {"not": ["department 03"]}}
@@ -40,7 +40,7 @@ def restricted_queries(ground: Ground) -> Iterator[Sequence[Case]]:
         yield [
             Case(
                 "cube-rules",
-                "Uncached query of a cube with a rule",
+                "Uncached query restricted by a cube rule",
                 lambda: asked_ms("team", {}),
                 {"the same filter in `where`": lambda: asked_ms("all", FILTER)},
                 Target(1.1),

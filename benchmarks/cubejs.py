@@ -48,8 +48,8 @@ def cubejs(ground: Ground) -> Iterator[Sequence[Case]]:
             absent = {}
             made_by[PEER], kept_by[PEER] = _sides(theirs, lambda days: post(LOAD, {"query": question(days)}))
         yield [
-            Case("cubejs", "Uncached query of 48 cells, p50 over HTTP", made, made_by, absent=absent),
-            Case("cubejs-kept", "The same kept, p50 over HTTP", kept, kept_by, Target(0.1), absent),
+            Case("cubejs", "Uncached query with 48 cells, over HTTP", made, made_by, absent=absent),
+            Case("cubejs-kept", "… from the cache", kept, kept_by, Target(0.1), absent),
         ]
 
 

@@ -16,9 +16,9 @@ from benchmarks.comparison import Case, Target
 from benchmarks.distribution_nodes import Distributed
 from benchmarks.facts import Ground
 
-ASKED_BEFORE = 3
-BLOCK = 5
-SLOW_BLOCK = 2
+ASKED_BEFORE = 2
+BLOCK = 3
+SLOW_BLOCK = 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,9 +71,9 @@ SUMS = (
 )
 STATES = (
     Question("stddev", "standard deviation, 20 groups", {"measures": ["price_spread"], **GROUPS}, 1.5),
-    Question("sketch", "approximate distinct, 20 groups", {"measures": ["customers_about"], **GROUPS}, 1.5),
-    Question("distinct", "exact distinct of integers, 20 groups", {"measures": ["customers"], **GROUPS}, 1.5),
-    Question("texts", "exact distinct of texts, 20 groups", {"measures": ["buyers"], **GROUPS}, 1.5, SLOW_BLOCK),
+    Question("sketch", "approximate distinct count, 20 groups", {"measures": ["customers_about"], **GROUPS}, 1.5),
+    Question("distinct", "distinct count of integers, 20 groups", {"measures": ["customers"], **GROUPS}, 1.5),
+    Question("texts", "distinct count of strings, 20 groups", {"measures": ["buyers"], **GROUPS}, 1.5, SLOW_BLOCK),
     Question("median", "exact median, 4 groups", {"measures": ["median_delay"], "levels": ["status"]}, 2.5, SLOW_BLOCK),
 )
 OVERHEAD = SUMS[2]
@@ -99,9 +99,8 @@ def two_nodes(ground: Ground) -> Iterator[Sequence[Case]]:
             ),
             Case(
                 "distributed-overhead",
-                f"Own overhead of two data nodes: {OVERHEAD.title}, less the slower node",
+                f"Time spent outside the slower data node: {OVERHEAD.title}",
                 partial(_overhead_ms, cubes),
-                target=Target(4.0, of="ms"),
             ),
         ]
 

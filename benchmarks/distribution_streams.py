@@ -37,9 +37,9 @@ def large_partials(ground: Ground) -> Iterator[Sequence[Case]]:
         cases = [
             Case(
                 f"partial-{size}",
-                f"A partial answer of {size} MB from one process to another",
+                f"Transfer of a partial result of {size} MB between processes",
                 _side(loop, partial(_ours, messenger, size), block),
-                {"bare asyncio TCP, the same bytes": _side(loop, partial(_bare, port, size), block)},
+                {"the same bytes over asyncio TCP": _side(loop, partial(_bare, port, size), block)},
                 Target(2.0),
             )
             for size, block in BLOCKS.items()

@@ -57,22 +57,22 @@ def late_nodes(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
             cubes.kill(LATE)
             processes.append(_visible_s(cubes, cubes.starting(LATE)))
             tell(f"late data node {number}: {processes[-1]:.2f} s, after a stop {starts[-1]:.2f} s")
-    title = f"A data node of {ground.rows // len(HALVES):,} facts is late: in the answers, once its process is ready"
+    title = f"A new data node with {ground.rows // len(HALVES):,} rows joins, once its process is ready"
     return [
         Figure(title, processes, "s", Bound(2)),
-        Figure("… in the answers after `start_distribution()`", starts, "s", Bound(2)),
+        Figure("… a stopped one rejoins after `start_distribution()`", starts, "s", Bound(2)),
     ]
 
 
 def helper_tests(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
-    """The example of the contract, a hundred times in one pytest, with all that pytest itself takes."""
+    """Run a typical test a hundred times in one pytest process, whose own start is included."""
     taken = []
     with tempfile.TemporaryDirectory(prefix="benchmark-tests-") as folder:
         Path(folder, "test_world.py").write_text(TEST.format(tests=TESTS), encoding="utf-8")
         for number in range(1, trials + 1):
             taken.append(_tested_s(folder))
             tell(f"{TESTS} tests with the helper, {number}: {taken[-1]:.1f} s")
-    return [Figure(f"{TESTS} tests with `DistributionTestHelper`, one pytest", taken, "s", Bound(10, noisy=True))]
+    return [Figure(f"{TESTS} tests with `DistributionTestHelper` in one pytest run", taken, "s", Bound(10, noisy=True))]
 
 
 def _starting_s(cubes: Distributed, node: Told) -> float:

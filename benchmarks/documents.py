@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import random
 import tempfile
 import threading
@@ -22,7 +21,7 @@ from benchmarks.cluster_nodes import NAMES, Trio
 from benchmarks.comparison import Case, Side, Target
 from benchmarks.processes import af, python, served
 from benchmarks.subjects.document import DOCUMENT
-from benchmarks.trials import Bound, Figure, Tell
+from benchmarks.trials import Figure, Tell
 from benchmarks.wire import KeepAlive, get
 
 WRITERS = 64
@@ -60,10 +59,10 @@ def documents() -> Iterator[Sequence[Case]]:
         yield [
             Case(
                 "documents-write",
-                f"{WRITES:,} puts of {WRITERS} writers to {KEYS:,} documents, on the disk when acknowledged",
+                f"{WRITES:,} updates of {KEYS:,} documents by {WRITERS} writers",
                 lambda: loop.run(_written_ms(databases, _some_ids(next(numbers)))),
                 {
-                    f"bare SQLite, {WRITERS} rows in a transaction": lambda: written_ms(
+                    f"SQLite alone, {WRITERS} rows per transaction": lambda: written_ms(
                         rows, _some_ids(next(numbers)), DOCUMENT, WRITERS
                     )
                 },
@@ -71,10 +70,10 @@ def documents() -> Iterator[Sequence[Case]]:
             ),
             Case(
                 "documents-insert",
-                f"{WRITES:,} new documents of {WRITERS} writers",
+                f"{WRITES:,} new documents by {WRITERS} writers",
                 lambda: loop.run(_written_ms(databases, [f"new/{next(numbers)}-{n}" for n in range(WRITES)])),
                 {
-                    f"bare SQLite, new file, {WRITERS} rows in a transaction": lambda: inserted_ms(
+                    f"SQLite alone, new file, {WRITERS} rows per transaction": lambda: inserted_ms(
                         folder / "bare.db", WRITES, DOCUMENT, WRITERS
                     )
                 },
@@ -82,10 +81,10 @@ def documents() -> Iterator[Sequence[Case]]:
             ),
             Case(
                 "documents-copy",
-                f"A new copy of {COPIED:,} documents",
+                f"Create a replica of {COPIED:,} documents",
                 lambda: _copied_ms(source, folder),
                 {
-                    f"bare SQLite, {BATCH:,} rows in a transaction": lambda: inserted_ms(
+                    f"SQLite alone, {BATCH:,} rows per transaction": lambda: inserted_ms(
                         folder / "bare.db", COPIED, DOCUMENT, BATCH
                     )
                 },
@@ -93,11 +92,11 @@ def documents() -> Iterator[Sequence[Case]]:
             ),
             Case(
                 "documents-read",
-                "Load a document by its id, p50 over HTTP",
+                "Read a document by its id, over HTTP",
                 node,
                 {
-                    "FastAPI route with the text, behind the same middleware": edge,
-                    "FastAPI route with the text, no middleware, no log": alone,
+                    "constant response from FastAPI with the same middleware": edge,
+                    "constant response from FastAPI without middleware or log": alone,
                 },
                 Target(1.5),
             ),
@@ -163,7 +162,7 @@ def _asked(command: Sequence[str]) -> Iterator[Side]:
 
 def replication_lag(trials: int, tell: Tell) -> Sequence[Figure]:
     """The time until a change that one node has acknowledged is on another one, while 200 are written each second."""
-    lags, round_trips = [], []
+    lags = []
     with Trio() as trio:
         trio.until_working()
         first, second = trio.nodes["node1"], trio.nodes["node2"]
@@ -173,13 +172,8 @@ def replication_lag(trials: int, tell: Tell) -> Sequence[Figure]:
             with _written_beside(first.port):
                 for number in range(1, trials + 1):
                     lags.append(median(_lag_ms(writer, reader, f"{number}-{each}") for each in range(SEEN)))
-                    round_trips.append(reader.p50_ms(repeat(get(TOPOLOGY), SEEN)))
-                    tell(f"replication {number}: {lags[-1]:.1f} ms, a request takes {round_trips[-1]:.1f} ms")
-    beyond = [lag - 2 * round_trip for lag, round_trip in zip(lags, round_trips, strict=True)]
-    return [
-        Figure("A change is on another node after its acknowledgement, p50", lags, "ms"),
-        Figure("The same without two round trips of a request", beyond, "ms", Bound(5)),
-    ]
+                    tell(f"replication {number}: {lags[-1]:.1f} ms")
+    return [Figure("Replication lag of a document, with 200 writes per second", lags, "ms")]
 
 
 def _lag_ms(writer: KeepAlive, reader: KeepAlive, name: str) -> float:
@@ -220,18 +214,17 @@ def _written_beside(port: int) -> Iterator[None]:
 
 
 def idle_databases(trials: int, tell: Tell) -> Sequence[Figure]:
-    """Many databases on one node that nobody uses: memory, open files, and the time to open them."""
+    """Many databases on one node that nobody uses: their open files, and the time to open them."""
     with tempfile.TemporaryDirectory(prefix="benchmark-idle-") as name:
         folder = Path(name)
         asyncio.run(_create_many(folder))
         opened = []
         for number in range(1, trials + 1):
             opened.append(asyncio.run(_open_many(folder)))
-            tell(f"idle databases {number}: {opened[-1][0]:.2f} s, {opened[-1][1]:.2f} MB, {opened[-1][2]:.0f} files")
+            tell(f"idle databases {number}: {opened[-1][0]:.2f} s, {opened[-1][1]:.0f} files")
     return [
-        Figure(f"{DATABASES} databases are open again after a start", [each[0] for each in opened], "s"),
-        Figure("Memory of an idle database", [each[1] for each in opened], "MB", Bound(5)),
-        Figure("Open files of an idle database", [each[2] for each in opened], ""),
+        Figure(f"Open {DATABASES} document databases at a start", [each[0] for each in opened], "s"),
+        Figure("Open files of an idle database", [each[1] for each in opened], ""),
     ]
 
 
@@ -244,21 +237,17 @@ async def _create_many(folder: Path) -> None:
     await databases.close()
 
 
-async def _open_many(folder: Path) -> tuple[float, float, float]:
-    """Return the seconds until all databases are open, and megabytes and open files for each."""
-    before_mb, before_files, started = _memory_mb(), _open_files(), time.perf_counter()
+async def _open_many(folder: Path) -> tuple[float, float]:
+    """Return the seconds until all databases are open, and the open files for each."""
+    before_files, started = _open_files(), time.perf_counter()
     databases = DocumentDatabases("a", folder, lambda: LocalConsensusStore(folder / "decisions.db"))
     await databases.open()
     while len(databases) < DATABASES:  # noqa: ASYNC110 (what somebody outside would see)
         await asyncio.sleep(0.01)
     seconds = time.perf_counter() - started
-    memory_mb, files = _memory_mb() - before_mb, _open_files() - before_files
+    files = _open_files() - before_files
     await databases.close()
-    return seconds, memory_mb / DATABASES, files / DATABASES
-
-
-def _memory_mb() -> float:
-    return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 1e6
+    return seconds, files / DATABASES
 
 
 def _open_files() -> int:

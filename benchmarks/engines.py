@@ -50,7 +50,7 @@ def engine_queries() -> Iterator[Sequence[Case]]:
 
         ours_ms()
         references = {"the same SQL with the official client": client_ms}
-        title = f"Cube over {COPIES * 336_776:,} rows in ClickHouse, 2 levels with all totals"
+        title = f"Cube over {COPIES * 336_776:,} rows in ClickHouse, two levels with all subtotals"
         yield [Case("clickhouse", title, ours_ms, references, Target(1.2))]
 
 
@@ -64,8 +64,13 @@ def engine_load(trials: int, tell: Tell) -> Sequence[Figure]:
             delays_ms.append(context.call(_delay_ms(context)))
             trips.append((len(sent) - before) / CLIENTS)
     return [
-        Figure("Queries to ClickHouse for an answer with totals", trips, "", Bound(1)),
-        Figure(f"Delay of the event loop with {CLIENTS} queries at once, p99", delays_ms, "ms", Bound(20, noisy=True)),
+        Figure("Queries to ClickHouse for one answer with subtotals", trips, "", Bound(1)),
+        Figure(
+            f"Event loop delay during {CLIENTS} concurrent ClickHouse queries, p99",
+            delays_ms,
+            "ms",
+            Bound(20, noisy=True),
+        ),
     ]
 
 

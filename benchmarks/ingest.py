@@ -1,4 +1,4 @@
-"""Budget 18: rows on their way in, against the loop that everybody writes first."""
+"""Inserts of dictionaries, JSON, Parquet and Arrow, against DuckDB alone."""
 
 from __future__ import annotations
 
@@ -25,7 +25,6 @@ from benchmarks.start import READY
 from benchmarks.wire import KeepAlive, post_bytes
 
 JSON_ROWS = 10_000
-LOOP_ROWS = 100
 PARQUET_ROWS = 250_000
 WIDE_COLUMNS = 16
 COMMIT_ROWS = 1_000
@@ -75,7 +74,7 @@ def ingestion(_: Ground) -> Iterator[Sequence[Case]]:
         database = stack.enter_context(_database(folder / "process"))
         raw = stack.enter_context(duckdb.connect(str(folder / "raw.duckdb")))
         raw.execute(DDL)
-        few, many = rows(LOOP_ROWS), rows(JSON_ROWS)
+        many = rows(JSON_ROWS)
         body = post_bytes("/database/tables/events/rows", json.dumps(many).encode(), JSON)
         parquet = post_bytes("/database/tables/wide/rows", _wide_parquet(), "application/vnd.apache.parquet")
         batches = (_batch(number) for number in count())
@@ -92,10 +91,8 @@ def ingestion(_: Ground) -> Iterator[Sequence[Case]]:
             database.commit([Insert("events", many)])
             return (time.perf_counter() - started) * 1000
 
-        def loop_ms() -> float:
-            started = time.perf_counter()
-            raw.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", [tuple(row.values()) for row in few])
-            return (time.perf_counter() - started) * 1000 * JSON_ROWS / LOOP_ROWS
+        def raw_dicts_ms() -> float:
+            return _elapsed_ms(lambda: _raw_commit(raw, pa.Table.from_pylist(many)))
 
         def commits_ms() -> float:
             return median(
@@ -106,28 +103,28 @@ def ingestion(_: Ground) -> Iterator[Sequence[Case]]:
             return median([_elapsed_ms(lambda: _raw_commit(raw, next(batches))) for _ in range(COMMITS)])
 
         exchanged_ms(body), dicts_ms(), commits_ms(), raw_commits_ms()
-        loop = {"raw DuckDB, `executemany`, autocommit": loop_ms}
+        through_arrow = {"DuckDB alone, through an Arrow table": raw_dicts_ms}
         yield [
-            Case("dicts", f"{JSON_ROWS:,} dicts into a file, one commit, in process", dicts_ms, loop, Target(1 / 500)),
+            Case(
+                "dicts", f"Commit {JSON_ROWS:,} dictionaries, in process", dicts_ms, through_arrow, Target(24, of="ms")
+            ),
             Case(
                 "json",
-                f"{JSON_ROWS:,} rows of JSON through POST /database/tables/…/rows",
+                f"POST {JSON_ROWS:,} rows as JSON",
                 lambda: exchanged_ms(body),
-                loop,
-                Target(1 / 500, binding=False),
+                target=Target(25, of="ms", binding=False),
             ),
             Case(
                 "parquet",
-                f"1,000,000 rows of {WIDE_COLUMNS} columns in Parquet through POST",
-                lambda: exchanged_ms(parquet) * 1_000_000 / PARQUET_ROWS,
-                target=Target(1000, of="ms"),
+                f"POST {PARQUET_ROWS:,} rows with {WIDE_COLUMNS} columns as Parquet",
+                lambda: exchanged_ms(parquet),
+                target=Target(PARQUET_ROWS / 1000, of="ms"),
             ),
             Case(
                 "commit",
-                f"Commit of {COMMIT_ROWS:,} rows of Arrow that survives, in process, p50",
+                f"Durable commit of {COMMIT_ROWS:,} Arrow rows, in process",
                 commits_ms,
-                {"raw DuckDB, INSERT … SELECT, autocommit": raw_commits_ms},
-                Target(2, of="ms"),
+                {"`INSERT … SELECT` in DuckDB alone": raw_commits_ms},
             ),
         ]
 

@@ -24,10 +24,8 @@ def sample_data() -> Iterator[Sequence[Case]]:
     environment = Environment.load(directory=Path(os.devnull), packaged=ROOT / "sample_app")
     environment.claim([DatabaseProperties])
     properties = environment.bind(DatabaseProperties)
-    references = {"raw DuckDB, `CREATE TABLE AS` for each file": _raw_ms}
-    yield [
-        Case("load", "Loading the sample data, keys and references checked", lambda: _ours_ms(properties), references)
-    ]
+    references = {"`CREATE TABLE AS` in DuckDB alone": _raw_ms}
+    yield [Case("load", "Load the sample data and check keys and references", lambda: _ours_ms(properties), references)]
 
 
 def _ours_ms(properties: DatabaseProperties) -> float:

@@ -5,8 +5,10 @@ from __future__ import annotations
 import contextlib
 import os
 import platform
+import sys
+import time
 from collections.abc import Callable, Iterator
-from importlib.metadata import version
+from importlib.metadata import distributions, version
 from pathlib import Path
 
 LIBRARIES = (
@@ -19,17 +21,24 @@ LIBRARIES = (
     "dependency-injector",
     "orjson",
     "click",
+    "polars",
+    "datafusion",
+    "chdb",
+    "dishka",
+    "litestar",
 )
+PROCESS_CLOCK = 2
+"""The kind of clock of `clock_getcpuclockid`: of a whole process, by its scheduler."""
 
 
 def machine_facts() -> list[str]:
     """Return a few lines about cores, memory, Python and libraries."""
-    busy = f", load average {os.getloadavg()[0]:.1f} when it began" if hasattr(os, "getloadavg") else ""
+    busy = f", load average {os.getloadavg()[0]:.1f} at the start" if hasattr(os, "getloadavg") else ""
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
     return [
         f"{cores} cores{_processor()}, {_memory()}{platform.system()} {platform.machine()}{busy}",
         f"{platform.python_implementation()} {platform.python_version()}",
-        ", ".join(f"{name} {version(name)}" for name in LIBRARIES),
+        ", ".join(f"{name} {version(name)}" for name in LIBRARIES if any(distributions(name=name))),
     ]
 
 
@@ -46,6 +55,13 @@ def _memory() -> str:
         return ""
     size_bytes = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
     return f"{size_bytes / 2**30:.0f} GiB, "
+
+
+def read_processor_time_s(pid: int) -> float:
+    """Return the processor time of a process with all its threads, in finer steps than /proc/PID/stat has."""
+    if not sys.platform.startswith("linux"):
+        raise RuntimeError("the processor time of other processes can only be read on Linux")
+    return time.clock_gettime(~pid << 3 | PROCESS_CLOCK)
 
 
 def resident_memory_mb(pid: int) -> float:

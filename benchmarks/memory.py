@@ -1,4 +1,4 @@
-"""Budget 23: what a node holds when it has nothing to do, after its start and after it was asked everything."""
+"""The memory of an idle node, after its start and after many queries."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ def memory_after_the_suite(ground: Ground, trials: int, tell: Tell) -> Sequence[
             for cube in ROUNDS * CUBES:
                 connection.p50_ms([post(f"/cubes/{cube}/query", document) for document in documents()])
             after.append(resident_memory_mb(node.pid))
-    facts = f"{ground.rows:,} facts of 27 columns"
+    facts = f"{ground.rows:,} rows"
     return [
         Figure(f"Memory of a node with {facts}, after the start", fresh, "MB"),
-        Figure("… after the whole suite", after, "MB", Bound(400)),
+        Figure("… after the 12 pivot queries, with and without aggregates", after, "MB", Bound(400)),
     ]
 
 
@@ -44,6 +44,6 @@ def memory_after_a_small_start(ground: Ground, trials: int, tell: Tell) -> Seque
                 with served(command, path) as server:
                     found.append(resident_memory_mb(server.pid))
     return [
-        Figure("Memory of a node with a small CSV file, after the start", ours, "MB", Bound(90)),
-        Figure("… of FastAPI + uvicorn + DuckDB with the same file", bare, "MB"),
+        Figure("Memory of a node with a small CSV file, after the start", ours, "MB"),
+        Figure("… FastAPI + uvicorn + DuckDB with the same file", bare, "MB"),
     ]

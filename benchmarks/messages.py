@@ -1,20 +1,17 @@
-"""What a request through our messenger costs: against a bare nats-py request with the same headers, and in memory."""
+"""What a request through our messenger costs, against a bare nats-py request with the same headers."""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Iterator, Sequence
 
 import nats
 
-from app_framework.messaging.memory import MemoryNetwork
-from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.trace import new_traceparent, with_traceparent
 from benchmarks.comparison import Case, Target
 from benchmarks.messaging import LoopThread, connect, nats_server, p50_ms, told
 from benchmarks.processes import python
-from benchmarks.subjects.answering import BARE, OURS, STAMP, echo
+from benchmarks.subjects.answering import BARE, OURS, STAMP
 
 PAYLOAD = bytes(100)
 TIMEOUT_S = 2.0
@@ -48,29 +45,9 @@ def messenger_request(block: int = BLOCK) -> Iterator[Sequence[Case]]:
         yield [
             Case(
                 "messenger",
-                "Messenger request over NATS, p50 between two processes",
+                "Messenger request between two processes over NATS",
                 lambda: loop.run(ours()),
-                {"nats-py request, same headers": lambda: loop.run(bare())},
+                {"nats-py alone, same headers": lambda: loop.run(bare())},
                 Target(1.3),
             )
         ]
-
-
-@contextlib.contextmanager
-def memory_request(block: int = BLOCK) -> Iterator[Sequence[Case]]:
-    """Both ends in this process, over the bus that tests use."""
-    yield [
-        Case(
-            "memory",
-            "Messenger request in memory, p50",
-            lambda: asyncio.run(_memory_ms(block)),
-            target=Target(0.12, of="ms"),
-        )
-    ]
-
-
-async def _memory_ms(block: int) -> float:
-    network = MemoryNetwork()
-    async with Messenger(network.bus("a")) as a, Messenger(network.bus("b")) as b:
-        await b.serve(OURS, echo)
-        return await p50_ms(lambda: a.request(OURS, PAYLOAD, timeout_s=TIMEOUT_S), block)

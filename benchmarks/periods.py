@@ -55,17 +55,19 @@ def along_time(ground: Ground) -> Iterator[Sequence[Case]]:
         for side in pair:
             side()
     yield [
-        _case("closing", "Closing stock by month and item", sides, "the sum", 1.5),
-        _case("active", "Customers of the last 30 days, by day", sides, "distinct customers by day", 1.5),
-        _case("active-months", "… shown by month", sides, "distinct customers by month", 5.0),
-        _case("earlier", "Revenue of the year before, by month, from the rows", sides, "the revenue", 4.0),
-        _case("earlier-kept", "… from an aggregate", sides, "the revenue from the same aggregate", 2.0),
+        _case("closing", "Closing stock by month and product", sides, "a plain sum", Target(1.5)),
+        _case(
+            "active", "Distinct customers of the last 30 days, by day", sides, "distinct customers by day", Target(1.5)
+        ),
+        _case("active-months", "… by month", sides, "distinct customers by month", Target(5.0)),
+        _case("earlier", "Last year's revenue, by month", sides, "a plain sum", Target(4.0)),
+        _case("earlier-kept", "… from an aggregate", sides, "a plain sum from the same aggregate", None),
     ]
 
 
-def _case(name: str, title: str, sides: Mapping[str, tuple[Side, Side]], plain: str, limit: float) -> Case:
+def _case(name: str, title: str, sides: Mapping[str, tuple[Side, Side]], plain: str, target: Target | None) -> Case:
     ours, theirs = sides[name]
-    return Case(name, title, ours, {plain: theirs}, Target(limit))
+    return Case(name, title, ours, {plain: theirs}, target)
 
 
 def _side(cube: Cube, measure: str, levels: Sequence[str]) -> Side:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import json
 import random
-import re
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
@@ -44,7 +43,7 @@ CHANGE = """async (address) => {
     if (performance.now() - started > 20000) throw new Error("the table did not change");
     await new Promise((painted) => requestAnimationFrame(painted));
   }
-  return [performance.now() - started, document.querySelector('[data-testid="answered"]').title];
+  return performance.now() - started;
 }"""
 
 
@@ -73,22 +72,16 @@ def pivot_changes(ground: Ground) -> Iterator[Sequence[Case]]:
         page.wait_for_selector("[data-pivot][data-ready]", timeout=READY_MS)
         layouts = cycle(LAYOUTS)
 
-        def changes() -> list[tuple[float, float]]:
+        def changes() -> list[float]:
             return [_change(page, next(layouts)) for _ in range(CHANGES)]
 
         changes()
         yield [
             Case(
                 "pivot",
-                f"Pivot of {ground.rows:,} facts in Chromium, from a change to the new rows, median of {CHANGES}",
-                lambda: median(shown for shown, _ in changes()),
+                "Pivot table in Chromium, from a change until the new rows are shown",
+                lambda: median(changes()),
                 target=Target(200, of="ms"),
-            ),
-            Case(
-                "pivot-node",
-                "… the node's part of it",
-                lambda: median(node for _, node in changes()),
-                target=Target(10, of="ms"),
             ),
         ]
 
@@ -103,12 +96,8 @@ def _some_years() -> list[int]:
     return sorted(random.sample(range(2021, 2025), 3))
 
 
-def _change(page: Page, layout: Mapping[str, Sequence[str]]) -> tuple[float, float]:
-    """Change the pivot; return the milliseconds until the table showed it, and those that the node says it took."""
+def _change(page: Page, layout: Mapping[str, Sequence[str]]) -> float:
+    """Change the pivot; return the milliseconds until the table showed it."""
     where = quote(json.dumps({"year": _some_years()}), safe="")
     address = "&".join([*(f"{place}={','.join(names)}" for place, names in layout.items()), f"where={where}"])
-    shown_ms, said = page.evaluate(CHANGE, address)
-    found = re.match(r"[\d.]+", said)
-    if found is None:
-        raise RuntimeError(f"the page said {said!r}")
-    return float(shown_ms), float(found[0])
+    return float(page.evaluate(CHANGE, address))

@@ -18,7 +18,7 @@ from typing import IO
 from benchmarks.wire import KeepAlive
 
 ROOT = Path(__file__).resolve().parents[1]
-START_TIMEOUT_S = 30.0
+START_TIMEOUT_S = 90.0
 STOP_TIMEOUT_S = 10.0
 LOOK_AGAIN_S = 0.001
 

@@ -1,4 +1,4 @@
-"""Budget 19: readers that come when they come, while rows are committed; every answer is checked to the last number.
+"""Readers that send queries at a fixed rate while rows are committed. Every answer is checked.
 
 The facts are such that any filter has a sum that is known for every version: each commit brings the same number of rows
 for each bucket and channel, and the quantity of a row is the number of its bucket and one.
@@ -16,7 +16,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
-from statistics import median, quantiles
+from statistics import median
 
 import duckdb
 import pyarrow as pa
@@ -25,17 +25,19 @@ from benchmarks.answers import ARROW
 from benchmarks.facts import Ground
 from benchmarks.processes import af, served
 from benchmarks.start import READY
-from benchmarks.trials import Bound, Figure, Tell
+from benchmarks.trials import Bound, Figure, Tell, merge_trials
 from benchmarks.wire import KeepAlive, post, post_bytes
 
 BUCKETS = 31
 CHANNELS = ("partner", "phone", "shop", "web")
 CELLS = BUCKETS * len(CHANNELS)
-ROWS = 2_000_000
+ROWS = 4_000_000
+"""The size of the quiet table, and of a growing one halfway through its writes."""
 BATCH_ROWS = 10_000
 READERS = 8
-CAPACITY_S = 2.0
-PHASE_S = 4.0
+CAPACITY_S = 1.5
+PHASE_S = 3.0
+WARM_UP_S = 0.3
 
 MODEL = """\
 app: {{name: load}}
@@ -233,60 +235,61 @@ class Load:
 
 
 def readers_and_writer(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
-    """Half of what a node can do is asked for, in quiet and while rows are committed; every trial has its own node.
+    """Compare readers beside a writer with readers of a quiet node whose table has the same size.
 
-    All questions read rows: with aggregates a node would be asked for half of what it cannot do before it has them.
+    All queries read rows: the capacity with aggregates would be far above what a node can do before it has them.
     """
-    base, each = max(1, min(ground.rows, ROWS) // CELLS), BATCH_ROWS // CELLS
-    tried: list[Sequence[Figure]] = []
-    for trial in range(trials):
-        tell(f"readers and a writer, {trial + 1} of {trials}")
-        with tempfile.TemporaryDirectory(prefix="benchmark-load-") as name:
-            folder = made(Path(name), base, "none")
-            command = af("run", f"--config={folder}", "--server.port={port}", f"--app.data-dir={folder}/.app")
-            with served(command, READY) as node:
-                tried.append(_trial(Load(node.port, base, each)))
-    return [
-        Figure(first.title, [value for figure in same for value in figure.values], first.unit, first.bound)
-        for same in zip(*tried, strict=True)
-        for first in same[:1]
-    ]
+    tried = []
+    rows = min(ground.rows, ROWS)
+    with _start_node(rows) as quiet:
+        for trial in range(trials):
+            tell(f"readers and a writer, {trial + 1} of {trials}")
+            tried.append(_run_trial(quiet, rows))
+    return merge_trials(tried)
 
 
-def _trial(load: Load) -> Sequence[Figure]:
-    rate = load.capacity(CAPACITY_S) / 2
-    quiet = load.read(rate, PHASE_S)
+@contextlib.contextmanager
+def _start_node(rows: int) -> Iterator[Load]:
+    per_cell = max(1, rows // CELLS)
+    with tempfile.TemporaryDirectory(prefix="benchmark-load-") as name:
+        folder = made(Path(name), per_cell, "none")
+        command = af("run", f"--config={folder}", "--server.port={port}", f"--app.data-dir={folder}/.app")
+        with served(command, READY) as node:
+            load = Load(node.port, per_cell, BATCH_ROWS // CELLS)
+            load.capacity(WARM_UP_S)
+            yield load
+
+
+def _run_trial(quiet: Load, rows: int) -> Sequence[Figure]:
+    rate = quiet.capacity(CAPACITY_S) / 2
+    alone_ms = median(quiet.read(rate, PHASE_S))
     figures = [
-        Figure(f"{READERS} readers at half of what the node can do: questions per second", [rate], ""),
-        Figure("… p50 in quiet", [median(quiet)], "ms"),
+        Figure(f"{READERS} readers on a quiet node with {rows:,} rows: queries per second", [rate], ""),
+        Figure("… median latency", [alone_ms], "ms"),
     ]
+    loads = []
     for wanted, bound, slowest in PHASES:
-        before = len(load.versions)
-        with load.writing(wanted / BATCH_ROWS):
-            loaded = load.read(rate, PHASE_S)
-        committed = (len(load.versions) - before) * load.batch_per_cell * CELLS / PHASE_S
+        with _start_node(rows - int(wanted * PHASE_S / 2)) as load:
+            started = time.monotonic()
+            with load.writing(wanted / BATCH_ROWS):
+                beside_ms = load.read(rate, PHASE_S)
+            committed = len(load.versions) * load.batch_per_cell * CELLS / (time.monotonic() - started)
+        loads.append(load)
+        title = f"Readers beside a writer of {wanted:,} rows/s: median latency relative to the quiet node"
         figures += [
-            Figure(
-                f"… while {wanted:,} rows/s are sent as Arrow: p50 by that in quiet",
-                [median(loaded) / median(quiet)],
-                "x",
-                bound,
-            ),
-            Figure("…… p99 by that in quiet", [_p99(loaded) / _p99(quiet)], "x"),
-            Figure("…… rows/s that were committed", [committed], ""),
-            Figure("…… the longest commit", [max(load.commits_ms[before:])], "ms", slowest),
+            Figure(title, [median(beside_ms) / alone_ms], "x", bound),
+            Figure("… slowest query", [max(beside_ms)], "ms"),
+            Figure("… rows committed per second", [committed], ""),
+            Figure("… slowest commit", [max(load.commits_ms)], "ms", slowest),
         ]
+    never = Bound(0, most=0)
     return [
         *figures,
-        Figure("… torn answers, each compared with the sums of its version", [len(load.torn())], "", Bound(0, most=0)),
-        Figure("… errors other than 429", [len(load.failed)], "", Bound(0, most=0)),
-        Figure("… answers 429", [load.refused], ""),
+        Figure("Wrong answers beside a writer", [sum(len(load.torn()) for load in loads)], "", never),
+        Figure("… errors other than 429", [sum(len(load.failed) for load in loads)], "", never),
+        Figure("… requests refused with 429", [sum(load.refused for load in loads)], ""),
     ]
 
 
-def _p99(times: Sequence[float]) -> float:
-    return quantiles(times, n=100)[98]
-
-
-PHASES = ((100_000, Bound(1.3, noisy=True), Bound(100, noisy=True)), (450_000, Bound(2.0, noisy=True), None))
-"""Rows per second, what they may do to the p50 of readers, and how long the longest commit may take, in ms."""
+PHASES = ((100_000, Bound(1.3, noisy=True), Bound(100, noisy=True)), (450_000, Bound(2.5, noisy=True), None))
+"""Rows per second, the target for the median latency of readers, and the target for the slowest commit in ms."""

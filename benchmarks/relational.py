@@ -1,4 +1,4 @@
-"""How long a table takes to copy a query of PostgreSQL: by our feed, and by COPY into DuckDB alone."""
+"""How long a table takes to copy a query of PostgreSQL: by our feed, and by `COPY` into DuckDB alone."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from app_framework.sql.table_query import TableQuery
 from app_framework.testing import postgres
 from benchmarks.comparison import Case, Target
 
-ROWS = 1_000_000
+ROWS = 500_000
 COLUMNS = {
     "id": "bigint", "code": "uuid", "customer": "varchar", "price": "decimal(12,2)", "placed": "timestamptz",
     "state": "varchar", "numbers": "integer[]", "note": "varchar",
@@ -44,8 +44,8 @@ def relational_copy() -> Iterator[Sequence[Case]]:
             connection.execute("DROP TABLE IF EXISTS orders")
             connection.execute(FILL)
         source = SqlDatabase(DatabaseSettings("sql", read_address(address)))
-        title = f"{ROWS:,} rows of PostgreSQL in a table with a key, compared and committed"
-        references = {"COPY into DuckDB alone": lambda: _raw_ms(address)}
+        title = f"Copy {ROWS:,} rows from PostgreSQL into a table with a key"
+        references = {"`COPY` into DuckDB alone": lambda: _raw_ms(address)}
         yield [Case("relational", title, lambda: _ours_ms(source), references, Target(1.3))]
         asyncio.run(source.close())
 

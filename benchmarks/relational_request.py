@@ -59,8 +59,8 @@ def relational_request(block: int = BLOCK) -> Iterator[Sequence[Case]]:
     with postgres() as address, runner.properties({"sql.url": address}).run() as context:
         context.call(_fill(context))
         measure = {path: partial(_p50_ms, context, f"/{path}/1", block) for path in ("session", "by-hand")}
-        references = {"the same with an `async_sessionmaker`": measure["by-hand"]}
-        title = "Row of PostgreSQL by its key, through a route with a session, p50"
+        references = {"the route opens its own session": measure["by-hand"]}
+        title = "Route that reads a PostgreSQL row with an injected session"
         yield [Case("session", title, measure["session"], references, Target(1.15))]
 
 

@@ -1,126 +1,95 @@
-"""The results as a page: a table for people, the rules by which it was made, and the machine."""
+"""The results page: headline figures, the method, and the tables of each section."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from statistics import median
 
 from benchmarks.comparison import Line, Samples, ratio_text
+from benchmarks.sections import HEADLINES, Section
 from benchmarks.trials import Figure
 
-HEADS = ("what", "ours", "against", "reference", "ratio", "target", "")
-FIGURE_HEADS = ("what", "median", "most", "target", "")
+HEADS = ("benchmark", "ours, ms", "reference", "reference, ms", "ratio", "rounds", "target", "status")
+FIGURE_HEADS = ("experiment", "median", "highest", "samples", "target", "status")
+HEADLINE_HEADS = ("benchmark", "result", "compared with", "target", "status")
+
+METHOD = """\
+**Benchmarks** are measured in rounds. Each round runs our side and its references back to back, in random order. Before
+queries are timed against another engine or against SQL, their answers are compared. Times are the median of the
+rounds, with the best round in parentheses. A ratio is our time divided by that of the reference, so less than 1 means
+that we are faster: the median of the rounds, and in parentheses our best time divided by its best time. A target is
+*met* if the median meets it, *unclear* if only the best does, and *missed* otherwise. Missing a target in parentheses
+does not fail the run.
+
+**Experiments** are repeated as a whole. A target is *missed* if the median exceeds it, and *unclear* if only some
+samples do. Figures that a busy machine distorts, such as ratios of times, are judged like benchmarks. A single lost
+write or wrong answer is a miss, and so is a single sample above a limit that says "at most"."""
 
 
-@dataclass(frozen=True, slots=True)
-class EngineResults:
-    """What came out of a part that is measured over facts: the engine's, and that of distributed cubes.
+@dataclass(slots=True)
+class Results:
+    """The measurements of one section."""
 
-    Args:
-        rows: how many facts there were.
-        trials: how often each figure was tried.
-        lines: of the comparisons.
-        figures: of the trials.
-    """
+    section: Section
+    lines: list[Line] = field(default_factory=list)
+    figures: list[Figure] = field(default_factory=list)
+    failed: list[str] = field(default_factory=list)
+    """The names of the benchmarks and cases that could not be measured."""
 
-    rows: int
-    trials: int
-    lines: Sequence[Line] = ()
-    figures: Sequence[Figure] = ()
+    @property
+    def is_passed(self) -> bool:
+        """Whether everything was measured, and no binding target is missed."""
+        binding = [line.verdict for line in self.lines if line.target is not None and line.target.binding]
+        return not self.failed and "missed" not in (*binding, *(figure.verdict for figure in self.figures))
 
 
-def page(
-    lines: Sequence[Line],
-    figures: Sequence[Figure],
-    facts: Sequence[str],
-    *,
-    trials: int,
-    elapsed_s: float,
-    missing: Sequence[str] = (),
-    engine: EngineResults | None = None,
-    distribution: EngineResults | None = None,
-) -> str:
-    """Return the results as Markdown."""
+def render_page(found: Sequence[Results], machine: Sequence[str], *, rows: int, elapsed_s: float) -> str:
+    """Return the results of a run as Markdown."""
+    headlines = list(_select_headlines(found))
+    run = f"on {datetime.now(UTC):%Y-%m-%d}, from one run of {elapsed_s / 60:.0f} minutes"
     parts = [
         "# Benchmarks",
-        *(["## Against what it stands on", table(lines), _rules_of_lines(len(lines[0].ours.ms))] if lines else []),
-        *(_engine_section(engine) if engine is not None else []),
-        *(_distribution_section(distribution) if distribution is not None else []),
-        *(["## A cluster of three processes", figures_table(figures), _rules_of_figures(trials)] if figures else []),
-        *not_measured(missing),
-        machine(facts),
-        f"Written by `make bench` on {datetime.now(UTC):%Y-%m-%d} in {elapsed_s:.0f} s.",
+        f"`make bench` wrote this page {run}. Fact tables have {rows:,} rows.",
+        *([_aligned([HEADLINE_HEADS, *headlines])] if headlines else []),
+        *list_failures(found),
+        "## Machine and method",
+        "\n".join(f"- {fact}" for fact in machine),
+        METHOD,
     ]
+    for results in found:
+        if tables := render_tables(results):
+            parts += [f"## {results.section.title}", *tables, results.section.method.format(rows=f"{rows:,}")]
     return "\n\n".join(parts) + "\n"
 
 
-def _engine_section(engine: EngineResults) -> list[str]:
-    return [
-        f"## The engine on {engine.rows:,} facts",
-        *([table(engine.lines), _rules_of_engine(len(engine.lines[0].ours.ms))] if engine.lines else []),
-        *([figures_table(engine.figures), _rules_of_engine_figures(engine.trials)] if engine.figures else []),
-    ]
+def _select_headlines(found: Sequence[Results]) -> Iterator[tuple[str, ...]]:
+    """Yield a row for each headline figure that was measured; a case counts with its first reference."""
+    lines = {line.case.name: line for results in found for line in reversed(results.lines)}
+    figures = {figure.name: figure for results in found for figure in results.figures}
+    for name, title in HEADLINES.items():
+        if (line := lines.get(name)) is not None:
+            own = f"{_number(line.ours.median)} ms"
+            result = own if line.ratio is None else f"{ratio_text(line.ratio)} times the time ({own})"
+            yield title, result, line.reference, str(line.target or ""), line.verdict
+        elif (figure := figures.get(name)) is not None:
+            _, middle, *_, target, verdict = _figure_row(figure)
+            yield title, middle, "", target, verdict
 
 
-def _distribution_section(found: EngineResults) -> list[str]:
-    return [
-        f"## Distributed cubes on {found.rows:,} facts",
-        *([table(found.lines), _rules_of_distribution(len(found.lines[0].ours.ms))] if found.lines else []),
-        *([figures_table(found.figures), _rules_of_distribution_figures(found.trials)] if found.figures else []),
-    ]
-
-
-def _rules_of_distribution(rounds: int) -> str:
-    return f"""\
-The median of {rounds} rounds, by the same rules. Two data nodes are processes with one engine thread each, hold the
-facts of two channels each, and answer over NATS to a query cube in the measuring process; one node is a cube of that
-process with all facts and two threads. Both have given the same answers. What is called own overhead is the time of a
-question less that of its slower node. A merge is timed by the merger itself, of parts that have arrived."""
-
-
-def _rules_of_distribution_figures(trials: int) -> str:
-    return f"""\
-{trials} trials each. A data node is late when everything else has been answering for a while; its process is ready, or
-its distribution is started, and the query cube is asked again and again until its rows are in the answer. Tests with
-`DistributionTestHelper` run one after the other in one pytest."""
-
-
-def _rules_of_engine(rounds: int) -> str:
-    return f"""\
-The median of {rounds} rounds, by the same rules. The facts have 27 columns, are in the order of their days and lie in a
-file of the database; texts are texts. A question that is called uncached has a filter that was hardly asked for before.
-Polars, DataFusion and chdb hold the same facts in the way that suits them best, and have given the same answers."""
-
-
-def _rules_of_engine_figures(trials: int) -> str:
-    return f"""\
-{trials} trials each. A ratio, and the longest commit, is missed when the median and the best trial both breach it; what
-is counted is missed when any trial does, memory when the median does. Readers come at a fixed rate, whether they were
-answered or not: what they wait for their turn is in their times."""
-
-
-def not_measured(names: Sequence[str]) -> list[str]:
-    """Return the line that names what failed; nothing when nothing did."""
+def list_failures(found: Sequence[Results]) -> list[str]:
+    """Return the paragraph that names the benchmarks that failed, if any did."""
+    names = [name for results in found for name in results.failed]
     return [f"**Not measured, because it failed: {', '.join(names)}.**"] if names else []
 
 
-def _rules_of_lines(rounds: int) -> str:
-    return f"""\
-Milliseconds: the median of {rounds} rounds, and the best in brackets. A ratio is the median over the rounds of ours by
-the reference of the same round, and in brackets our best by its best. Every round measures all cases in a new random
-order, both sides of a case one after the other, also in random order. A target is missed when the median and the best
-both breach it, unclear when only the median does. A target in brackets is a budget that is watched."""
-
-
-def _rules_of_figures(trials: int) -> str:
-    return f"""\
-{trials} trials on real processes: `af node start` three times on this machine, each with its own NATS servers; idle is
-measured for 20 s in a fifth of the trials, for each node. A target is met when every trial keeps it, unclear when only
-the median does; one with a second bound is missed when either is breached. A machine dies when the node and its servers
-are killed with -9 at once. While the leader dies, both others are asked for `GET /api/cluster` every 4 ms, ask each
-other over the messenger every 5 ms, and write by compare-and-set; a pause is the time between two answers."""
+def render_tables(results: Results) -> list[str]:
+    """Return those tables of a section that have rows."""
+    return [
+        *([table(results.lines)] if results.lines else []),
+        *([figures_table(results.figures)] if results.figures else []),
+    ]
 
 
 def table(lines: Sequence[Line]) -> str:
@@ -142,11 +111,6 @@ def _aligned(rows: Sequence[Sequence[str]]) -> str:
     return "\n".join([head, rule, *body])
 
 
-def machine(facts: Sequence[str]) -> str:
-    """Return the facts as a list."""
-    return "\n".join(f"- {fact}" for fact in facts)
-
-
 def _row(line: Line, *, first: bool) -> tuple[str, ...]:
     ratio, best = line.ratio, line.best_ratio
     return (
@@ -155,6 +119,7 @@ def _row(line: Line, *, first: bool) -> tuple[str, ...]:
         line.reference,
         _times(line.theirs) if line.theirs else "",
         f"{ratio_text(ratio)} ({ratio_text(best)})" if ratio is not None and best is not None else line.absent,
+        str(len(line.ours.ms)) if first else "",
         str(line.target or ""),
         line.verdict,
     )
@@ -165,6 +130,7 @@ def _figure_row(figure: Figure) -> tuple[str, ...]:
         figure.title,
         figure.shown(median(figure.values)),
         figure.shown(max(figure.values)),
+        str(len(figure.values)),
         figure.bound.told(figure.unit) if figure.bound else "",
         figure.verdict,
     )
@@ -179,7 +145,7 @@ def _times(samples: Samples) -> str:
 
 
 def _number(ms: float) -> str:
-    """Three digits that count.
+    """Return a number with three significant digits.
 
     >>> [_number(ms) for ms in (0.0012345, 0.12345, 1.2345, 12.345, 1234.5)]
     ['0.00123', '0.123', '1.23', '12.3', '1234']

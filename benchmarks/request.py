@@ -27,11 +27,11 @@ def autowired_request(block: int = BLOCK) -> Iterator[Sequence[Case]]:
         yield [
             Case(
                 "request",
-                "Request with an `Autowired` component, p50 over HTTP",
+                "Route with one component and the access log, median latency",
                 wired,
                 {
-                    "FastAPI route behind the same middleware": behind_edge,
-                    "FastAPI route, no middleware, no log": bare,
+                    "FastAPI with the same middleware": behind_edge,
+                    "FastAPI without middleware or log": bare,
                 },
                 Target(1.3),
             )

@@ -21,7 +21,7 @@ from benchmarks.machine import resident_memory_mb
 from benchmarks.processes import Served, free_port
 from benchmarks.trials import Bound, Figure, Tell
 
-ASKED = 30
+ASKED = 10
 """The number of small statements of which the p50 is one sample."""
 
 CONNECTIONS = 20
@@ -58,20 +58,20 @@ def sql_over_the_wire(ground: Ground) -> Iterator[Sequence[Case]]:
             yield [
                 Case(
                     "sql-small",
-                    "A small statement with psycopg, asked again",
+                    "SQL endpoint: a small, repeated statement with psycopg",
                     lambda: wire(same, fixed),
                     {"the same query with httpx": lambda: http(same, fixed)},
                     Target(1.3),
                 ),
                 Case(
                     "sql-new",
-                    "… asked for the first time",
+                    "… a new statement",
                     lambda: wire(other, new),
                     {"the same query with httpx": lambda: http(other, new)},
                 ),
                 Case(
                     "sql-rows",
-                    f"{rows:,} rows through ADBC",
+                    f"… {rows:,} rows through ADBC",
                     lambda: by_adbc_ms(url, ground.rows, rows),
                     {"the same query as Arrow over HTTP": lambda: by_arrow_ms(node, ground.rows, rows)},
                     Target(2),
@@ -92,8 +92,8 @@ def idle_connections(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure
                 later.append(first_ms - next_ms)
             grown.append(resident_memory_mb(node.pid) - before_mb)
     return [
-        Figure(f"{CONNECTIONS} idle connections to the SQL endpoint: more memory of the node", grown, "MB", Bound(200)),
-        Figure("The first statement of a connection, beyond the next one", later, "ms", Bound(150, noisy=True)),
+        Figure(f"Additional memory for {CONNECTIONS} idle connections to the SQL endpoint", grown, "MB", Bound(200)),
+        Figure("Additional time for the first statement of a connection", later, "ms", Bound(150, noisy=True)),
     ]
 
 

@@ -36,12 +36,12 @@ BARE_NODE = python("-m", "benchmarks.subjects.bare_node", "{port}", str(DATA))
 
 @contextlib.contextmanager
 def node_start() -> Iterator[Sequence[Case]]:
-    """FA10: the whole process, from its start to its first answer 200; a start before lets Python compile."""
+    """Time the whole process until its first response. An untimed start lets Python compile the modules."""
     start_ms(SAMPLE, READY), start_ms(BARE_NODE, HEALTH)
     yield [
         Case(
             "start",
-            "Start of the sample node, process start to first 200 (FA10)",
+            "Start of the sample application",
             lambda: start_ms(SAMPLE, READY),
             {"FastAPI + uvicorn + DuckDB, same Parquet files": lambda: start_ms(BARE_NODE, HEALTH)},
             Target(1.5),
@@ -57,7 +57,7 @@ def small_start() -> Iterator[Sequence[Case]]:
         yield [
             Case(
                 "small",
-                "Start of a node with a small CSV file, process start to first 200",
+                "Start of a node with a small CSV file",
                 lambda: start_ms(node, READY),
                 {"FastAPI + uvicorn + DuckDB, same file": lambda: start_ms(bare, HEALTH)},
                 Target(1.5),
@@ -78,12 +78,12 @@ def small_application() -> Iterator[tuple[Sequence[str], Sequence[str]]]:
 
 @contextlib.contextmanager
 def help_page() -> Iterator[Sequence[Case]]:
-    """FA10: the help of the command line, the whole process."""
+    """Time the whole process that prints the help."""
     run_ms(af("--help"))
     yield [
         Case(
             "help",
-            "`af --help`, whole process (FA10)",
+            "`af --help`, whole process",
             lambda: run_ms(af("--help")),
             {
                 '`python -c "import click"`': lambda: run_ms(python("-c", "import click")),
@@ -102,9 +102,9 @@ def lone_node() -> Iterator[Sequence[Case]]:
     yield [
         Case(
             "alone",
-            "Start of one node that founds its cluster, process start to ready file",
+            "Start of a node that creates a new cluster",
             lambda: ready_ms(SMALL, *CLUSTERED),
-            {"the same without a section `cluster`": lambda: ready_ms(SMALL)},
+            {"the same node without a cluster": lambda: ready_ms(SMALL)},
             Target(1.2),
         )
     ]
@@ -117,7 +117,7 @@ def relational_start() -> Iterator[Sequence[Case]]:
     def added_ms() -> float:
         return _relational_start_ms("starter") - _relational_start_ms("imports")
 
-    title = "What the starter `sql` adds to a start, without the import of its libraries, processor time"
+    title = "Processor time that the starter `sql` adds to a start, excluding imports"
     yield [Case("sql-start", title, added_ms, target=Target(200, of="ms"))]
 
 

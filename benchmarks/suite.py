@@ -1,4 +1,4 @@
-"""Budget 22: a suite of questions to our cube, against the engines that one might have used instead."""
+"""Pivot queries to our cube, against the engines that one might use instead."""
 
 from __future__ import annotations
 
@@ -9,13 +9,12 @@ from functools import partial
 from statistics import geometric_mean
 
 from app_framework.olap import Cube
-from benchmarks.comparison import Case, Side, Target
+from benchmarks.comparison import NOT_INSTALLED, Case, Side, Target
 from benchmarks.facts import Ground
 from benchmarks.peers import PEERS, Peer, open_peer
 from benchmarks.questions import SUITE, Checksum, SuiteQuestion
 
 ASKED_BEFORE = 3
-NOT_INSTALLED = "not measured: it is not installed"
 
 
 @contextlib.contextmanager
@@ -24,12 +23,12 @@ def engine_suite(ground: Ground) -> Iterator[Sequence[Case]]:
     with _opened(ground) as (peers, absent):
         ours = _side(lambda question: ground.cube.query_sync(question.asked))
         references = {name: _side(peer.run) for name, peer in peers.items()}
-        title = f"{len(SUITE)} questions of a pivot, geometric mean, in process"
+        title = f"{len(SUITE)} pivot queries in process, geometric mean"
         kept = _side(lambda question: ground.cubes["covered"].query_sync(question.asked))
         _let_choose(ground.cubes["covered"])
         yield [
-            Case("suite", title, ours, references, Target(1.0, every=True), absent),
-            Case("suite-kept", "… with what the cube keeps of them", kept, {"without": ours}),
+            Case("suite", title, ours, references, Target(0.9, every=True), absent),
+            Case("suite-kept", "… with automatic aggregates", kept, {"without aggregates": ours}),
         ]
 
 

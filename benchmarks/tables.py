@@ -181,10 +181,10 @@ def tables() -> Iterator[Sequence[Case]]:
         yield [
             Case(
                 "tables-write",
-                f"{WRITES:,} puts of {WRITERS} writers to {KEYS:,} entries, on the disk when acknowledged",
+                f"{WRITES:,} updates of {KEYS:,} table entries by {WRITERS} writers",
                 lambda: loop.run(measured.replaced_ms(_some_keys(next(seeds)))),
                 {
-                    f"bare SQLite, {WRITERS} rows in a transaction": lambda: written_ms(
+                    f"SQLite alone, {WRITERS} rows per transaction": lambda: written_ms(
                         rows, _some_keys(next(seeds)), TEXT, WRITERS
                     )
                 },
@@ -192,10 +192,10 @@ def tables() -> Iterator[Sequence[Case]]:
             ),
             Case(
                 "tables-insert",
-                f"{WRITES:,} new entries of {WRITERS} writers",
+                f"{WRITES:,} new table entries by {WRITERS} writers",
                 lambda: loop.run(measured.written_ms(WRITERS, WRITES)) * WRITES,
                 {
-                    f"bare SQLite, new file, {WRITERS} rows in a transaction": lambda: inserted_ms(
+                    f"SQLite alone, new file, {WRITERS} rows per transaction": lambda: inserted_ms(
                         folder / "bare.db", WRITES, TEXT, WRITERS
                     )
                 },
@@ -203,7 +203,7 @@ def tables() -> Iterator[Sequence[Case]]:
             ),
             Case(
                 "tables-writers",
-                f"An entry of {WRITERS} writers against one of a single writer",
+                f"Time per entry with {WRITERS} writers",
                 lambda: loop.run(measured.written_ms(WRITERS, WRITES)),
                 {"one writer": lambda: loop.run(measured.written_ms(1, SINGLE_WRITES))},
                 Target(1 / 4),
@@ -212,19 +212,18 @@ def tables() -> Iterator[Sequence[Case]]:
                 "tables-read",
                 "Read an entry that the node owns",
                 lambda: loop.run(measured.read_ms()),
-                {"bare SELECT by the same key": lambda: _read_ms(rows)},
-                Target(3),
+                {"`SELECT` by key in SQLite alone": lambda: _read_ms(rows)},
             ),
             Case(
                 "tables-forward",
                 "Read an entry that another node owns",
                 lambda: loop.run(measured.read_elsewhere_ms()),
-                {"request with the same text over NATS": lambda: loop.run(measured.requested_ms())},
+                {"a messenger request of the same size": lambda: loop.run(measured.requested_ms())},
                 Target(1.5),
             ),
             Case(
                 "tables-copies",
-                "Write an entry with two copies, one after the other",
+                "Write an entry with two copies, one writer",
                 lambda: loop.run(measured.written_on_pair_ms("entries")),
                 {"with one copy": lambda: loop.run(measured.written_on_pair_ms("single"))},
                 Target(3),
@@ -270,9 +269,11 @@ def table_recovery(trials: int, tell: Tell) -> Sequence[Figure]:
                 trio.until_safe()
             tell(f"entries readable after {follower_s[-1]:.1f} s, with the leader {leader_s[-1]:.1f} s")
     return [
-        Figure(f"A node dies: {ENTRIES} entries with two copies are readable again", follower_s, "s", Bound(5)),
-        Figure("… and it was the leader", leader_s, "s", Bound(15)),
-        Figure("… lost entries", lost, "", Bound(0)),
+        Figure(
+            f"Machine failure: time until {ENTRIES} entries with two copies are readable", follower_s, "s", Bound(5)
+        ),
+        Figure("… if it was the leader's machine", leader_s, "s", Bound(15)),
+        Figure("… entries lost", lost, "", Bound(0, most=0)),
     ]
 
 

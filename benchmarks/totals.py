@@ -1,4 +1,4 @@
-"""Budgets 11 and 12: all subtotals at once, and distinct counts, by the cube against simpler questions to it."""
+"""Subtotals and distinct counts, against simpler queries to the same cube."""
 
 from __future__ import annotations
 
@@ -42,23 +42,23 @@ def subtotals_and_distinct(ground: Ground) -> Iterator[Sequence[Case]]:
     yield [
         Case(
             "totals",
-            "All subtotals of 3 levels, `totals: all`",
+            "Three levels with all subtotals",
             lambda: asked_ms("revenue", LEVELS, "all"),
-            {"the leaves alone": lambda: asked_ms("revenue", LEVELS)},
+            {"without subtotals": lambda: asked_ms("revenue", LEVELS)},
             Target(1.3),
         ),
         Case(
             "distinct",
-            "Exact distinct customers, 20 groups",
+            "Exact distinct count of customers, 20 groups",
             distinct_ms,
-            {"approximate, the same cube": lambda: asked_ms("customers_about", ["region", "year"])},
+            {"approximate distinct count": lambda: asked_ms("customers_about", ["region", "year"])},
             Target(2.0),
         ),
         Case(
             "distinct-raw",
-            "Exact distinct customers, 20 groups, the same",
+            "… the same query",
             distinct_ms,
-            {"COUNT(DISTINCT) in raw DuckDB": raw_ms},
+            {"`COUNT(DISTINCT)` in DuckDB alone": raw_ms},
             Target(0.4),
         ),
     ]

@@ -40,7 +40,11 @@ def compare_with_columns(facts: int, clock: Callable[[], float] = time.perf_coun
                 f"tree-{name}",
                 title,
                 _time_query(tree, replace(query, where=where), clock),
-                {"joined columns": _time_query(plain, replace(query, where=where and {LEVELS[1]: NODE}), clock)},
+                {
+                    "levels stored as columns": _time_query(
+                        plain, replace(query, where=where and {LEVELS[1]: NODE}), clock
+                    )
+                },
                 Target(RATIO_MAX),
             )
             for name, (title, query, where) in queries.items()

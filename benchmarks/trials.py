@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from statistics import median
 from typing import Literal
 
@@ -67,12 +67,14 @@ class Figure:
         values: one or more of each trial.
         unit: in which.
         bound: what it is judged by; None for a figure that is only known.
+        name: identifies a headline figure.
     """
 
     title: str
     values: Sequence[float]
     unit: Unit = "s"
     bound: Bound | None = None
+    name: str = ""
 
     @property
     def verdict(self) -> Verdict:
@@ -88,5 +90,9 @@ class Figure:
         return f"{value:.{DIGITS[self.unit]}f} {self.unit}".rstrip()
 
 
-Trials = Callable[[int, Tell], Sequence[Figure]]
-"""Tries something so many times, tells how it goes, and returns what came out."""
+def merge_trials(tried: Sequence[Sequence[Figure]]) -> list[Figure]:
+    """Return the figures that each trial gave, with the values of all trials."""
+    return [
+        replace(same[0], values=[value for figure in same for value in figure.values])
+        for same in zip(*tried, strict=True)
+    ]

@@ -23,9 +23,9 @@ def many_components(count: int = COMPONENTS) -> Iterator[Sequence[Case]]:
     yield [
         Case(
             "wiring",
-            f"Wiring of {count} components: plan, check, create, start",
+            f"Wire and start {count} components",
             lambda: _ours_ms(count),
-            {"a context without any of them": lambda: _ours_ms(0)},
+            {"an empty context": lambda: _ours_ms(0)},
         )
     ]
 

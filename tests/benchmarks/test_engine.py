@@ -20,12 +20,12 @@ from benchmarks.peers import open_peer
 from benchmarks.processes import served
 from benchmarks.questions import SUITE
 from benchmarks.readers import BUCKETS, CHANNELS, Load, Seen
-from benchmarks.report import EngineResults, page, table
+from benchmarks.report import table
+from benchmarks.sections import SECTIONS, Comparison, Section
 from benchmarks.suite import engine_suite
 from benchmarks.totals import subtotals_and_distinct
-from benchmarks.trials import Figure
 from benchmarks.wire import KeepAlive
-from tests.benchmarks.test_harness import FILES
+from tests.benchmarks.test_harness import FILES, squeeze
 
 QUIET: Callable[[str], None] = lambda _: None  # noqa: E731
 ROWS = 4_000
@@ -117,7 +117,7 @@ def test_what_cannot_be_opened_is_named_and_the_run_has_failed(
     def closed(_: Ground) -> AbstractContextManager[Sequence[Case]]:
         raise RuntimeError("no oven")
 
-    monkeypatch.setattr(program, "ENGINE", {"suite": closed})
+    monkeypatch.setattr(program, "SECTIONS", [Section("some", "Some", "", {"suite": Comparison(closed)})])
     output = tmp_path / "results.md"
     assert program.main(["--only", "suite", "--rows", "1", "--rounds", "1", "--output", str(output)]) == 1
     assert "Not measured, because it failed: suite" in output.read_text()
@@ -126,14 +126,7 @@ def test_what_cannot_be_opened_is_named_and_the_run_has_failed(
 
 def test_small_ratios_have_digits_that_count() -> None:
     line = Line(Case("c", "C", lambda: 0.0, target=Target(0.002)), Samples([1.0]), "r", Samples([400.0]), Target(0.002))
-    assert "| 0.0025 (0.0025) | ≤ 0.002 | missed |" in table([line])
-
-
-def test_the_page_says_how_many_facts_there_were() -> None:
-    engine = EngineResults(6_000_000, 5, figures=[Figure("Memory", [300.0], "MB")])
-    text = page([], [], ["2 cores"], trials=20, elapsed_s=1, engine=engine)
-    assert "## The engine on 6,000,000 facts" in text
-    assert "| Memory | 300 MB | 300 MB |" in text
+    assert "| 0.0025 (0.0025) | 1 | ≤ 0.002 | missed |" in squeeze(table([line]))
 
 
 def test_a_connection_that_was_idle_for_long_is_opened_anew(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -184,7 +177,7 @@ def test_what_aggregates_gain_is_compared_answer_by_answer(ground: Ground, monke
     monkeypatch.setattr(covered, "QUESTIONS", 20)
     monkeypatch.setattr(covered, "COMMITS", 1)
     figures = {figure.title: figure for figure in covered.kept_aggregates(ground, 1, QUIET)}
-    assert figures["… answers that differ (floats by 1e-9)"].values == [0]
+    assert figures["… answers that differ"].values == [0]
     assert len(figures) == 6
 
 
@@ -196,10 +189,12 @@ def test_a_workload_is_the_same_for_the_same_seed() -> None:
 def test_a_small_run_of_the_engine_ends_with_a_page(tmp_path: Path) -> None:
     """Every line, once; those of libraries and tools that are not here say so."""
     output = tmp_path / "results.md"
-    chosen = ",".join(name for name in program.GROUPS["engine"] if name != "pivot")
+    chosen = ",".join(
+        name for section in SECTIONS if section.name == "engine" for name in section.benchmarks if name != "pivot"
+    )
     program.main(["--only", chosen, "--rows", "250000", "--rounds", "1", "--trials", "1", "--output", str(output)])
     text = output.read_text(encoding="utf-8")
-    assert "## The engine on 250,000 facts" in text
+    assert "The fact table has 250,000 rows" in text
     assert "because it failed" not in text
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -10,11 +11,13 @@ from urllib.request import urlopen
 
 import pytest
 
-from benchmarks.__main__ import OPENINGS, main
+from benchmarks.__main__ import main
 from benchmarks.comparison import OURS, Case, Line, Samples, Target, measure
 from benchmarks.configuration import large_yaml
 from benchmarks.processes import python, served
-from benchmarks.report import page
+from benchmarks.report import Results, render_page
+from benchmarks.sections import HEADLINES, ON_REQUEST, SECTIONS, Comparison, Section
+from benchmarks.trials import Bound, Figure
 
 QUIET: Callable[[str], None] = lambda _: None  # noqa: E731
 FILES = python("-m", "http.server", "{port}", "--bind", "127.0.0.1", "--protocol", "HTTP/1.1")
@@ -24,6 +27,11 @@ FILES = python("-m", "http.server", "{port}", "--bind", "127.0.0.1", "--protocol
 def line(ours: Sequence[float], theirs: Sequence[float], target: Target) -> Line:
     case = Case("case", "A case", lambda: 0.0, {"the reference": lambda: 0.0}, target)
     return Line(case, Samples(ours), "the reference", Samples(theirs), target)
+
+
+def squeeze(text: str) -> str:
+    """Return a page without the spaces that align its tables."""
+    return re.sub(" +", " ", text)
 
 
 def test_every_round_takes_every_side_once() -> None:
@@ -50,6 +58,8 @@ def test_rounds_end_when_the_time_is_over() -> None:
 
     (only,) = measure([cases], rounds=100, time_limit_s=0, tell=QUIET)
     assert only.ours.ms == [1.0]
+    (only,) = measure([cases], rounds=100, rounds_min=3, time_limit_s=0, tell=QUIET)
+    assert len(only.ours.ms) == 3
 
 
 @pytest.mark.parametrize(
@@ -67,10 +77,33 @@ def test_a_ratio_compares_within_rounds() -> None:
 
 def test_the_page_is_a_table_with_its_rules() -> None:
     lines = [line([12.0, 14.0, 13.0], [10.0, 10.0, 10.0], Target(1.1, binding=False))]
-    text = page(lines, [], ["2 cores"], trials=20, elapsed_s=9.6)
-    assert "| A case | 13.0 (12.0) | the reference | 10.0 (10.0) | 1.30 (1.20) | (≤ 1.10) | missed |" in text
+    section = Section("some", "Some cases", "On {rows} rows.", {})
+    text = render_page([Results(section, lines), Results(SECTIONS[0])], ["2 cores"], rows=6_000, elapsed_s=600)
+    assert "| A case | 13.0 (12.0) | the reference | 10.0 (10.0) | 1.30 (1.20) | 3 | (≤ 1.10) | missed |" in squeeze(
+        text
+    )
     assert "- 2 cores" in text
-    assert "the median of 3 rounds" in text
+    assert "from one run of 10 minutes" in text
+    assert text.endswith("On 6,000 rows.\n")
+    assert SECTIONS[0].title not in text
+
+
+def test_the_page_begins_with_the_headline_figures() -> None:
+    """A case counts with its first reference, which its target is about."""
+    case, ours = Case("routes", "A route", lambda: 0.0), Samples([1.0])
+    lines = [Line(case, ours, "FastAPI", Samples([2.0]), Target(1)), Line(case, ours, "Other", Samples([4.0]))]
+    figures = [Figure("A failover", [2.5], "s", Bound(10), "node-death"), Figure("Another", [1.0])]
+    text = render_page([Results(SECTIONS[0], lines, figures)], [], rows=1, elapsed_s=1)
+    assert squeeze(text).partition("\n## ")[0].strip().splitlines()[-2:] == [
+        f"| {HEADLINES['routes']} | 0.50 times the time (1.00 ms) | FastAPI | ≤ 1.00 | met |",
+        f"| {HEADLINES['node-death']} | 2.500 s | | ≤ 10 s | met |",
+    ]
+    assert len(HEADLINES) == 10
+
+
+def test_every_benchmark_and_section_has_a_name_of_its_own() -> None:
+    names = [name for section in (*SECTIONS, ON_REQUEST) for name in (section.name, *section.benchmarks)]
+    assert len(set(names)) == len(names)
 
 
 def test_the_configuration_has_as_many_lines_as_it_says() -> None:
@@ -97,7 +130,14 @@ def test_a_server_that_cannot_start_says_why() -> None:
 @pytest.mark.acceptance
 def test_a_run_of_all_rounds_writes_every_case(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     """One round of every comparison, on real processes; whether targets are met is not asked."""
-    main(["--only", ",".join(OPENINGS), "--rounds", "1", "--output", str(tmp_path / "results.md")])
+    names = [
+        name
+        for section in SECTIONS
+        for name, benchmark in section.benchmarks.items()
+        if isinstance(benchmark, Comparison) and section.name not in ("engine", "distribution")  # they have own tests
+    ]
+    main(["--only", ",".join(names), "--rows", "60000", "--rounds", "1", "--output", str(tmp_path / "results.md")])
     written = (tmp_path / "results.md").read_text(encoding="utf-8")
-    assert len([row for row in written.splitlines() if row.startswith("| ")]) > len(OPENINGS)
+    assert len([row for row in written.splitlines() if row.startswith("| ")]) > len(names)
+    assert "because it failed" not in written
     assert "round 1 of 1" in capfd.readouterr().err

@@ -13,11 +13,13 @@ from pathlib import Path
 import pytest
 
 from benchmarks import __main__ as program
-from benchmarks.cluster import NONE_LOST, TRIALS
+from benchmarks.cluster import NONE_LOST
 from benchmarks.cluster_nodes import ClusterNode, Sight, Trio, Watcher, Writers, is_working
 from benchmarks.processes import ROOT
-from benchmarks.report import figures_table, page
+from benchmarks.report import figures_table
+from benchmarks.sections import Experiment, Section
 from benchmarks.trials import Bound, Figure, Tell
+from tests.benchmarks.test_harness import squeeze
 
 DEADLINE_S = 180.0
 
@@ -49,14 +51,8 @@ def test_a_figure_without_a_bound_is_only_known() -> None:
 
 def test_the_table_tells_the_worst_trial_beside_the_median() -> None:
     text = figures_table([Figure("A stop", [0.1, 0.2, 0.9], "s", Bound(0.5)), Figure("… known", [3], "%")])
-    assert "| A stop  | 0.200 s | 0.900 s | ≤ 0.5 s | unclear |" in text
-    assert "| … known | 3.00 %  | 3.00 %  |         |         |" in text
-
-
-def test_a_page_of_trials_says_how_many_there_were() -> None:
-    text = page([], [Figure("A stop", [0.1], "s", Bound(0.5))], ["2 cores"], trials=7, elapsed_s=1)
-    assert "7 trials on real processes" in text
-    assert "Against what it stands on" not in text
+    assert "| A stop | 0.200 s | 0.900 s | 3 | ≤ 0.5 s | unclear |" in squeeze(text)
+    assert "| … known | 3.00 % | 3.00 % | 1 | | |" in squeeze(text)
 
 
 def test_a_pause_is_the_time_between_two_answers() -> None:
@@ -81,10 +77,10 @@ def test_a_cluster_with_an_unanswering_node_or_two_leaders_does_not_work() -> No
 
 
 def test_a_section_and_a_group_can_be_asked_for_alone() -> None:
-    assert program._options(["--only", "handover", "--quick"]).only == ["handover"]
-    chosen = program._options(["--only", "cluster,idle"])
-    assert chosen.only == list(program.GROUPS["cluster"])
-    assert (chosen.trials, program._options(["--quick"]).trials) == (20, 3)
+    assert program._parse_options(["--only", "handover", "--quick"]).only == ["handover"]
+    chosen = program._parse_options(["--only", "idle,cluster"])
+    assert chosen.only == ["node-death", "machine-death", "alone", "messenger", "formation", "handover", "idle"]
+    assert (chosen.trials, program._parse_options(["--quick"]).trials) == (None, 1)
 
 
 def test_a_section_that_fails_costs_neither_the_others_nor_the_truth(
@@ -92,11 +88,12 @@ def test_a_section_that_fails_costs_neither_the_others_nor_the_truth(
 ) -> None:
     """Its name is on the page, its reason on standard error, and the run has failed."""
 
-    def broken(trials: int, tell: Tell) -> Sequence[Figure]:
+    def broken(ground: object, trials: int, tell: Tell) -> Sequence[Figure]:
         raise RuntimeError("no leader in sight")
 
-    known = {"formation": lambda trials, tell: [Figure("It forms", [1.0] * trials)], "idle": broken}
-    monkeypatch.setattr(program, "TRIALS", known)
+    forming = Experiment(lambda ground, trials, tell: [Figure("It forms", [1.0] * trials)])
+    section = Section("cluster", "A cluster", "", {"idle": Experiment(broken), "formation": forming})
+    monkeypatch.setattr(program, "SECTIONS", [section])
     output = tmp_path / "results.md"
     assert program.main(["--only", "idle,formation", "--trials", "2", "--output", str(output)]) == 1
     assert "It forms" in output.read_text()
@@ -104,10 +101,27 @@ def test_a_section_that_fails_costs_neither_the_others_nor_the_truth(
     assert "no leader in sight" in capsys.readouterr().err
 
 
+def test_a_run_that_is_late_repeats_less(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Unless the number of trials is given."""
+    asked: list[int] = []
+
+    def count(ground: object, trials: int, tell: Tell) -> Sequence[Figure]:
+        asked.append(trials)
+        return []
+
+    monkeypatch.setattr(program, "SECTIONS", [Section("some", "Some", "", {"count": Experiment(count, 5)})])
+    monkeypatch.setattr(program, "RESULTS", None)
+    program.main([])
+    monkeypatch.setattr(program, "LATE_AFTER_S", -1)
+    program.main([])
+    program.main(["--trials", "4"])
+    assert asked == [5, 1, 4]
+
+
 @pytest.mark.parametrize("wrong", [["--only", "handovr"], ["--trials", "0"], ["--rounds", "-1"]])
 def test_what_cannot_be_run_is_refused(wrong: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
-        program._options(wrong)
+        program._parse_options(wrong)
     assert wrong[1] in capsys.readouterr().err
 
 
@@ -146,9 +160,11 @@ def test_a_run_that_is_ended_leaves_no_node_behind(ended_by: signal.Signals, tmp
 @pytest.mark.acceptance
 def test_one_trial_of_everything_ends_with_a_page(tmp_path: Path) -> None:
     output = tmp_path / "results.md"
-    program.main(["--only", ",".join(TRIALS), "--trials", "1", "--output", str(output)])
+    program.main(
+        ["--only", "formation,handover,node-death,machine-death,idle", "--trials", "1", "--output", str(output)]
+    )
     text = output.read_text(encoding="utf-8")
-    assert "Three nodes are a cluster" in text
+    assert "Three nodes form a cluster" in text
     assert "acknowledged writes" in text
 
 

@@ -1,0 +1,241 @@
+"""All benchmarks, by the sections of the results page, and the ten figures at its top."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+
+from benchmarks import cluster
+from benchmarks.aggregates import covered_queries
+from benchmarks.answers import drillthrough_memory, large_answers
+from benchmarks.applications.contexts import time_test_contexts
+from benchmarks.applications.routes import compare_with_frameworks
+from benchmarks.applications.studio import time_first_page
+from benchmarks.calendar_table import compare_with_sums
+from benchmarks.comparison import Case
+from benchmarks.concurrency import dashboard, kept_answers, many_clients
+from benchmarks.configuration import large_configuration
+from benchmarks.covered import kept_aggregates
+from benchmarks.cube import cube_queries
+from benchmarks.cube_rules import restricted_queries
+from benchmarks.cubejs import cubejs
+from benchmarks.distribution import two_nodes
+from benchmarks.distribution_streams import large_partials
+from benchmarks.distribution_trials import helper_tests, late_nodes
+from benchmarks.documents import documents, idle_databases, replication_lag
+from benchmarks.engines import engine_load, engine_queries
+from benchmarks.facts import Ground
+from benchmarks.ingest import ingestion
+from benchmarks.loading import sample_data
+from benchmarks.memory import memory_after_a_small_start, memory_after_the_suite
+from benchmarks.messages import messenger_request
+from benchmarks.periods import along_time
+from benchmarks.pivot import pivot_changes
+from benchmarks.readers import readers_and_writer
+from benchmarks.relational import relational_copy
+from benchmarks.relational_request import relational_request
+from benchmarks.request import autowired_request
+from benchmarks.sql_answers import idle_connections, sql_over_the_wire
+from benchmarks.star.pivots import compare_pivots
+from benchmarks.star.queries import compare_star_queries
+from benchmarks.start import help_page, lone_node, node_start, relational_start, small_start
+from benchmarks.suite import each_question, engine_suite
+from benchmarks.tables import table_recovery, tables
+from benchmarks.totals import subtotals_and_distinct
+from benchmarks.trees import compare_with_columns
+from benchmarks.trials import Figure, Tell
+from benchmarks.wiring import many_components
+
+
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    """A benchmark whose cases are measured in rounds."""
+
+    open: Callable[[Ground], AbstractContextManager[Sequence[Case]]]
+    """Starts what the cases need, and stops it afterwards."""
+    seconds: float = 12
+    """The time for its rounds. The least number of rounds is measured even if they take longer."""
+
+
+@dataclass(frozen=True, slots=True)
+class Experiment:
+    """A benchmark that is repeated as a whole, and gives figures."""
+
+    run: Callable[[Ground, int, Tell], Sequence[Figure]]
+    """Runs the given number of trials."""
+    trials: int = 3
+    """The number of trials in a whole run."""
+
+
+@dataclass(frozen=True, slots=True)
+class Section:
+    """A part of the results page."""
+
+    name: str
+    """Selects all its benchmarks in `--only`."""
+    title: str
+    method: str
+    """The text below its tables. `{rows}` stands for the size of the fact tables."""
+    benchmarks: Mapping[str, Comparison | Experiment]
+    """By their names in `--only`."""
+
+
+def _without_facts(run: Callable[[int, Tell], Sequence[Figure]], trials: int = 3) -> Experiment:
+    return Experiment(lambda _, count, tell: run(count, tell), trials)
+
+
+SECTIONS: Sequence[Section] = (
+    Section(
+        "applications",
+        "Applications",
+        """\
+The route with three components gets two singletons and one component that is opened and closed for each request. Each
+framework serves it in one process without an access log, to 8 connections. A start is timed from launching the process
+to its first successful response.""",
+        {
+            "routes": Comparison(lambda _: compare_with_frameworks(), 20),
+            "request": Comparison(lambda _: autowired_request()),
+            "session": Comparison(lambda _: relational_request()),
+            "start": Comparison(lambda _: node_start(), 25),
+            "small": Comparison(lambda _: small_start(), 18),
+            "sql-start": Comparison(lambda _: relational_start()),
+            "help": Comparison(lambda _: help_page()),
+            "test-context": Comparison(lambda _: time_test_contexts()),
+            "configuration": Comparison(lambda _: large_configuration()),
+            "wiring": Comparison(lambda _: many_components()),
+            "small-memory": Experiment(memory_after_a_small_start),
+        },
+    ),
+    Section(
+        "star",
+        "Star Schema Benchmark and everyday pivots",
+        """\
+The Star Schema Benchmark is by Patrick O'Neil, Elizabeth O'Neil and Xuedong Chen. The data is generated by our own
+formulas, not by their `dbgen`: {rows} order lines, and the dimension tables of scale factor 1. The pivots use the same
+data, sorted by date. All times are processor time. Ours is that of a node that answers over HTTP with its response
+cache turned off; the reference is SQL in DuckDB alone. Automatic aggregates are off, except in the row that names them:
+there, the cube has seen the 13 queries before and has finished building its aggregates.""",
+        {"ssb": Comparison(compare_star_queries, 25), "pivots": Comparison(compare_pivots, 25)},
+    ),
+    Section(
+        "engine",
+        "Cube queries",
+        """\
+The fact table has {rows} rows and 27 columns, is sorted by date, and is stored in a database file. The queries on
+flights use the sample application instead. An uncached query has a random filter, so that the response cache does not
+help. Polars, DataFusion and chdb hold the same data in the form that suits each of them best.""",
+        {
+            "cube": Comparison(lambda _: cube_queries(), 30),
+            "suite": Comparison(engine_suite, 25),
+            "dashboard": Comparison(dashboard),
+            "totals": Comparison(subtotals_and_distinct),
+            "clients": Comparison(many_clients, 25),
+            "kept": Comparison(kept_answers),
+            "covered": Comparison(covered_queries),
+            "cube-rules": Comparison(restricted_queries),
+            "answers": Comparison(large_answers, 20),
+            "sql": Comparison(sql_over_the_wire),
+            "clickhouse": Comparison(lambda _: engine_queries()),
+            "pivot": Comparison(pivot_changes),
+            "studio": Comparison(lambda _: time_first_page()),
+            "aggregates": Experiment(kept_aggregates, 2),
+            "rows-memory": Experiment(drillthrough_memory),
+            "node-memory": Experiment(memory_after_the_suite, 1),
+            "sql-connections": Experiment(idle_connections, 1),
+            "clickhouse-load": _without_facts(engine_load),
+        },
+    ),
+    Section(
+        "measures",
+        "Time measures and trees",
+        """\
+All queries run in the measuring process, on {rows} rows. With a calendar table, the facts have 20 regions and refer to
+days by keys such as 20240131, and the aggregate has a row for each day and region. A cube computes its calendar once
+for each version of the data, so the first query after a commit reads the rows twice.""",
+        {
+            "along-time": Comparison(along_time),
+            "calendar-table": Comparison(lambda ground: compare_with_sums(ground.rows), 20),
+            "trees": Comparison(lambda ground: compare_with_columns(ground.rows)),
+        },
+    ),
+    Section(
+        "writes",
+        "Loading and writing rows",
+        """\
+The readers send queries at half the rate that a quiet node can sustain, whether or not earlier queries have been
+answered, so waiting time is included. The quiet node has a table of the size that the busy node reaches halfway
+through the writes. Every answer is checked against the known sums of the version that it read.""",
+        {
+            "load": Comparison(lambda _: sample_data()),
+            "ingest": Comparison(ingestion),
+            "relational": Comparison(lambda _: relational_copy()),
+            "readers": Experiment(readers_and_writer),
+        },
+    ),
+    Section(
+        "storage",
+        "Documents and keyed tables",
+        "A write is acknowledged when it is on disk. Replication and recovery are measured on three node processes.",
+        {
+            "documents": Comparison(lambda _: documents(), 20),
+            "tables": Comparison(lambda _: tables(), 20),
+            "idle-databases": _without_facts(idle_databases),
+            "replication-lag": _without_facts(replication_lag),
+            "table-recovery": _without_facts(table_recovery, 2),
+        },
+    ),
+    Section(
+        "distribution",
+        "Distributed cubes",
+        """\
+Two data nodes are processes with one engine thread and half of the {rows} rows each. They answer over NATS to a query
+cube in the measuring process. The reference is a cube in that process with all rows and two threads. A data node that
+joins is timed until its rows appear in the answers of the query cube.""",
+        {
+            "distributed": Comparison(two_nodes, 40),
+            "partials": Comparison(large_partials),
+            "late-node": Experiment(late_nodes, 2),
+            "helper-tests": Experiment(helper_tests, 1),
+        },
+    ),
+    Section(
+        "cluster",
+        "A cluster of three nodes",
+        """\
+The nodes are three `af node start` processes on one machine, each with its own NATS servers. To simulate the failure of
+a machine, a node and its servers are killed at once. During a failover, both surviving nodes are polled with
+`GET /api/cluster` every 4 ms, send each other messenger requests every 5 ms, and write by compare-and-set. A pause is
+the time between two successful responses. Idle load is measured for 20 s, with one sample for each node.""",
+        {
+            "node-death": _without_facts(cluster.node_death, 5),
+            "machine-death": _without_facts(cluster.machine_death),
+            "alone": Comparison(lambda _: lone_node(), 18),
+            "messenger": Comparison(lambda _: messenger_request()),
+            "formation": _without_facts(cluster.formation),
+            "handover": _without_facts(cluster.handover),
+            "idle": _without_facts(cluster.idle, 1),
+        },
+    ),
+)
+
+ON_REQUEST = Section(
+    "on-request",
+    "Other engines in detail",
+    "These benchmarks run only when they are named. The fact table has {rows} rows.",
+    {"questions": Comparison(each_question, 60), "cubejs": Comparison(cubejs, 60)},
+)
+
+HEADLINES: Mapping[str, str] = {
+    "ssb": "Star Schema Benchmark, 13 queries",
+    "ssb-automatic": "Star Schema Benchmark with automatic aggregates",
+    "pivots-top": "Top 10 customers by a joined level",
+    "suite": "12 pivot queries",
+    "dashboard": "Dashboard of 8 queries in one request",
+    "pivot": "Change of a pivot table in the browser",
+    "routes": "Route with three components",
+    "start": "Start of the sample application",
+    "documents-write": "Durable document updates by 64 writers",
+    "node-death": "New leader after `kill -9` of the old one",
+}
+"""The titles of the headline figures, by the names of their cases and figures."""

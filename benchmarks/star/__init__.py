@@ -1,0 +1,1 @@
+"""Cubes over a star schema against SQL in DuckDB alone. Start reading at `queries.py`."""

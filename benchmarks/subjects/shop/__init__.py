@@ -1,0 +1,1 @@
+"""One route with three components, in each framework that is compared. Start reading at `components.py`."""

@@ -1,0 +1,28 @@
+"""The route with FastAPI's `Depends`. The dependencies are coroutines, which need no thread."""
+
+from typing import Annotated
+
+from fastapi import Depends, FastAPI
+
+from benchmarks.subjects.shop.components import Basket, Catalog, Inventory, make_offer, open_basket
+
+app = FastAPI()
+CATALOG, INVENTORY = Catalog(), Inventory()
+
+
+async def get_catalog() -> Catalog:
+    return CATALOG
+
+
+async def get_inventory() -> Inventory:
+    return INVENTORY
+
+
+@app.get("/offers/{article}")
+async def offer(
+    article: int,
+    catalog: Annotated[Catalog, Depends(get_catalog)],
+    inventory: Annotated[Inventory, Depends(get_inventory)],
+    basket: Annotated[Basket, Depends(open_basket)],
+) -> dict[str, object]:
+    return make_offer(article, catalog, inventory, basket)
