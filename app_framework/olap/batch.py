@@ -1,9 +1,7 @@
-"""The queries of a batch that share scans: those to one cube with the same filters, data and time limit.
+"""The queries of a batch that share scans: those to one cube with similar filters and the same data and time limit.
 
 Sharing is only an attempt. A query that it does not answer, for whatever reason, runs alone and has its own error.
 """
-
-
 
 from __future__ import annotations
 
@@ -14,6 +12,7 @@ from collections import Counter
 from collections.abc import Hashable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cache
 from math import ceil
 from typing import TYPE_CHECKING
 
@@ -24,7 +23,7 @@ from app_framework.olap.aggregates.aggregate import covers, requirements_of
 from app_framework.olap.cube import Cube, Reading
 from app_framework.olap.errors import QueryError
 from app_framework.olap.manager import ABREAST, Manager, Question, answer_all
-from app_framework.olap.planner.shared_scan import CountGroups, ScanNeed, SharedScan, plan_scans
+from app_framework.olap.planner.shared_scan import ScanNeed, SharedScan, find_fixed_conditions, plan_scans
 from app_framework.olap.planner.statement import write_sql
 
 if TYPE_CHECKING:
@@ -61,7 +60,7 @@ async def answer_batch(manager: Manager, questions: Sequence[Question]) -> list[
             continue
         if not _is_covered(cube, plan, query) and ScanNeed.of(plan) is not None:
             data = query.branch, cube._version_of(query), plan.time_zone
-            key = cube, frozenset(plan.conditions), data, query.timeout_s
+            key = cube, find_fixed_conditions(plan), data, query.timeout_s
             group = found[name, id(query)] = groups.setdefault(key, _QueryGroup(cube))
             group.queries.append((query, plan))
             questions[position] = name, query
@@ -127,7 +126,7 @@ class _QueryGroup:
             answers: dict[int, CellSet] = {}
             try:
                 needs = self._list_needs(cursor, view)
-                count: CountGroups = cube._counts.estimate(cursor, [need.levels for need in needs])
+                count = cache(cube._counts.estimate(cursor, [each for need in needs for each in need.counted]))
                 for scan in plan_scans([*needs], count, only_if_faster=cube.rewrites.mode("shared-scan") == "auto"):
                     self._read_scan(cursor, view, scan, needs, answers, started)
             except EngineLostError:

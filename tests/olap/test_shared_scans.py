@@ -6,6 +6,7 @@ import asyncio
 import logging
 import threading
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import cycle
 from typing import Any
 
 import pytest
@@ -120,6 +121,37 @@ def test_a_batch_is_split_by_filters_data_and_time_zone(shop: Database, scans: A
     assert scans() == [6] * 5
 
 
+@pytest.mark.parametrize("rewrites", [ALWAYS, Rewrites()], ids=["always", "auto"])
+@pytest.mark.parametrize("kinds", ["tea", {"not": ["tea"]}, [None, *generated.FILLER, "cocoa"], "milk"])
+def test_lists_that_filter_each_other_share_one_scan(
+    shop: Database, scans: Any, monkeypatch: pytest.MonkeyPatch, rewrites: Rewrites, kinds: Any
+) -> None:
+    monkeypatch.setattr(member_counts, "LARGE_FROM", 10)
+    documents: list[dict[str, Any]] = [
+        {"measures": ["amount"], "levels": ["kind"], "totals": "grand", "where": {**WHERE, "city": "Oslo"}},
+        {"measures": ["amount"], "levels": ["city"], "totals": "grand", "where": {**WHERE, "kind": kinds}},
+        {"measures": ["lines", "amount"], "where": {**WHERE, "kind": kinds, "city": "Oslo"}},
+    ]
+    assert_as_alone(Cube.of(SALES, shop, rewrites=rewrites), documents)
+    assert scans() == [3] or (rewrites != ALWAYS and scans() == [2])
+
+
+def test_a_level_may_have_the_expression_of_a_filter(
+    shop: Database, scans: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(shared_scan, "MERGED_GROUPS_MAX", 1)
+    levels = {"kind": "kind", "unknown": "(kind is null) is true", "same": "kind", "shop": "shop"}
+    dimensions = {name.title(): {"levels": {name: text}} for name, text in levels.items()}
+    definition = CubeDefinition.of("c", base="sales", dimensions=dimensions, measures={"lines": {"count": "*"}})
+    documents = [
+        {"measures": ["lines"], "levels": [level], "where": where}
+        for level in levels
+        for where in ({}, {"kind": None}, {"kind": []}, {"same": []}, {"same": None})
+    ]
+    assert_as_alone(Cube.of(definition, shop, rewrites=ALWAYS), documents)
+    assert scans() == [20]
+
+
 def test_a_user_with_a_rule_shares_a_scan_of_the_readable_rows(shop: Database, scans: Any) -> None:
     cube = Cube.of(SALES, shop, rewrites=ALWAYS).readable(ReadablePart(rows=({"city": "Rome"},)))
     assert_as_alone(cube, filtered(DASHBOARD))
@@ -211,5 +243,9 @@ def test_generated_batches_have_the_answers_of_their_queries_alone(
     facts: Any, shops: Any, regions: Any, cities: Any, asked: list[dict[str, Any]], where: dict[str, Any]
 ) -> None:
     with generated.database({"facts": facts, "shops": shops, "regions": regions, "cities": cities}) as database:
-        documents = [{**each, "where": where, "any": []} for each in asked]
+        left_out = cycle([None, "word", "region", "flag", "Shop", "target_country"])
+        documents = [
+            {**each, "where": {name: body for name, body in where.items() if name != own}, "any": []}
+            for each, own in zip(asked, left_out, strict=False)
+        ]
         assert_as_alone(Cube.of(generated.CUBE, database, rewrites=ALWAYS), documents)

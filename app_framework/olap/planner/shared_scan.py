@@ -1,9 +1,12 @@
-"""The rewrite `shared-scan`: several queries with the same filters read the rows once. It is pure.
+"""The rewrite `shared-scan`: several queries read the rows once. It is pure.
 
 One statement filters the rows and aggregates them by GROUPING SETS to the parts that aggregates store. The ordinary
 statement of each query then merges its cells from these groups, so totals, formulas, order and limit do not change.
 
 Each grouping set costs most of what a query of its own would, so queries with few cells also share one set.
+
+The filters that all queries have apply to the rows. Each of the others becomes a column of the groups that says whether
+they pass. This serves dashboards whose lists filter each other, but not themselves.
 """
 
 # ruff: noqa: S608 - names are quoted, values are bound
@@ -12,15 +15,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
+from math import prod
+from typing import TypeGuard
 
 from app_framework.database.model.quoting import quote
 from app_framework.olap.model.aggregation import ROWS, PartialState
 from app_framework.olap.model.cube_model import AggregateMeasure
-from app_framework.olap.model.dimension import FirstMember, Level, Path, Slice
+from app_framework.olap.model.dimension import Condition, FirstMember, Level, Path, Predicate, Slice, levels_of
 from app_framework.olap.planner.cells import ConditionWriter, RowSource, key_expressions, select_cells
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, Key
 from app_framework.olap.planner.plan import QueryPlan
 from app_framework.olap.planner.rewrites import AppliedRewrite
+from app_framework.olap.query import In, NotIn
 
 Levels = frozenset[Level]
 CountGroups = Callable[[Levels], int]
@@ -32,9 +39,11 @@ MERGED_GROUPS_MAX = 1_000
 """The most groups of a set for several queries. Larger hash tables cost more than another set."""
 LEVELS_MAX = 30
 """The most levels of one scan, each of which has a bit in the number of a set."""
+FLAGS_MAX = 6
+"""The most filters in which the queries of one scan differ. Each may double the number of groups."""
 
 # The time per row of the steps of a scan, measured in relation to each other.
-_SCAN, _FILTER, _JOIN, _SET, _LEVEL, _PART = 2, 3, 3, 2, 1, 1
+_SCAN, _FILTER, _JOIN, _SET, _LEVEL, _PART = 1, 3, 3, 1, 3, 1
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -74,9 +83,37 @@ class ScanNeed:
         joins = frozenset(join.path for frame in plan.frames for join in plan.joins_of(frame))
         return ScanNeed(plan, levels, frozenset(parts), joins) if len(levels) <= LEVELS_MAX else None
 
+    @property
+    def counted(self) -> list[Levels]:
+        """The levels whose numbers of members decide how the query shares a scan."""
+        return [self.levels, *(frozenset([one.level]) for one in self.plan.conditions if _lists_texts(one))]
+
+
+def find_fixed_conditions(plan: QueryPlan) -> frozenset[Condition]:
+    """Return the filters that all queries of a scan must have.
+
+    These are those on dates and numbers, with which the engine often skips most rows without reading them.
+    """
+    return frozenset(
+        one for one in plan.conditions if any(level.type.family not in ("text", "boolean") for level in levels_of(one))
+    )
+
+
+def _lists_texts(condition: Condition) -> TypeGuard[Predicate]:
+    is_list = isinstance(condition, Predicate) and isinstance(condition.filter, In | NotIn)
+    return is_list and levels_of(condition)[0].type.family == "text"
+
+
+def _estimate_share(condition: Condition, count: CountGroups) -> float:
+    """Return about which share of the rows passes a condition."""
+    if not _lists_texts(condition) or not isinstance(condition.filter, In | NotIn):
+        return 0.5
+    share = min(1, len(condition.filter.members) / max(1, count(frozenset([condition.level]))))
+    return share if isinstance(condition.filter, In) else 1 - share
+
 
 def plan_scans(needs: Sequence[ScanNeed], count: CountGroups, *, only_if_faster: bool) -> list[SharedScan]:
-    """Return the scans for queries with the same filters. Queries that are in none of them run alone.
+    """Return the scans for some queries. Those that are in none of them run alone.
 
     Every set of a scan computes all of its parts. Queries with many different measures are therefore faster apart.
     """
@@ -87,16 +124,20 @@ def plan_scans(needs: Sequence[ScanNeed], count: CountGroups, *, only_if_faster:
             continue
         alone = SharedScan((need,), (need.levels,))
         wider = {i: scan.plus(need, count) for i, scan in enumerate(scans)}
-        costs = {i: scan.cost - scans[i].cost for i, scan in wider.items() if len(scan.levels) <= LEVELS_MAX}
+        costs = {
+            i: scan.estimate_time(count) - scans[i].estimate_time(count)
+            for i, scan in wider.items()
+            if len(scan.levels) <= LEVELS_MAX and len(scan.flags) <= FLAGS_MAX
+        }
         best = min(costs, key=costs.__getitem__, default=None)
-        if best is not None and (costs[best] < alone.cost or not only_if_faster):
+        if best is not None and (costs[best] < alone.estimate_time(count) or not only_if_faster):
             scans[best] = wider[best]
         else:
             scans.append(alone)
     return [scan for scan in scans if len(scan.needs) > 1]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class SharedScan:
     """One aggregation of the rows for several queries."""
 
@@ -116,22 +157,43 @@ class SharedScan:
                 return SharedScan(needs, (*(each for each in sets if not each <= merged), merged))
         return SharedScan(needs, (*sets, need.levels))
 
-    @property
+    @cached_property
     def levels(self) -> list[Level]:
         """The levels of all sets, in the order of their columns."""
         return sorted(frozenset[Level]().union(*self.sets), key=lambda level: level.full_name)
 
-    @property
+    @cached_property
     def parts(self) -> list[str]:
         """The SQL of the parts of all measures, in the order of their columns."""
         return sorted({part for need in self.needs for part in need.parts}) or [ROWS.sql]
 
-    @property
-    def cost(self) -> int:
-        """The expected time per row."""
-        joins, parts = {path for need in self.needs for path in need.joins}, len(self.parts)
-        reading = _SCAN + _FILTER * bool(self.needs[0].plan.conditions) + _JOIN * len(joins)
-        return reading + sum(_SET + _LEVEL * len(each) + _PART * parts for each in self.sets)
+    @cached_property
+    def common(self) -> tuple[Condition, ...]:
+        """The conditions that all queries have."""
+        first, *others = (need.plan.conditions for need in self.needs)
+        return tuple(one for one in first if all(one in each for each in others))
+
+    @cached_property
+    def flags(self) -> tuple[Condition, ...]:
+        """The conditions that only some queries have, in the order of their columns."""
+        return tuple(dict.fromkeys(one for need in self.needs for one in self._list_own(need)))
+
+    def _list_own(self, need: ScanNeed) -> tuple[Condition, ...]:
+        return tuple(one for one in need.plan.conditions if one not in self.common)
+
+    def _write_passes(self, need: ScanNeed) -> str:
+        return " AND ".join(quote(f"#passes {self.flags.index(one)}") for one in self._list_own(need)) or "true"
+
+    def estimate_time(self, count: CountGroups) -> float:
+        """Return the expected time per row."""
+
+        def estimate_share(conditions: Iterable[Condition]) -> float:
+            return prod(_estimate_share(one, count) for one in conditions)
+
+        share = estimate_share(self.common) * min(1, sum(map(estimate_share, {*map(self._list_own, self.needs)})))
+        joins = {path for need in self.needs for path in need.joins}
+        grouping = sum(_SET + _LEVEL * len(each) + _PART * (len(self.parts) + len(self.flags)) for each in self.sets)
+        return _SCAN + _FILTER * (len(self.common) + len(self.flags)) + share * (_JOIN * len(joins) + grouping)
 
     @property
     def plan(self) -> QueryPlan:
@@ -144,7 +206,7 @@ class SharedScan:
             first.cube,
             first.tree,
             joins,
-            first.conditions,
+            self.common,
             keys,
             aggregates=tuple(measures.values()),
             time_zone=first.time_zone,
@@ -161,13 +223,16 @@ class SharedScan:
             if level.order.key
         ]
         columns += [f"{sql} AS p{i}" for i, sql in enumerate(self.parts)]
-        sets = [", ".join(sql for level, sql in keys.items() if level in each) for each in self.sets]
+        where, flags = ConditionWriter(facts), [quote(f"#passes {i}") for i in range(len(self.flags))]
+        columns += [f"({where.write(one)}) IS TRUE AS {name}" for one, name in zip(self.flags, flags, strict=True)]
+        sets = [", ".join([*flags, *(sql for level, sql in keys.items() if level in each)]) for each in self.sets]
         bits, group_by = "0", sets[0]
         if len(sets) > 1:
             bits = f"GROUPING({', '.join(reversed(keys.values()))})"
             group_by = f"GROUPING SETS ({', '.join(f'({each})' for each in sets)})"
-        where = ConditionWriter(facts)
         source, conditions = facts.source(join.path for join in plan.joins), [*map(where.write, plan.conditions)]
+        if "true" not in (wanted := dict.fromkeys(map(self._write_passes, self.needs))):
+            conditions.append(f"({' OR '.join(wanted)})")
         return select_cells([*columns, f"{bits} AS {quote(GROUPING)}"], source, conditions, group_by), where.parameters
 
     def rewrite(self, need: ScanNeed, table: str) -> QueryPlan:
@@ -175,7 +240,7 @@ class SharedScan:
         own = next(each for each in self.sets if need.levels <= each)
         grouping = sum(1 << i for i, level in enumerate(self.levels) if level not in own)
         rows = SharedRows(
-            f"(SELECT * FROM {table} WHERE {quote(GROUPING)} = {grouping})",
+            f"(SELECT * FROM {table} WHERE {quote(GROUPING)} = {grouping} AND {self._write_passes(need)})",
             {level: i for i, level in enumerate(self.levels)},
             {sql: f"shared.p{i}" for i, sql in enumerate(self.parts)},
         )
