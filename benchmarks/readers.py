@@ -34,6 +34,7 @@ CELLS = BUCKETS * len(CHANNELS)
 ROWS = 4_000_000
 """The size of the quiet table, and of a growing one halfway through its writes."""
 BATCH_ROWS = 10_000
+ROWS_PATH = "/database/tables/sales/rows"
 READERS = 8
 CAPACITY_S = 1.5
 PHASE_S = 3.0
@@ -217,7 +218,7 @@ class Load:
             self.seen.append(Seen(buckets, version, document["rows"], took_ms))
 
     def _write(self, batches_per_s: float, stop: threading.Event) -> None:
-        request = post_bytes("/database/tables/sales/rows", batch(self.batch_per_cell), ARROW)
+        request = post_bytes(ROWS_PATH, batch(self.batch_per_cell), ARROW)
         started, sent = time.monotonic(), 0
         with KeepAlive(self.port) as connection:
             while not stop.wait(max(0.0, started + sent / batches_per_s - time.monotonic())):
@@ -255,7 +256,9 @@ def _start_node(rows: int) -> Iterator[Load]:
         folder = made(Path(name), per_cell, "none")
         command = af("run", f"--config={folder}", "--server.port={port}", f"--app.data-dir={folder}/.app")
         with served(command, READY) as node:
-            load = Load(node.port, per_cell, BATCH_ROWS // CELLS)
+            load = Load(node.port, per_cell + 1, BATCH_ROWS // CELLS)
+            with KeepAlive(node.port) as connection:  # the first commit and the first query import modules
+                connection.p50_ms([post_bytes(ROWS_PATH, batch(1), ARROW)])
             load.capacity(WARM_UP_S)
             yield load
 
