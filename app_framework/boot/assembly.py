@@ -10,11 +10,12 @@ import inspect
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cache, partial
+from functools import cache, lru_cache, partial
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, TypeGuard, get_args, get_origin
 
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_annotations, read_hints
+from app_framework.boot.autowiring.class_cache import cached_by_class
 from app_framework.boot.autowiring.forms import alternatives, unwrap
 from app_framework.boot.autowiring.idle_marks import idle_marks_of_component
 from app_framework.boot.autowiring.matching import Fit
@@ -28,6 +29,7 @@ from app_framework.boot.config.property_source import segments
 from app_framework.boot.config.shape import Shape, model_of_key, shape_of_models
 from app_framework.boot.decorators import (
     BackgroundTaskMark,
+    BeanMark,
     ConfigurationCheckMark,
     FailureAnalyzerMark,
     ListenerMark,
@@ -37,6 +39,7 @@ from app_framework.boot.decorators import (
     ScheduledMark,
     mark_of,
     marked_attributes,
+    marks_of,
     snake_case,
 )
 from app_framework.boot.definition import Definition, Definitions, FactoryKind, is_ours, locate, type_name
@@ -506,16 +509,18 @@ def _marked(target: type, kind: type[Any]) -> list[Callable[..., Any]]:
 
     They must work before any component exists.
     """
-    methods = [
-        attribute
-        for base in reversed(target.__mro__[:-1])
-        for attribute in vars(base).values()
-        if mark_of(attribute, kind)
-    ]
+    methods = [each for each in _marked_members(target) if mark_of(each, kind)]
     if not methods:
         return []
     instance: object = object.__new__(target)
     return [method.__get__(instance) for method in methods]
+
+
+@cached_by_class
+def _marked_members(target: type) -> tuple[Any, ...]:
+    """Return the members of a class that have another mark than `@bean`."""
+    members = (each for base in reversed(target.__mro__[:-1]) for each in vars(base).values())
+    return tuple(each for each in members if not all(isinstance(mark, BeanMark) for mark in marks_of(each)))
 
 
 def _required_types(assembly: Assembly) -> Iterator[Any]:
@@ -526,7 +531,12 @@ def _required_types(assembly: Assembly) -> Iterator[Any]:
 
 def _package_of(target: object) -> str:
     """Return the package of a class or function. The sub-packages of a framework package count as that package."""
-    parts = str(getattr(target, "__module__", "")).split(".")[:-1]
+    return _package_of_module(str(getattr(target, "__module__", "")))
+
+
+@lru_cache(maxsize=1_024)
+def _package_of_module(module: str) -> str:
+    parts = module.split(".")[:-1]
     return ".".join(parts[:2] if parts[:1] == __name__.split(".")[:1] else parts)
 
 
@@ -552,15 +562,16 @@ def _parameters_of(definitions: Iterable[Definition], requirements: Iterable[Req
     ]
 
 
-def _models_in_hints(target: type) -> Iterator[type[ConfigProperties]]:
-    """Yield the property models in the type hints of a class, without loading the other types."""
+@cached_by_class
+def _models_in_hints(target: type) -> tuple[type[ConfigProperties], ...]:
+    """Return the property models in the type hints of a class, without loading the other types."""
+    models: list[type[ConfigProperties]] = []
     members = (getattr(each, "__func__", each) for base in target.__mro__[:-1] for each in vars(base).values())
     for function in (inspect.unwrap(each) for each in members if isinstance(each, FunctionType)):
         for hint in read_annotations(function).values():
             words = re.findall(r"\w+", hint) if isinstance(hint, str) else ()
-            for found in (hint, *get_args(hint), *(function.__globals__.get(word) for word in words)):
-                if _is_model(found):
-                    yield found
+            models += filter(_is_model, (hint, *get_args(hint), *(function.__globals__.get(word) for word in words)))
+    return tuple(models)
 
 
 def _is_model(candidate: object) -> TypeGuard[type[ConfigProperties]]:

@@ -9,10 +9,11 @@ import re
 import sys
 import types
 import typing
+import weakref
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import Enum
-from functools import cached_property
+from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -35,6 +36,7 @@ T = TypeVar("T")
 _COLLECTION = "<collection>"
 """The key of the index for all components that may be a collection of the standard library."""
 _BY_METHODS: dict[type, tuple[str, ...]] = {}
+_LINES: weakref.WeakKeyDictionary[type, int] = weakref.WeakKeyDictionary()
 
 
 def found_by_methods(protocol: type[T]) -> type[T]:
@@ -123,6 +125,8 @@ class Definition:
 
         A class can also be named, as ``module:Class``, so that it need not be imported.
         """
+        if isinstance(wanted, type) and isinstance(self.provides, type):  # the usual case, asked a thousand times
+            return wanted in self._ancestors or self._has_methods_of(wanted)
         return self._fit(wanted) is not Fit.NONE
 
     def _fit(self, wanted: Any) -> Fit:
@@ -259,7 +263,7 @@ def locate(target: object) -> Origin:
     subject = target if isinstance(target, type | types.ModuleType) else type(target)
     try:
         source = inspect.getsourcefile(subject)
-        line = inspect.getsourcelines(subject)[1]
+        line = _line_of_class(subject) if isinstance(subject, type) else inspect.getsourcelines(subject)[1]
     except (OSError, TypeError):
         return Origin(f"{subject.__module__}.{subject.__qualname__}" if isinstance(subject, type) else str(subject))
     return _file_origin(source or "?", max(line, 1))
@@ -283,9 +287,22 @@ def type_name(provided: Any) -> str:
     return re.sub(r"\b(?:\w+\.|<locals>\.)+(?=\w)", "", str(provided))
 
 
+def _line_of_class(cls: type) -> int:
+    """Return the first line of a class. Python parses the whole file to find it."""
+    if cls not in _LINES:
+        _LINES[cls] = inspect.getsourcelines(cls)[1]
+    return _LINES[cls]
+
+
 def _file_origin(filename: str, line: int) -> Origin:
-    path = Path(filename)
-    roots = sorted(filter(None, sys.path), key=len, reverse=True)
-    bases = (os.path.normpath(each).rstrip(os.sep) + os.sep for each in (str(Path.cwd()), *roots))
-    shown = next((str(path).removeprefix(base) for base in bases if str(path).startswith(base)), str(path))
+    shown, path = _shorten(filename, os.getcwd(), tuple(sys.path))  # noqa: PTH109 - a `Path` takes longer than the rest
     return Origin(shown, line, None, path)
+
+
+@lru_cache(maxsize=256)
+def _shorten(filename: str, folder: str, search_path: tuple[str, ...]) -> tuple[str, Path]:
+    """Return the name of a file below the working folder or the search path of modules, and its whole path."""
+    path = Path(filename)
+    roots = sorted(filter(None, search_path), key=len, reverse=True)
+    bases = (os.path.normpath(each).rstrip(os.sep) + os.sep for each in (folder, *roots))
+    return next((str(path).removeprefix(base) for base in bases if str(path).startswith(base)), str(path)), path

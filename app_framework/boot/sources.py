@@ -20,6 +20,7 @@ from app_framework.boot.autowiring.annotations import (
     read_constructor,
     read_hints,
 )
+from app_framework.boot.autowiring.class_cache import cached_by_class
 from app_framework.boot.autowiring.factories import adapt, by_keywords, is_disguised, kind_of, provided_type
 from app_framework.boot.autowiring.forms import NONE, unwrap_optional
 from app_framework.boot.autowiring.idle_marks import idle_marks_of_module
@@ -126,7 +127,8 @@ def read_beans(owner: type, owner_id: str | None = None) -> tuple[Candidate, ...
     """
     owner_name = f"{owner_id or snake_case(owner.__name__)}_configuration".replace("-", "_")
     own = replace(mark_of(owner, ComponentMark) or ComponentMark(name=owner_name), conditions=())
-    return (_class_candidate(owner, own, owner_id), *_bean_methods(owner, owner, owner_id))
+    beans = _bean_methods(owner, owner, None) if owner_id is None else _auto_configured_beans(owner, owner_id)
+    return (_class_candidate(owner, own, owner_id), *beans)
 
 
 def value_definition(name: str, value: object, provides: Any = None) -> Definition:
@@ -212,6 +214,15 @@ def _class_candidate(source: Any, mark: ComponentMark, owner: str | None) -> Can
     )
     definition = _providing(definition, mark.provides) if mark.provides else definition
     return Candidate(definition, mark.conditions, problem, is_named=mark.name is not None)
+
+
+@cached_by_class
+def _auto_configured_beans(cls: type, owner_id: str) -> tuple[Candidate, ...]:
+    beans = tuple(_bean_methods(cls, cls, owner_id))
+    for problem in (each.problem for each in beans if each.problem is not None):
+        # Their frames would keep the application alive. `Candidate.completed` finds a real mistake again.
+        problem.__traceback__ = problem.__cause__ = problem.__context__ = None
+    return beans
 
 
 def _bean_methods(cls: type, provided: Any, owner_id: str | None) -> Iterator[Candidate]:

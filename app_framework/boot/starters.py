@@ -8,14 +8,18 @@ from __future__ import annotations
 
 import importlib.metadata
 import operator
+import os
 import re
+import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import zip_longest
+from pathlib import Path
 from pkgutil import resolve_name
 
 from app_framework._internal.installation import ENTRY_POINT_GROUP, FRAMEWORK, install_command
+from app_framework._internal.recent import RecentValues
 from app_framework.boot.decorators import AutoConfigurationMark, mark_of
 from app_framework.errors import FrameworkError
 
@@ -123,30 +127,61 @@ def _included(by: AutoConfiguration, path: str) -> AutoConfiguration:
 
 
 _EntryPoint = importlib.metadata.EntryPoint
+_Announcement = tuple[Starter, tuple[_EntryPoint, ...]]
+
+_READ = RecentValues[tuple[object, ...], tuple[_Announcement, ...]](1_024)
+"""The announcement of each distribution, if it has one, by the state of its files."""
+
+_SETTLED_NS = 2_000_000_000
 
 
-def _announcements(
-    distributions: Iterable[importlib.metadata.Distribution],
-) -> list[tuple[Starter, list[_EntryPoint]]]:
+def _announcements(distributions: Iterable[importlib.metadata.Distribution]) -> list[_Announcement]:
     """Return the starters with their entry points. If two distributions have the same name, Python uses the first."""
-    found: dict[str, tuple[Starter, list[_EntryPoint]]] = {}
+    found: dict[str, _Announcement] = {}
     for distribution in distributions:
-        text = distribution.read_text("entry_points.txt")
-        if text is None or ENTRY_POINT_GROUP not in text:
-            continue
-        points = [point for point in distribution.entry_points if point.group == ENTRY_POINT_GROUP]
-        metadata = distribution.metadata  # parsed at every access
-        name = metadata["Name"].lower().replace("_", "-")
-        if points and name not in found:
-            starter = Starter(
-                distribution=metadata["Name"],
-                version=metadata["Version"],
-                ids=tuple(sorted(point.name for point in points)),
-                summary=str(metadata.json.get("summary", "")),
-                requires=_framework_requirement(distribution.requires or ()),
-            )
-            found[name] = (starter, points)
+        for starter, points in _announcement_of(distribution):
+            found.setdefault(starter.distribution.lower().replace("_", "-"), (starter, points))
     return [found[name] for name in sorted(found)]
+
+
+def _announcement_of(distribution: importlib.metadata.Distribution) -> tuple[_Announcement, ...]:
+    """Return the announcement of a distribution, if it has one. Its files are read again only if they have changed."""
+    folder = getattr(distribution, "_path", None)
+    if type(distribution) is not importlib.metadata.PathDistribution or not isinstance(folder, Path):
+        return _read_announcement(distribution)
+    points = _state_of(f"{folder}/entry_points.txt")
+    if points is None:
+        return ()
+    metadata = _state_of(f"{folder}/METADATA")
+    # An egg has other files. A file that was just written may change again within the same tick of its timestamp.
+    if metadata is None or time.time_ns() - max(points[-1], metadata[-1]) < _SETTLED_NS:
+        return _read_announcement(distribution)
+    key = (str(folder), points, metadata)
+    known = _READ.get(key)
+    return _READ.keep(key, _read_announcement(distribution)) if known is None else known
+
+
+def _state_of(file: str) -> tuple[int, ...] | None:
+    try:
+        found = os.stat(file)  # noqa: PTH116 - a `Path` for each distribution takes longer than the call
+    except OSError:
+        return None
+    return found.st_ino, found.st_size, found.st_ctime_ns, found.st_mtime_ns
+
+
+def _read_announcement(distribution: importlib.metadata.Distribution) -> tuple[_Announcement, ...]:
+    if ENTRY_POINT_GROUP not in (distribution.read_text("entry_points.txt") or ""):
+        return ()
+    points = tuple(point for point in distribution.entry_points if point.group == ENTRY_POINT_GROUP)
+    metadata = distribution.metadata  # parsed at every access
+    starter = Starter(
+        distribution=metadata["Name"],
+        version=metadata["Version"],
+        ids=tuple(sorted(point.name for point in points)),
+        summary=str(metadata.json.get("summary", "")),
+        requires=_framework_requirement(distribution.requires or ()),
+    )
+    return ((starter, points),) if points else ()
 
 
 def _framework_requirement(requirements: Iterable[str]) -> str:
@@ -184,7 +219,7 @@ def _fits(installed: str, range_: str) -> bool:
 
 
 def _by_id(
-    announced: Iterable[tuple[Starter, list[_EntryPoint]]], problems: list[StarterProblem]
+    announced: Iterable[_Announcement], problems: list[StarterProblem]
 ) -> list[tuple[_EntryPoint, list[Starter]]]:
     """Group the entry points by id. One class may be announced twice, but two classes must not have the same id."""
     grouped: dict[str, tuple[_EntryPoint, list[Starter]]] = {}

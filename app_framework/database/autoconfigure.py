@@ -82,7 +82,8 @@ class LoadedTables(Lifecycle):
 
     async def start(self) -> None:
         """Confirm the loaded tables."""
-        await self._database.confirm().wait()
+        if self._database.tables or self._database.path != ":memory:":  # else it need not even be connected
+            await self._database.confirm().wait()
 
     async def stop(self) -> None:
         """Do nothing."""

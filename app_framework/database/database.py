@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
@@ -140,7 +141,7 @@ class Database:
         self._background = pool(engine, threads=1, queue_size=BACKGROUND_JOBS_MAX, name="background", repeating=True)
         self._scratch: Scratch | None = None
         self._files: FileReader | None = None
-        self._catalog = engine.cursor()
+        self._catalog: Cursor | None = None
         self._catalog_lock = threading.Lock()
         self._reopened: list[Callable[[], None]] = []
         self._incomplete: dict[str, str] = {}
@@ -189,6 +190,10 @@ class Database:
         if str(path) != ":memory:":
             _make_folder(Path(path))
         tables = tuple(tables)
+        if provisional and not (inline or tables or references) and str(path) == ":memory:":
+            deferred = cls._open_later(limits, clock, rejects, copies)
+            if deferred is not None:
+                return deferred
         spare = spare_engine(str(path), tables) if inline else None
         engine = spare or Engine(
             str(path),
@@ -212,6 +217,28 @@ class Database:
         except BaseException:
             engine.close()
             raise
+
+    @classmethod
+    def _open_later(
+        cls, limits: DatabaseLimits, clock: Clock, rejects: str | Path | None, copies: str | Path | None
+    ) -> Database | None:
+        """Return an empty database in memory that connects with its first use, unless connecting might fail."""
+        from app_framework.database.engine.deferred_engine import DeferredEngine, can_defer
+
+        if not can_defer(limits.threads, limits.memory_limit):
+            return None
+        opened = _StoppedClock(clock.now(), clock.monotonic_s())
+
+        def prepare(engine: Engine) -> None:
+            _load(engine, (), (), opened, limits.versions_kept, [], provisional=False)
+            engine.seal()
+
+        folder = Path(copies) if copies is not None else None
+        engine = DeferredEngine(prepare, threads=limits.threads, memory_limit=limits.memory_limit, copies=folder)
+        versions = (milliseconds(opened) + 1,)  # the first one of a `Ledger`
+        database = cls(engine, {}, (), versions, {}, limits, clock, Path(rejects) if rejects else None)
+        database._writer.opened_ms = milliseconds(opened)
+        return database
 
     def confirm(self) -> PendingResult[None]:
         """Record that the application has started with the loaded tables. Wait for the result."""
@@ -584,8 +611,9 @@ class Database:
         self._pool.close()
         for stream in tuple(self._streams):
             stream.close()
-        with suppress(DatabaseError):
-            self._catalog.close()
+        if self._catalog is not None:
+            with suppress(DatabaseError):
+                self._catalog.close()
         if self._files is not None:
             self._files.close()
             self._files.engine.close()
@@ -638,6 +666,7 @@ class Database:
     def _look_up(self, job: Callable[[Cursor], T]) -> T:
         """Run a short job with the reserved cursor, or with a new one if that is no longer usable."""
         with self._catalog_lock:
+            self._catalog = self._catalog or self._engine.cursor()
             try:
                 return job(self._catalog)
             except EngineLostError:
@@ -664,6 +693,18 @@ class Database:
 
     def __repr__(self) -> str:
         return f"<Database {self.path} {len(self.tables)} tables, version {self.version}>"
+
+
+@dataclass(frozen=True, slots=True)
+class _StoppedClock:
+    at: datetime
+    at_s: float
+
+    def now(self) -> datetime:
+        return self.at
+
+    def monotonic_s(self) -> float:
+        return self.at_s
 
 
 def _load(

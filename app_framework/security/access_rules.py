@@ -253,11 +253,16 @@ class AccessRules:
         self._tables = tables
         self._actuator = actuator_rules("/actuator", ()) if actuator is None else tuple(actuator)
         self.table = (*self._own, *self._actuator, *TABLE)
-        firsts = {rule.first_step for rule in self.table} - {None}
-        self._by_first = {
-            first: tuple(rule for rule in self.table if rule.first_step in {first, None}) for first in firsts
-        }
-        self._others = tuple(rule for rule in self.table if rule.first_step is None)
+
+    @cached_property
+    def _by_first(self) -> dict[str | None, list[AccessRule]]:
+        """The rules that may apply to a path, by its first step. None stands for all other paths."""
+        found: dict[str | None, list[AccessRule]] = {None: []}
+        for rule in self.table:
+            first = rule.first_step
+            for rules in found.values() if first is None else (found.setdefault(first, list(found[None])),):
+                rules.append(rule)
+        return found
 
     def with_actuator(self, doors: Iterable[AccessRule]) -> AccessRules:
         """Return the same rules with other ones for the actuator."""
@@ -294,7 +299,7 @@ class AccessRules:
         """
         path = path.removesuffix("\n")  # a router ignores it
         needs: Needs = Role.READER if method in READS else Role.WRITER
-        for rule in self._by_first.get(path[1:].partition("/")[0], self._others):
+        for rule in self._by_first.get(path[1:].partition("/")[0], self._by_first[None]):
             if rule.leads(method, path):
                 needs = rule.needs
                 break

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib.metadata
+import os
 import sys
 from pathlib import Path
 
@@ -161,3 +162,15 @@ def test_an_exclusion_of_something_that_is_not_there_is_refused() -> None:
     failure = ContextRunner(auto=[BetaAutoConfiguration]).yaml("app: {autoconfigure: {exclude: [betta]}}").fails()
     assert "<inline>:1:" in failure.description
     assert "Did you mean: beta" in failure.description
+
+
+def test_a_starter_is_read_again_when_its_files_change(site: Site) -> None:
+    site.module("acme_starter", ACME)
+    site.install("acme", "acme = acme_starter:AcmeAutoConfiguration")
+    folder = site.root / "acme-1.0.dist-info"
+    for file in folder.iterdir():
+        os.utime(file, (0, 0))
+    assert site.discover().starters[0] is site.discover().starters[0]
+    folder.joinpath("entry_points.txt").write_text("[console_scripts]\n")
+    os.utime(folder / "entry_points.txt", (1, 1))
+    assert site.discover().starters == ()

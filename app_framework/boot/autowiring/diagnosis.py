@@ -100,11 +100,12 @@ def near_misses(
         asker: the component that has the parameter.
         is_certain: whether to leave out those that may well be meant for other parameters.
     """
+    own = [each for each in definitions.values() if not (each.owner or each is asker or is_ours(each))]
     for wanted in parameter.types[: -1 if parameter.whole else None]:
         if is_plain_value(wanted) or isinstance(wanted, str):
             continue
-        for each in definitions.values():
-            if each.owner or each is asker or is_ours(each) or each.satisfies(wanted):
+        for each in own:
+            if each.satisfies(wanted):
                 continue
             cure = _undeclared(each, wanted) or _wrapped(each, wanted) or _partly(each, wanted, parameter, definitions)
             if cure or (not is_certain and (cure := _different(each, wanted))):
@@ -113,7 +114,7 @@ def near_misses(
 
 def _undeclared(component: Definition, wanted: Any) -> str:
     """Explain a component that fulfils a protocol or an abstract class without inheriting from it."""
-    cls, base, name = component.provided_class, class_of(wanted), type_name(wanted)
+    cls, base = component.provided_class, class_of(wanted)
     if base in cls.__mro__ or isinstance(wanted, NewType) or is_collection(wanted):
         return ""
     if vars(base).get("_is_protocol"):
@@ -123,6 +124,7 @@ def _undeclared(component: Definition, wanted: Any) -> str:
             return ""
     elif not (inspect.isabstract(base) and base.__module__ != "collections.abc" and issubclass(cls, base)):
         return ""
+    name = type_name(wanted)
     if component.target is cls and component.factory is cls:
         cure = f"Write class {cls.__name__}({name}), or @component(provides={name})"
     else:

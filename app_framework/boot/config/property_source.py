@@ -183,8 +183,10 @@ def segments(key: str) -> tuple[str, ...]:
     >>> segments("logging.level[my.module].x"), segments("servers[0]")
     (('logging', 'level', 'my.module', 'x'), ('servers', '0'))
     """
-    parts: list[str] = []
-    rest = key
+    parts = key.split(".")
+    if "[" not in key and "" not in parts:
+        return tuple(parts)
+    parts, rest = [], key
     while rest:
         if rest.startswith("[") and "]" in rest:
             part, _, rest = rest[1:].partition("]")

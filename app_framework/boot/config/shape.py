@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence, Set as AbstractSet
 from dataclasses import dataclass, field, fields, is_dataclass, replace
 from decimal import Decimal
 from enum import Enum
-from functools import cache, cached_property
+from functools import cache, cached_property, lru_cache
 from pathlib import PurePath
 from types import MappingProxyType
 from typing import Annotated, Any, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
@@ -151,15 +151,21 @@ ANYTHING = Shape(anything=True, optional=True)
 
 def shape_of_models(models: Iterable[type[ConfigProperties]], *, open_root: bool = False) -> Shape:
     """Return the shape of a whole configuration whose sections are the prefixes of `models`."""
-    root = Shape(open=open_root)
-    for model in models:
+    return _shape_of_sections(tuple((prefix_of(model), model) for model in models), open_root)
+
+
+@lru_cache(maxsize=256)  # shapes fill themselves when they are used, and each test of a suite needs the same ones
+def _shape_of_sections(sections: tuple[tuple[str, type[ConfigProperties]], ...], is_open: bool) -> Shape:
+    root = Shape(open=is_open)
+    for prefix, model in sections:
         shape = Shape(models=(model,))
-        for part in reversed(prefix_of(model).split(".") if prefix_of(model) else ()):
+        for part in reversed(prefix.split(".") if prefix else ()):
             shape = Shape(sections={part: shape})
         root = joined(root, shape)
     return root
 
 
+@lru_cache(maxsize=256)
 def model_of_key(key: str) -> type[ConfigProperties]:
     """Return a model with a single key, for a setting that only code refers to."""
     *section, name = segments(key)
@@ -258,6 +264,8 @@ def fields_of(model: type[BaseModel]) -> dict[str, FieldInfo]:
     """Return the fields of a model, also with types that were defined after it. `bind` reports undefined names."""
     if not getattr(model, "__pydantic_fields_complete__", True):
         model.model_rebuild(raise_errors=False, _parent_namespace_depth=0)
+        if not getattr(model, "__pydantic_fields_complete__", True):
+            _shape_of_sections.cache_clear()  # the missing name may be defined before the next application starts
     return model.model_fields
 
 

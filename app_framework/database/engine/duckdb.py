@@ -108,7 +108,10 @@ class Engine:
         self._cursors: WeakSet[Cursor] = WeakSet()
         self._statements = _ParsedStatements()
         self._failure = ""
-        self._root = root or self._connect()
+        if root is None:
+            self._open()
+        else:
+            self._root = root
 
     @property
     def is_new(self) -> bool:
@@ -176,6 +179,9 @@ class Engine:
     def close(self) -> None:
         """Close the database and all its cursors."""
         self._root.close()
+
+    def _open(self) -> None:
+        self._root = self._connect()
 
     def _connect(self) -> duckdb.DuckDBPyConnection:
         config = dict(self._config)

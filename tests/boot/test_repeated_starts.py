@@ -1,0 +1,96 @@
+"""Applications of one process share what was read from classes, and nothing else."""
+
+from __future__ import annotations
+
+import gc
+import weakref
+from typing import TYPE_CHECKING
+
+import pytest
+
+from app_framework.boot import ConfigProperties, ConfigurationError, auto_configuration, bean, on_property
+from app_framework.boot.sources import read_beans
+from app_framework.testing import ContextRunner
+
+if TYPE_CHECKING:
+    from decimal import Decimal
+
+
+class Mailer:
+    """A component of a starter."""
+
+
+class OtherMailer:
+    """A class that takes its place."""
+
+
+@auto_configuration()
+class MailAutoConfiguration:
+    """A starter with one bean that is off, whose type is not loaded."""
+
+    @bean
+    def mailer(self) -> Mailer:
+        return Mailer()
+
+    @bean(on_property("mail.postage"))
+    def postage(self) -> Decimal:
+        raise NotImplementedError
+
+
+class LateProperties(ConfigProperties, prefix="late"):
+    """A section with a type that is defined later."""
+
+    part: LatePart  # type: ignore[name-defined]  # noqa: F821
+
+
+RUNNER = ContextRunner(auto=[MailAutoConfiguration])
+
+
+def test_beans_are_read_once_and_created_for_each_application() -> None:
+    assert read_beans(MailAutoConfiguration, "mail")[1] is read_beans(MailAutoConfiguration, "mail")[1]
+    with RUNNER.run() as first, RUNNER.run() as second:
+        assert first[Mailer] is not second[Mailer]
+
+
+def test_a_patched_bean_takes_effect_until_it_is_restored(monkeypatch: pytest.MonkeyPatch) -> None:
+    @bean
+    def mailer(_self: object) -> OtherMailer:
+        return OtherMailer()
+
+    def provided() -> object:
+        with RUNNER.run() as context:
+            return context.definitions["mailer"].provides
+
+    original = provided()
+    for target, name, value in ((vars, "mailer", mailer), (globals, "Mailer", OtherMailer)):
+        with monkeypatch.context() as patch:
+            if target is vars:
+                patch.setattr(MailAutoConfiguration, name, value)
+            else:
+                patch.setitem(globals(), name, value)
+            assert provided() is OtherMailer
+        assert provided() is original is Mailer
+
+
+def test_a_type_that_is_defined_after_a_failed_start_counts(monkeypatch: pytest.MonkeyPatch) -> None:
+    class Part(ConfigProperties):
+        retry_count: int = 0
+
+    runner = ContextRunner().sources(LateProperties).properties({"late.part.retryCount": 3})
+    with pytest.raises(ConfigurationError), runner.run():
+        pass
+    monkeypatch.setitem(globals(), "LatePart", Part)
+    with runner.run() as context:
+        assert context.environment.get("late.part.retry-count") == 3
+
+
+def test_what_is_kept_does_not_keep_an_application_alive() -> None:
+    @auto_configuration()
+    class FreshAutoConfiguration(MailAutoConfiguration):
+        """Read for the first time by this test."""
+
+    with ContextRunner(auto=[FreshAutoConfiguration]).run() as context:
+        references = weakref.ref(context), weakref.ref(context.environment), weakref.ref(context[Mailer])
+    del context
+    gc.collect()
+    assert [each() for each in references] == [None] * 3
