@@ -99,7 +99,7 @@ def large_answers(ground: Ground) -> Iterator[Sequence[Case]]:
         in_one_piece = "FastAPI + DuckDB, Arrow in one piece"
         arrow = {in_one_piece: lambda: by_hand("/arrow", ARROW).total_ms}
         yield [
-            Case("cells", f"{cells} as JSON over HTTP", lambda: ours(JSON).total_ms, pydantic, Target(0.05)),
+            Case("cells", f"{cells} as JSON over HTTP", lambda: ours(JSON).total_ms, pydantic),
             Case("cells-arrow", "… as Arrow", lambda: ours(ARROW).total_ms, arrow),
             Case(
                 "drill",

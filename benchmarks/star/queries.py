@@ -73,12 +73,17 @@ def compare_star_queries(ground: Ground) -> Iterator[Sequence[Case]]:
     cubes = {name: {**CUBE, "aggregates": setting} for name, setting in (("plain", "none"), ("automatic", "auto"))}
     plain, automatic = map(list_queries, cubes)
     with open_warehouse(ground.rows, cubes, is_sorted=False) as warehouse:
-        from_aggregates = _time_all(warehouse.time_node_ms, automatic)
+
+        def from_aggregates() -> float:
+            mean_ms = _time_all(warehouse.time_node_ms, automatic)()
+            warehouse.wait_until_idle()  # the cube may choose again, which must not count for the next sample
+            return mean_ms
+
         for _ in range(TRAINING_PASSES):
             from_aggregates()
-            warehouse.wait_until_idle()
         for query in (*plain, *automatic):
             warehouse.check(query)
+        warehouse.wait_until_idle()
         references = {"SQL in DuckDB alone": _time_all(warehouse.time_sql_ms, plain)}
         title = f"Star Schema Benchmark, geometric mean of {len(plain)} queries"
         yield [
