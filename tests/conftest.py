@@ -88,7 +88,8 @@ def pytest_configure(config: pytest.Config) -> None:
     if (mode := config.getoption("--rewrites")) != "auto":
         from app_framework.olap import Rewrites
 
-        patch.setattr("app_framework.olap.cube.DEFAULT_REWRITES", Rewrites(default=mode))
+        for module in ("cube", "partial.executor"):
+            patch.setattr(f"app_framework.olap.{module}.DEFAULT_REWRITES", Rewrites(default=mode))
     config.add_cleanup(cache.cleanup)
     config.add_cleanup(patch.undo)
 

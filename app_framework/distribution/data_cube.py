@@ -290,6 +290,7 @@ class DataCube:
             acknowledged=self._acknowledgements,
             aggregates=lambda: self.cube.aggregates,
             has_rules=bool(self._rules),
+            rewrites=self.cube.rewrites,
         )
         try:
             listener = self._database.listen()

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from app_framework.olap.aggregates import AggregateStore
     from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.partial import PartialAnswer, PartialExecutor
+    from app_framework.olap.planner.rewrites import Rewrites
 
 
 class DataCubeService:
@@ -50,6 +51,7 @@ class DataCubeService:
         acknowledged: collects the replies of query cubes.
         aggregates: returns the aggregates of the cube, which answer the queries that they cover.
         has_rules: whether cube rules decide what users may read. Only query cubes with rules are then answered.
+        rewrites: which rewrites the planner applies.
     """
 
     def __init__(
@@ -64,6 +66,7 @@ class DataCubeService:
         acknowledged: Acknowledgements,
         aggregates: Callable[[], AggregateStore] | None = None,
         has_rules: bool = False,
+        rewrites: Rewrites | None = None,
     ) -> None:
         self._has_rules = has_rules
         from app_framework.olap.access.hidden_fields import drillable
@@ -84,6 +87,7 @@ class DataCubeService:
             rows_max=limits.rows_max,
             aggregates=aggregates,
             readable=drillable(model, concealed),
+            rewrites=rewrites,
         )
         self._services: list[Service] = []
 

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Hashable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, partial
 from math import ceil
 from typing import TYPE_CHECKING
 
@@ -23,6 +23,8 @@ from app_framework.olap.aggregates.aggregate import covers, requirements_of
 from app_framework.olap.cube import Cube, Reading
 from app_framework.olap.errors import QueryError
 from app_framework.olap.manager import ABREAST, Manager, Question, answer_all
+from app_framework.olap.optimizer.optimizer import ScanRewriter
+from app_framework.olap.optimizer.scan import Scan
 from app_framework.olap.planner.shared_scan import ScanNeed, SharedScan, find_fixed_conditions, plan_scans
 from app_framework.olap.planner.statement import write_sql
 
@@ -79,7 +81,8 @@ async def answer_batch(manager: Manager, questions: Sequence[Question]) -> list[
 
 
 def _may_share(cube: Cube) -> bool:
-    return cube.outside is None and cube.rewrites.applies("shared-scan", pays=not cube._counts.is_known_small)
+    is_small = cube._optimizer.statistics.is_known_small
+    return cube.outside is None and cube.rewrites.applies("shared-scan", pays=not is_small)
 
 
 def _is_covered(cube: Cube, plan: QueryPlan, query: CubeQuery) -> bool:
@@ -119,14 +122,15 @@ class _QueryGroup:
     def _answer_all(self, cursor: Cursor, started: float) -> dict[int, CellSet]:
         """Return the answers that shared scans give, by the identity of their queries."""
         cube, (first, plan) = self.cube, self.queries[0]
-        if not cube.rewrites.applies("shared-scan", pays=cube._counts.is_large(cursor)):
+        statistics = cube._optimizer.statistics
+        if not cube.rewrites.applies("shared-scan", pays=statistics.is_large(cursor.rows)):
             return {}
 
         def read(view: DataView) -> dict[int, CellSet]:
             answers: dict[int, CellSet] = {}
             try:
                 needs = self._list_needs(cursor, view)
-                count = cache(cube._counts.estimate(cursor, [each for need in needs for each in need.counted]))
+                count = cache(partial(statistics.estimate_groups, cursor.rows))
                 for scan in plan_scans([*needs], count, only_if_faster=cube.rewrites.mode("shared-scan") == "auto"):
                     self._read_scan(cursor, view, scan, needs, answers, started)
             except EngineLostError:
@@ -159,11 +163,14 @@ class _QueryGroup:
     ) -> None:
         """Run a scan, and add the answers of its queries to `answers`."""
         cube = self.cube
-        text, parameters = scan.write(scan.plan)
+        plan = scan.plan
+        levels = tuple(key.level for key in plan.keys)
+        rows_needed = Scan(plan.tree, levels, plan.conditions, plan.aggregates, (*scan.flags,), needs_rows=True)
+        text, parameters = scan.write(ScanRewriter(cube._optimizer, cursor.rows, view).rewrite(rows_needed))
         try:
             create = f"CREATE OR REPLACE TEMP TABLE {_TABLE} AS {text}\nLIMIT {TABLE_ROWS_MAX + 1}"
             if cursor.count(create, parameters) > TABLE_ROWS_MAX:
-                cube._counts.forget()
+                cube._optimizer.statistics.forget_estimates()
                 return
             _log.debug("cube %r: %s", cube.name, scan.applied)
             for need in scan.needs:

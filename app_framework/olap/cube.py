@@ -45,12 +45,13 @@ if TYPE_CHECKING:
     from app_framework.olap.execution.external_engine import OutsideRows
     from app_framework.olap.execution.kept_calendars import CalendarReader, KeptCalendars
     from app_framework.olap.execution.kept_keys import KeptKeys, KeyReader
-    from app_framework.olap.execution.member_counts import MemberCounts
-    from app_framework.olap.execution.tree_nodes import NodeFinder, Run
+    from app_framework.olap.execution.tree_nodes import NodeFinder
     from app_framework.olap.function_run import FunctionRun
     from app_framework.olap.model.aggregation import Aggregations
     from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.model.definition import CubeDefinition
+    from app_framework.olap.optimizer.optimizer import Optimizer
+    from app_framework.olap.optimizer.statistics import Run
     from app_framework.olap.planner.bitmaps import DistinctBitmaps
     from app_framework.olap.planner.plan import QueryPlan
     from app_framework.olap.planner.stages import AggregateRows
@@ -251,18 +252,18 @@ class Cube:
         return DistinctBitmaps(rows_min, self.database.limits)
 
     @cached_property
+    def _optimizer(self) -> Optimizer:
+        """The choice of rewrites, with the statistics that it needs."""
+        from app_framework.olap.optimizer.optimizer import Optimizer
+
+        return Optimizer(self.database, self.model.joins, self.rewrites)
+
+    @cached_property
     def _calendars(self) -> KeptCalendars:
         """The calendars that queries have computed."""
         from app_framework.olap.execution.kept_calendars import KeptCalendars
 
         return KeptCalendars()
-
-    @cached_property
-    def _counts(self) -> MemberCounts:
-        """The estimates of the numbers of rows and members."""
-        from app_framework.olap.execution.member_counts import MemberCounts
-
-        return MemberCounts(self.model.joins, self.database)
 
     @cached_property
     def _keys(self) -> KeptKeys:
@@ -355,6 +356,7 @@ class Cube:
         """Answer a query in batches of Arrow, the first as soon as it is available. The caller closes the stream."""
         from app_framework.olap.execution.cellstream import CellStream, read_batches
         from app_framework.olap.execution.drillthrough import delivered
+        from app_framework.olap.planner.bitmaps import hindered_by
 
         started = time.perf_counter()
         query = await self._dates.pin(query)
@@ -364,24 +366,40 @@ class Cube:
 
             return cell_stream(await self.query_arrow(query))
 
+        is_plain, is_tuned = self.outside is not None, False
+
         def opened(stream: RowStream, view: DataView) -> CellStream:
+            nonlocal is_tuned
             stream.use_time_zone(plan.time_zone)
             reading = ExitStack()
             stream.when_closed(reading.close)
             seen = reading.enter_context(self._seen(self._with_nodes(plan, view, stream.query), view, query.branch))
+            is_tuned = not is_plain  # its own statements may fail, too
+            final = seen if is_plain else self._optimizer.rewrite_plan(seen, stream.query, view)
+            is_tuned = final is not seen
+            stream.use_group_arrays(final.array_bits)
             return CellStream(
                 self.name,
                 plan.columns,
-                read_batches(seen, stream, self.rows_max),
+                read_batches(final, stream, self.rows_max),
                 stream.close,
                 grouped=plan.totals != "none" and bool(plan.keys),
                 versions={self.node: view.version},
                 elapsed_ms=milliseconds_since(started),
             )
 
-        try:
+        async def open_stream() -> CellStream:
             opening = self.database.submit_stream(opened, query.timeout_s, self._version_of(query), query.branch)
             return self._annotated(await delivered(opening), query)
+
+        try:
+            try:
+                return await open_stream()
+            except (EngineError, ResultTooLargeError) as error:
+                if not (is_tuned and hindered_by(error)):
+                    raise
+            is_plain = True
+            return await open_stream()
         except EngineError as error:
             failed = error
 
@@ -626,11 +644,11 @@ class Cube:
         from app_framework.olap.planner.bitmaps import hindered_by
         from app_framework.olap.planner.statement import write_sql
 
-        of_rows, bitmaps, counted = plan, True, False
+        of_rows, is_plain, is_tuned = plan, False, False
         calendars: CalendarReader | None = None
 
         def read(view: DataView) -> Reading[T]:
-            nonlocal of_rows, counted, calendars
+            nonlocal of_rows, is_tuned, calendars
             known = self._with_nodes(plan, view, cursor.rows)
             of_rows = known.at(view.sources)
             calendars = self._read_calendars(cursor, plan, view, query.branch)
@@ -639,16 +657,15 @@ class Cube:
                 running_functions(cursor, seen, self.rows_max) as run,
                 self._aggregating(cursor, query.timeout_s) as aggregate,
             ):
-                of_rows_only = not view.sources and seen.of_rows
-                distinct = any(measure.aggregation.counts_distinct for measure in seen.aggregates)
-                possible = bitmaps and of_rows_only and distinct
-                final = self._bitmaps.chosen(seen, cursor, view.version) if possible else seen
-                counted = final is not seen
+                is_tuned = not is_plain  # its own statements may fail, too
+                final = seen if is_plain else self._tune(seen, cursor, view)
+                is_tuned = final is not seen
                 rows_max = self.rows_max if bounded else None
                 statement = write_sql(final, rows_max, run_functions=run, aggregate=aggregate)
                 if self.outside is not None:
                     self.outside.check(cursor, statement.text)
-                rows = fetch(statement.text, statement.parameters, self.rows_max)
+                with cursor.grouping_in_arrays(final.array_bits):
+                    rows = fetch(statement.text, statement.parameters, self.rows_max)
             version = view.version if self.outside is None else self.outside.version
             return Reading(version, final, statement, rows, tuple(run.statements) if run else ())
 
@@ -663,12 +680,19 @@ class Cube:
                 try:
                     return read_version()
                 except (EngineError, ResultTooLargeError) as error:
-                    if not (counted and hindered_by(error)):
+                    if not (is_tuned and hindered_by(error)):
                         raise
-                bitmaps = False
+                # A rewrite may need more memory, or compute a value of a row that a filter leaves out.
+                is_plain = True
                 return read_version()
             except EngineError as error:
                 raise diagnose(cursor, of_rows, error, self._aggregating) from error
+
+    def _tune(self, plan: QueryPlan, cursor: Cursor, view: DataView) -> QueryPlan:
+        """Return a faster plan for the same answer, or the plan itself."""
+        if not view.sources and plan.of_rows and any(each.aggregation.counts_distinct for each in plan.aggregates):
+            plan = self._bitmaps.chosen(plan, cursor, view.version)
+        return plan if self.outside is not None else self._optimizer.rewrite_plan(plan, cursor.rows, view)
 
     def _read_calendars(self, cursor: Cursor, plan: QueryPlan, view: DataView, branch: str) -> CalendarReader | None:
         """Return the reader of the calendars of a plan, None if it has none or its statement has to compute them."""
@@ -685,7 +709,7 @@ class Cube:
 
         if self.outside is not None or not plan.of_rows or not list_key_columns(plan):
             return None
-        applies = self.rewrites.applies("kept-keys", pays=self._counts.is_large(cursor))
+        applies = self.rewrites.applies("kept-keys", pays=self._optimizer.statistics.is_large(cursor.rows))
         return KeyReader(self._keys, cursor, view, branch) if applies else None
 
     def _aggregating(

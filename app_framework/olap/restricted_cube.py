@@ -52,7 +52,7 @@ class ReadableCube(Cube):
             rewrites=whole.rewrites,
         )
         # The users of a cube share one limit of memory. Keys are kept apart for each rule.
-        self._counts, self._keys = whole._counts, whole._keys
+        self._optimizer, self._keys = whole._optimizer, whole._keys
 
     @property
     def aggregates(self) -> AggregateStore:

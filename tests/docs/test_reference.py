@@ -14,6 +14,7 @@ BY_HAND = (
     "distribution-test-helper.md",
     "file-formats.md",
     "measures.md",
+    "rewrites.md",
     "simulated-clusters.md",
     "trees.md",
     "type-hints.md",

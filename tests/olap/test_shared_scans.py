@@ -14,7 +14,7 @@ from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, EngineError, Insert, QueryTimeoutError, Table
 from app_framework.olap import Catalog, CellSet, Cube, CubeDefinition, CubeQuery, Manager, Rewrites, batch
-from app_framework.olap.execution import member_counts
+from app_framework.olap.optimizer import statistics
 from app_framework.olap.planner import shared_scan
 from app_framework.security.cube_rules import ReadablePart
 from tests.examples import examples
@@ -126,7 +126,7 @@ def test_a_batch_is_split_by_filters_data_and_time_zone(shop: Database, scans: A
 def test_lists_that_filter_each_other_share_one_scan(
     shop: Database, scans: Any, monkeypatch: pytest.MonkeyPatch, rewrites: Rewrites, kinds: Any
 ) -> None:
-    monkeypatch.setattr(member_counts, "LARGE_FROM", 10)
+    monkeypatch.setattr(statistics, "ROWS_MIN", 10)
     documents: list[dict[str, Any]] = [
         {"measures": ["amount"], "levels": ["kind"], "totals": "grand", "where": {**WHERE, "city": "Oslo"}},
         {"measures": ["amount"], "levels": ["city"], "totals": "grand", "where": {**WHERE, "kind": kinds}},
@@ -165,7 +165,7 @@ def test_queries_may_run_alone(shop: Database, scans: Any, rewrites: Rewrites) -
 
 
 def test_a_level_with_many_members_runs_alone(shop: Database, scans: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(member_counts, "LARGE_FROM", 10)
+    monkeypatch.setattr(statistics, "ROWS_MIN", 10)
     monkeypatch.setattr(shared_scan, "GROUPS_MAX", 30)
     documents = [{"measures": ["amount"], "levels": [level]} for level in ("kind", "id", "shop")]
     assert_as_alone(Cube.of(SALES, shop), filtered(documents))

@@ -267,6 +267,7 @@ class Cursor:
         self._lost = lost
         self._statements = statements
         self._time_limit_ms = 0
+        self._array_bits = 0
         self._stopped = False
         self._failed = False
         self._abandoned = False
@@ -297,6 +298,23 @@ class Cursor:
         yield
         # After an error, the cursor is not used again.
         self.execute("SET TimeZone = 'UTC'")
+
+    def use_group_arrays(self, bits: int) -> None:
+        """Keep groups in an array if their keys have at most so many bits. 0 stands for the default of the engine."""
+        if bits != self._array_bits:
+            setting = "SESSION perfect_ht_threshold"
+            self.execute(f"SET {setting} = {bits:d}" if bits else f"RESET {setting}")
+            self._array_bits = bits
+
+    @contextmanager
+    def grouping_in_arrays(self, bits: int) -> Iterator[None]:
+        """Call `use_group_arrays` for the statements of a block."""
+        self.use_group_arrays(bits)
+        try:
+            yield
+        finally:
+            if self.is_clean:  # a failed transaction accepts no statement, and no other job gets this cursor
+                self.use_group_arrays(0)
 
     def count(self, sql: str, parameters: Sequence[object] = ()) -> int:
         """Run a statement that changes rows and return their number, or run a query for a single number."""

@@ -68,6 +68,11 @@ class RowStream:
         if name:
             self.query(f"SET TimeZone = {literal(name)}")
 
+    def use_group_arrays(self, bits: int) -> None:
+        """Keep groups in an array if their keys have at most so many bits. 0 changes nothing."""
+        with self._lock:
+            self._open_cursor().use_group_arrays(bits)
+
     def rows(self, sql: str, parameters: Sequence[object] = ()) -> Iterator[list[Row]]:
         """Yield the rows of the last statement in batches, then close."""
         return self._read(lambda cursor: cursor.stream(sql, parameters))

@@ -21,11 +21,12 @@ from types import MappingProxyType
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.versions.history import LastChanges, rows_lost, rows_since
 from app_framework.olap.access.restricted_model import write_rule
-from app_framework.olap.model.aggregation import ROWS, Argument, PartialState, StatePart
+from app_framework.olap.model.aggregation import ROWS, Argument, StatePart
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Condition, JoinTree, Level, Path, levels_of
-from app_framework.olap.planner.cells import BaseRows, RowSource, key_expressions, sort_key, sort_key_columns
+from app_framework.olap.planner.cells import BaseRows, key_expressions, sort_key, sort_key_columns
 from app_framework.olap.planner.cuboids import Cuboid, Key
+from app_framework.olap.planner.merged_rows import MergedRows
 from app_framework.olap.planner.plan import QueryPlan
 
 LEVELS_SHOWN = 8
@@ -144,7 +145,7 @@ KEPT = "kept"
 """The alias of an aggregate in a statement."""
 
 
-class AggregateRows(RowSource):
+class AggregateRows(MergedRows):
     """The groups of an aggregate as the row source of a query.
 
     Args:
@@ -169,27 +170,6 @@ class AggregateRows(RowSource):
     def sort_key(self, level: Level, member: str) -> str:
         """Return the column of a level's sort key, which is null where `member` is null."""
         return f"{KEPT}.{quote(sort_key(level.full_name))}"
-
-    def measure(self, measure: AggregateMeasure) -> str:
-        """Return the SQL of a measure over its merged parts."""
-        return self.filtered(measure, "")[0]
-
-    def filtered(self, measure: AggregateMeasure, condition: str) -> tuple[str, int]:
-        """Return the SQL of a measure over the groups that also pass a condition, and how often that is in the SQL."""
-        state = measure.stored_state
-        if state is None or not all(map(self.keeps, state.parts)):
-            of_members = self.of_members(measure)
-            return of_members.filtered(condition) if condition else (of_members.sql, 0)
-        merged = [self.part(part, condition) for part in state.parts]
-        times = sum(state.answer.count(f"{{{i}}}") for i in range(len(merged)))
-        return state.answer.format(*merged), times
-
-    def parts(self, measure: AggregateMeasure, condition: str) -> tuple[PartialState, list[str]]:
-        """Return the partial state of a measure, and the SQL of its parts over the groups that pass a condition."""
-        state = measure.stored_state
-        if state is None or not all(map(self.keeps, state.sent)):
-            return self.of_members(measure).parts_of_rows(condition)
-        return state, [self.part(part, condition) for part in state.sent]
 
     def keeps(self, part: StatePart) -> bool:
         """Return whether the groups have a part that is exact for the requested version."""

@@ -455,8 +455,9 @@ class DimensionBuilder:
         constraint = self._one_key(level.name, members, key)
         self._reader.check_constraint(constraint, path, "SEVERAL_SORT_KEYS")
         return LevelOrder(
-            key=key.sql, text=by, joins=key.joins, descending=order.descending, constraint=constraint, type=key.type
-        )
+            key=key.sql, text=by, joins=key.joins, descending=order.descending, constraint=constraint, type=key.type,
+            names=key.expression.names,
+        )  # fmt: skip
 
     def _one_key(self, level: str, members: RowValue, key: RowValue) -> ModelConstraint:
         """Return the constraint of a sort key: one per member, because several keys would give it several places."""

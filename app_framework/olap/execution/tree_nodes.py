@@ -8,7 +8,7 @@ when another node gets the same one. Signed sums also need the depth of a node.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING, cast
@@ -20,18 +20,17 @@ from app_framework.olap.model.calculation import Signed
 from app_framework.olap.model.cube_model import CalculatedMeasure
 from app_framework.olap.model.dimension import AnyOf, Condition, JoinTree, Predicate, Subtrees
 from app_framework.olap.model.tree import find_owner
+from app_framework.olap.optimizer.statistics import Run
 from app_framework.olap.planner.cells import BaseRows, ConditionWriter
 from app_framework.olap.query import In, member_text
 
 if TYPE_CHECKING:
     from app_framework.database import Database
-    from app_framework.database.model.rows import Row
     from app_framework.database.versions.history import DataView
     from app_framework.olap.planner.plan import QueryPlan
 
 Depths = Mapping[object, int]
 """The depth of each node of a tree, by its member."""
-Run = Callable[[str, Sequence[object]], "list[Row]"]
 
 REPORTED_MAX = 3
 """The most missing nodes that an error names for one filter."""

@@ -45,6 +45,7 @@ class LevelOrder:
     constraint: ModelConstraint | None = field(default=None, compare=False, repr=False)
     type: DataType | None = field(default=None, compare=False, repr=False)  # the type of the key
     is_bound: bool = field(default=False, compare=False, repr=False)  # whether the key is null without a member
+    names: frozenset[object] = field(default=frozenset(), compare=False, repr=False)  # the columns that the key reads
 
     def terms(self, member: str, key: str = "", *, reverse: bool = False) -> list[str]:
         """Return the terms after ORDER BY.
@@ -300,8 +301,10 @@ class JoinTree:
         sources: the SQL after FROM for tables that are not read by their name.
         rule: the condition that the rows of the base table pass; None if it has all of its rows.
         rule_sql: this condition as SQL over the joined tables; empty without one.
+        inner: the paths of the tables in which every row is known to have a match.
     """
 
+    inner: frozenset[Path] = frozenset()
     rule: Condition | None = None
     rule_sql = ""
 
@@ -338,15 +341,25 @@ class JoinTree:
         tree.joins = {**self.joins, join.path: join}
         return tree
 
-    def from_clause(self, joins: Iterable[Join]) -> str:
-        """Return the SQL after FROM. LEFT JOIN keeps rows whose reference finds no row."""
-        return "\n".join([self._named(self.joins[()]), *map(self._joined, joins)])
+    def with_inner(self, paths: frozenset[Path]) -> JoinTree:
+        """Return the tree that reads the tables at `paths` by inner joins, which are several times as fast."""
+        tree = copy(self)
+        tree.inner = paths
+        return tree
+
+    def from_clause(self, joins: Iterable[Join], base: str = "") -> str:
+        """Return the SQL after FROM. LEFT JOIN keeps rows whose reference finds no row.
+
+        `base` is the SQL of other rows that have the alias and the key columns of the base table.
+        """
+        return "\n".join([base or self._named(self.joins[()]), *map(self._joined, joins)])
 
     def _joined(self, join: Join) -> str:
         assert join.reference is not None
         parent = self.joins[join.path[:-1]]
         same = join.reference.matches(parent.table, parent.alias, join.table, join.alias)
-        return f"{'ASOF ' if join.reference.latest else ''}LEFT JOIN {self._named(join)} ON {same}"
+        kind = "JOIN" if join.path in self.inner else "ASOF LEFT JOIN" if join.reference.latest else "LEFT JOIN"
+        return f"{kind} {self._named(join)} ON {same}"
 
     def from_referenced(self, root: Path, joins: Iterable[Join]) -> str:
         """Return the SQL after FROM for all rows of the table at `root`, whether the base table refers to them or not.

@@ -86,6 +86,16 @@ class RowSource(Protocol):
     def source(self, joins: Iterable[Path]) -> str:
         """Return the SQL after FROM for the tables at the paths `joins`."""
 
+    def select_rows(
+        self, joins: Iterable[Path], conditions: Sequence[Condition], where: ConditionWriter
+    ) -> tuple[str, list[str]]:
+        """Return the SQL after FROM, and that of the conditions. `where` writes conditions over these rows."""
+        return self.source(joins), [where.write(condition) for condition in conditions]
+
+    def among(self, level: Level, members: Sequence[object]) -> str:
+        """Return the test whether a row has one of some members, if the source has a better one than IN."""
+        return ""
+
     def rule_sql(self) -> str:
         """Return the SQL that tests whether a cube rule lets the user read a row; empty without a rule."""
         return ""
@@ -226,7 +236,7 @@ class ConditionWriter:
         if len(possible) == 1:
             parts.append(f"{sql} = {self.bind(possible[0])}")
         elif possible:
-            parts.append(f"{sql} IN ({self._list(level.type, possible)})")
+            parts.append(self._facts.among(level, possible) or f"{sql} IN ({self._list(level.type, possible)})")
         if None in members:
             parts.append(f"{sql} IS NULL")
         if not parts:
@@ -235,7 +245,10 @@ class ConditionWriter:
 
     def _not_in(self, level: Level, members: Sequence[object]) -> str:
         possible, sql = _possible(level.type, members), self._facts.level(level)
-        listed = f"{sql} NOT IN ({self._list(level.type, possible)})" if possible else "true"
+        if among := self._facts.among(level, possible):
+            listed = f"NOT {among}"
+        else:
+            listed = f"{sql} NOT IN ({self._list(level.type, possible)})" if possible else "true"
         if None in members:
             return f"({listed} AND {sql} IS NOT NULL)"
         return f"({listed} OR {sql} IS NULL)" if possible else "true"

@@ -130,6 +130,8 @@ class QueryPlan:
         calendars: the calendars that are known already, so that the statement does not compute them.
         spans: the cells, if they are merged from spans of days.
         rewritten: the rewrites that were applied.
+        scans: the faster ways in which rewrites read the rows of some cuboids.
+        array_bits: the size of the arrays that may hold groups, as a power of two; 0 for the default of the engine.
     """
 
     cube: str
@@ -152,6 +154,8 @@ class QueryPlan:
     calendars: Mapping[CalendarSource, DayTable] | None = None
     spans: SpanCells | None = None
     rewritten: tuple[AppliedRewrite, ...] = ()
+    scans: Mapping[Cuboid, RowSource] | None = None
+    array_bits: int = 0
 
     @property
     def common_conditions(self) -> tuple[Condition, ...]:
@@ -171,7 +175,7 @@ class QueryPlan:
 
     def facts_of(self, frame: Cuboid) -> RowSource:
         """Return the row source from which a cuboid is aggregated."""
-        facts = (self.facts or {}).get(frame) or BaseRows(self.tree)
+        facts = (self.facts or {}).get(frame) or (self.scans or {}).get(frame) or BaseRows(self.tree)
         if not self.measured and isinstance(facts, BaseRows):
             return facts
         read = self.levels_read(frame)

@@ -9,12 +9,15 @@ from typing import Literal, get_args
 from app_framework.errors import near_matches
 
 Rewrite = Literal[
+    "inner-joins",
     "date-ranges",
+    "look-back-range",
     "integer-lists",
-    "filter-to-keys",
     "join-after-grouping",
     "shared-scan",
     "kept-keys",
+    "totals-from-cells",
+    "array-grouping",
 ]
 REWRITES: tuple[Rewrite, ...] = get_args(Rewrite)
 
@@ -47,6 +50,11 @@ class Rewrites:
             raise ValueError(f"there is no rewrite {name!r}; use {', '.join(near_matches(name, REWRITES) or REWRITES)}")
         for mode in {self.default, *self.modes.values()} - set(get_args(RewriteMode)):
             raise ValueError(f"the mode of a rewrite is auto, always or never, not {mode!r}")
+
+    @property
+    def forces_any(self) -> bool:
+        """Whether some rewrite is applied also where it is not expected to be faster."""
+        return "always" in (self.default, *self.modes.values())
 
     def mode(self, name: Rewrite) -> RewriteMode:
         """Return the mode of a rewrite."""

@@ -20,11 +20,11 @@ from math import prod
 from typing import TypeGuard
 
 from app_framework.database.model.quoting import quote
-from app_framework.olap.model.aggregation import ROWS, PartialState
-from app_framework.olap.model.cube_model import AggregateMeasure
+from app_framework.olap.model.aggregation import ROWS, StatePart
 from app_framework.olap.model.dimension import Condition, FirstMember, Level, Path, Predicate, Slice, levels_of
 from app_framework.olap.planner.cells import ConditionWriter, RowSource, key_expressions, select_cells
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, Key
+from app_framework.olap.planner.merged_rows import MergedRows
 from app_framework.olap.planner.plan import QueryPlan
 from app_framework.olap.planner.rewrites import AppliedRewrite
 from app_framework.olap.query import In, NotIn
@@ -82,11 +82,6 @@ class ScanNeed:
         levels = frozenset(level for frame in plan.frames for level in unfiltered.levels_read(frame))
         joins = frozenset(join.path for frame in plan.frames for join in plan.joins_of(frame))
         return ScanNeed(plan, levels, frozenset(parts), joins) if len(levels) <= LEVELS_MAX else None
-
-    @property
-    def counted(self) -> list[Levels]:
-        """The levels whose numbers of members decide how the query shares a scan."""
-        return [self.levels, *(frozenset([one.level]) for one in self.plan.conditions if _lists_texts(one))]
 
 
 def find_fixed_conditions(plan: QueryPlan) -> frozenset[Condition]:
@@ -212,9 +207,9 @@ class SharedScan:
             time_zone=first.time_zone,
         )
 
-    def write(self, plan: QueryPlan) -> tuple[str, list[object]]:
-        """Return the query for the groups with its bound values, given `plan` after the rewrites of its filters."""
-        facts = plan.facts_of(Cuboid(plan.keys))
+    def write(self, facts: RowSource) -> tuple[str, list[object]]:
+        """Return the query for the groups of some rows, with its bound values."""
+        plan = self.plan
         keys = dict(zip(self.levels, key_expressions(plan.keys, facts), strict=True))
         columns = [f"{sql} AS l{i}" for i, sql in enumerate(keys.values())]
         columns += [
@@ -230,7 +225,7 @@ class SharedScan:
         if len(sets) > 1:
             bits = f"GROUPING({', '.join(reversed(keys.values()))})"
             group_by = f"GROUPING SETS ({', '.join(f'({each})' for each in sets)})"
-        source, conditions = facts.source(join.path for join in plan.joins), [*map(where.write, plan.conditions)]
+        source, conditions = facts.select_rows([join.path for join in plan.joins], plan.conditions, where)
         if "true" not in (wanted := dict.fromkeys(map(self._write_passes, self.needs))):
             conditions.append(f"({' OR '.join(wanted)})")
         return select_cells([*columns, f"{bits} AS {quote(GROUPING)}"], source, conditions, group_by), where.parameters
@@ -257,7 +252,7 @@ class SharedScan:
 
 
 @dataclass(eq=False, repr=False)
-class SharedRows(RowSource):
+class SharedRows(MergedRows):
     """The groups of one set of a shared scan as the row source of a query."""
 
     groups: str  # the SQL of the groups
@@ -272,20 +267,13 @@ class SharedRows(RowSource):
         """Return the column of a level's sort key."""
         return f"shared.o{self.places[level]}"
 
-    def measure(self, measure: AggregateMeasure) -> str:
-        """Return the SQL of a measure over its merged parts."""
-        return self.filtered(measure, "")[0]
+    def keeps(self, part: StatePart) -> bool:
+        """Return whether the groups have a part."""
+        return part.sql in self.columns
 
-    def filtered(self, measure: AggregateMeasure, condition: str) -> tuple[str, int]:
-        """Return the SQL of a measure over the groups that pass a condition, and how often that is in the SQL."""
-        state, merged = self.parts(measure, condition)
-        return state.answer.format(*merged), sum(state.answer.count(f"{{{i}}}") for i in range(len(merged)))
-
-    def parts(self, measure: AggregateMeasure, condition: str) -> tuple[PartialState, list[str]]:
-        """Return the partial state of a measure, and the SQL of its parts over the groups that pass a condition."""
-        state = measure.stored_state
-        assert state is not None, "queries with other measures run alone"
-        return state, [part.merged(self.columns, condition) for part in state.sent]
+    def part(self, part: StatePart, condition: str = "") -> str:
+        """Return the SQL of a part, merged over the groups that also pass a condition."""
+        return part.merged(self.columns, condition)
 
     def source(self, joins: Iterable[Path]) -> str:
         """Return the SQL after FROM."""

@@ -189,9 +189,8 @@ class _Writer:
     def _source_of(self, cuboid: Cuboid) -> tuple[str, list[str]]:
         """Write the source of a cuboid, with only the tables that this cuboid reads."""
         plan, facts = self._plan, self._plan.facts_of(cuboid)
-        where = self._where.over(facts)
-        conditions = [where.write(condition) for condition in cuboid.held(plan.conditions)]
-        return facts.source(join.path for join in plan.joins_of(cuboid)), conditions
+        paths = [join.path for join in plan.joins_of(cuboid)]
+        return facts.select_rows(paths, cuboid.held(plan.conditions), self._where.over(facts))
 
     def _grouping_sets(self, keys: Sequence[str]) -> str:
         if self._plan.totals == "all":

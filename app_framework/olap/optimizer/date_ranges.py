@@ -1,0 +1,173 @@
+"""Filters on years, quarters, months and days as ranges of the date itself. It is pure.
+
+The engine knows the first and the last date of each block of rows, and skips the blocks outside a range. It would have
+to compute ``month(day)`` for every row.
+"""
+
+from __future__ import annotations
+
+from calendar import monthrange
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import date, timedelta
+
+from app_framework.database.model.quoting import quote
+from app_framework.olap.model.calendar import ABOVE, TIMES, read_date, read_part
+from app_framework.olap.model.dimension import AnyPath, Condition, JoinTree, Level, Predicate, read_by
+from app_framework.olap.query import Between, In, NotIn
+
+YEARS = range(1700, 2201)
+"""The years that every type of the engine has, including timestamps with nanoseconds."""
+YEARS_MAX = 50
+RANGES_MAX = 4
+"""The most ranges that replace a filter. Testing more of them takes longer than computing the parts of a date."""
+PATHS_MAX = 100
+
+Days = tuple[date, date]
+"""A first day, and the day after the last one."""
+
+
+@dataclass(frozen=True, slots=True)
+class DateRanges:
+    """The days to which filters restrict a column."""
+
+    column: Level
+    ranges: tuple[Days, ...]
+    replaced: tuple[Condition, ...]  # the filters that say no more than the ranges
+
+    @property
+    def sql(self) -> str:
+        """The test whether the column is in one of the ranges. The engine plans literals faster than bound values."""
+        column, family = self.column.sql, self.column.type.family
+        bound = {"date": "DATE '{}'", "timestamp": "TIMESTAMP '{}'", "zoned": "TIMESTAMPTZ '{} 00:00+00'"}[family]
+        tests = [f"{column} >= {bound.format(first)} AND {column} < {bound.format(end)}" for first, end in self.ranges]
+        return f"({' OR '.join(tests)})" if tests else "false"
+
+    def __str__(self) -> str:
+        ranges = " or ".join(f"from {first} below {end}" for first, end in self.ranges)
+        return f"{self.column.name} {ranges or 'on no day'}"
+
+
+def find_date_column(level: Level, tree: JoinTree) -> Level | None:
+    """Return the column that a level is, or of which it is the year, quarter, month, day or date, as a level."""
+    names, text = level.expression.names, level.expression.text
+    part = (read_part(text) or ("",))[0]
+    if level.derived or len(names) != 1 or not read_date(text) or part != _name_part(level):
+        return None
+    # A name may also stand for an expression over the column, which makes the whole one larger.
+    if level.expression.size > 2 or not (part in ABOVE or (not part and level.type.family in TIMES)):
+        return None
+    (name,) = names
+    if not isinstance(name, tuple) or any(tree.joins[path].flat for path in level.joins):
+        return None
+    join = tree.joins[name[0]]
+    column = join.table.columns.get(name[1])
+    if column is None or column.type.family not in TIMES:
+        return None
+    sql = f"{quote(join.alias)}.{quote(column.name)}"
+    expression = replace(level.expression, text=column.name, sql=sql, narrow_sql=sql)
+    return Level(column.name, "", join.alias, 0, column.type, sql, level.joins, expression)
+
+
+def has_plain_midnight(column: Level) -> bool:
+    """Return whether the days of a column begin exactly at the midnight that a literal names.
+
+    In a time zone, some days have no midnight or two. Nanoseconds are rounded before their day is computed.
+    """
+    return column.type.sql in ("DATE", "TIMESTAMP")
+
+
+def find_date_ranges(conditions: Sequence[Condition], tree: JoinTree) -> list[DateRanges]:
+    """Return the ranges of each column whose years the conditions name."""
+    found = []
+    for column, filters in _list_filters_on_parts(conditions, tree).items():
+        if not (years := _find_years(filters)):
+            continue
+        ranges = _merge(_list_passing_days(years, filters))
+        if ranges and not has_plain_midnight(column):  # the filters still decide near the ends
+            found.append(DateRanges(column, ((ranges[0][0] - timedelta(1), ranges[-1][1] + timedelta(1)),), ()))
+        elif len(ranges) > RANGES_MAX:
+            found.append(DateRanges(column, ((ranges[0][0], ranges[-1][1]),), ()))
+        else:
+            found.append(DateRanges(column, ranges, tuple(filters)))
+    return found
+
+
+def find_year_span(conditions: Sequence[Condition], column: Level, tree: JoinTree) -> tuple[int, int] | None:
+    """Return the first and the last year in which rows may pass the conditions, None if they name no such years."""
+    if years := _find_years(_list_filters_on_parts(conditions, tree).get(column, ())):
+        return years[0], years[-1]
+    for one in conditions:
+        if isinstance(one, Predicate) and not one.level.part and find_date_column(one.level, tree) == column:
+            filter_ = one.filter
+            ends = (filter_.low, filter_.high) if isinstance(filter_, Between) else ()
+            days = filter_.members if isinstance(filter_, In) else ends
+            years = sorted(day.year if isinstance(day, date) else 0 for day in days)
+            if years and years[0] in YEARS and years[-1] in YEARS:
+                return years[0], years[-1]
+    return None
+
+
+def _list_filters_on_parts(conditions: Sequence[Condition], tree: JoinTree) -> dict[Level, list[Predicate | AnyPath]]:
+    """Return the filters that read only parts of one date, by its column."""
+    found: dict[Level, list[Predicate | AnyPath]] = {}
+    for one in conditions:
+        if isinstance(one, Predicate) or (isinstance(one, AnyPath) and len(one.paths) <= PATHS_MAX):
+            columns = {find_date_column(level, tree) if level.part else None for level in read_by(one)}
+            if len(columns) == 1 and (column := columns.pop()) is not None:
+                found.setdefault(column, []).append(one)
+    return found
+
+
+def _find_years(filters: Sequence[Predicate | AnyPath]) -> list[int]:
+    """Return the years of the first filter that lists them, in order. No row without a date passes this filter."""
+    for one in filters:
+        if _name_part(read_by(one)[0]) != "year":
+            continue
+        years: Sequence[object] = ()
+        if isinstance(one, AnyPath):
+            years = [path[0] if path else None for path in one.paths]
+        elif isinstance(one.filter, In):
+            years = one.filter.members
+        elif isinstance(one.filter, Between) and isinstance(low := one.filter.low, int):
+            high = one.filter.high
+            years = range(low, min(high, low + YEARS_MAX) + 1) if isinstance(high, int) else ()
+        known = {year for year in years if isinstance(year, int) and year in YEARS}
+        if 0 < len(known) == len(set(years)) <= YEARS_MAX:
+            return sorted(known)
+    return []
+
+
+def _list_passing_days(years: Sequence[int], filters: Sequence[Predicate | AnyPath]) -> Iterator[Days]:
+    """Yield the months that pass all filters, or the days if a filter reads them."""
+    by_day = any(_name_part(level) == "day" for one in filters for level in read_by(one))
+    for year in years:
+        for month in range(1, 13):
+            length = monthrange(year, month)[1]
+            for day in range(1, length + 1 if by_day else 2):
+                parts = {"year": year, "quarter": (month + 2) // 3, "month": month, "day": day}
+                if all(_passes(one, parts) for one in filters):
+                    first = date(year, month, day)
+                    yield first, first + timedelta(1 if by_day else length)
+
+
+def _passes(condition: Predicate | AnyPath, parts: Mapping[str, int]) -> bool:
+    members = tuple(parts[_name_part(level)] for level in read_by(condition))
+    if isinstance(condition, AnyPath):
+        return any(path == members[: len(path)] for path in condition.paths)
+    filter_ = condition.filter
+    if isinstance(filter_, Between):
+        return filter_.contains(members[0])
+    assert isinstance(filter_, In | NotIn), "only texts have a prefix"
+    return (members[0] in filter_.members) == isinstance(filter_, In)
+
+
+def _merge(days: Iterator[Days]) -> tuple[Days, ...]:
+    merged: list[Days] = []
+    for first, end in days:
+        merged.append((merged.pop()[0] if merged and merged[-1][1] == first else first, end))
+    return tuple(merged)
+
+
+def _name_part(level: Level) -> str:
+    return level.part[0] if level.part else ""

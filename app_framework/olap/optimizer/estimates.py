@@ -1,0 +1,58 @@
+"""Estimates of the numbers of rows and groups of one scan, by which the optimizer decides whether a rewrite pays."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from functools import cached_property
+from math import prod
+
+from app_framework.olap.model.dimension import AnyOf, AnyPath, Condition, Level, Predicate, read_by
+from app_framework.olap.optimizer.grouped_rows import FirstGrouping
+from app_framework.olap.optimizer.scan import Scan
+from app_framework.olap.optimizer.statistics import CubeStatistics, Run
+from app_framework.olap.query import In, NotIn
+
+UNKNOWN_SHARE = 1 / 3
+"""The share of the rows that pass a range or a prefix, as databases traditionally assume."""
+
+
+@dataclass(eq=False, repr=False)
+class ScanEstimates:
+    """The estimates for one scan. Members are taken to be equally frequent, and hierarchies to be independent."""
+
+    statistics: CubeStatistics
+    run: Run
+    scan: Scan
+
+    @cached_property
+    def all_rows(self) -> int:
+        """The number of rows of the base table."""
+        return self.statistics.estimate_rows(self.run, self.scan.tree.base.name)
+
+    def count_rows(self, grouping: FirstGrouping | None = None) -> float:
+        """Return the number of rows that are grouped."""
+        later = grouping.tested_after if grouping else ()
+        return self.all_rows * prod(self._find_share(one) for one in self.scan.conditions if one not in later)
+
+    def count_keys(self, grouping: FirstGrouping) -> int:
+        """Return the largest number of combinations of keys that have a match."""
+        tables = (self.scan.tree.joins[path].table.name for path in grouping.joined_after if len(path) == 1)
+        return prod(max(1, self.statistics.estimate_rows(self.run, table)) for table in tables)
+
+    def count_members(self, levels: Iterable[Level]) -> int:
+        """Return the number of combinations of members."""
+        return self.statistics.estimate_groups(self.run, levels)
+
+    def _find_share(self, condition: Condition) -> float:
+        """Return the share of the rows that pass a condition."""
+        if isinstance(condition, AnyOf):
+            return min(1, sum(prod(map(self._find_share, each)) for each in condition.alternatives))
+        if any(level.derived for level in read_by(condition)):
+            return UNKNOWN_SHARE
+        if isinstance(condition, AnyPath):
+            return min(1, len(condition.paths) / self.count_members(read_by(condition)))
+        if isinstance(condition, Predicate) and isinstance(filter_ := condition.filter, In | NotIn):
+            listed = min(1, len(filter_.members) / self.count_members([condition.level]))
+            return listed if isinstance(filter_, In) else 1 - listed
+        return UNKNOWN_SHARE

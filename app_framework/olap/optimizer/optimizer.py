@@ -1,0 +1,220 @@
+"""The choice of rewrites. Each scan of the rows gets a row source that yields the same cells faster.
+
+`docs/reference/rewrites.md` says what each rewrite changes, and when it applies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from app_framework._internal.machine import data_memory_bytes, processors
+from app_framework.database.versions.history import DataView
+from app_framework.olap.model.dimension import JoinTree, Path, levels_of
+from app_framework.olap.optimizer.date_ranges import DateRanges, find_date_ranges
+from app_framework.olap.optimizer.estimates import ScanEstimates
+from app_framework.olap.optimizer.grouped_rows import FirstGrouping, GroupedRows
+from app_framework.olap.optimizer.integer_lists import write_integer_list
+from app_framework.olap.optimizer.look_back import find_look_back
+from app_framework.olap.optimizer.scan import Scan
+from app_framework.olap.optimizer.scanned_rows import ScannedRows
+from app_framework.olap.optimizer.statistics import CubeStatistics, Run
+from app_framework.olap.planner.cells import BaseRows, RowSource
+from app_framework.olap.planner.cuboids import Cuboid
+from app_framework.olap.planner.plan import QueryPlan
+from app_framework.olap.planner.rewrites import AppliedRewrite, Rewrite, Rewrites
+from app_framework.olap.query import In, NotIn
+
+if TYPE_CHECKING:
+    from app_framework.database import Database
+
+ROWS_PER_GROUP_MIN = 4
+"""The fewest rows in each group for which a first grouping saves more than it costs."""
+ROWS_PER_KEY_MIN = 16
+"""The same if the rows are joined anyway, for a filter."""
+ARRAY_BITS = range(13, 21)
+"""The sizes of arrays of groups, as powers of two. The engine itself uses smaller ones."""
+ARRAY_GROUPS_MIN = 1_000
+ROWS_PER_PLACE_MIN = 8
+"""The fewest rows of a thread for each place in its array, which it has to clear and to read once."""
+ARRAY_BYTES_MAX = 256 * 1024 * 1024
+STATE_BYTES = 64
+"""A generous size of the state of one measure in one group."""
+
+
+class Optimizer:
+    """Rewrites the scans of one cube.
+
+    Args:
+        database: has the rows.
+        tree: the tables of the cube, with all their rows.
+        rewrites: which rewrites to apply.
+    """
+
+    def __init__(self, database: Database, tree: JoinTree, rewrites: Rewrites) -> None:
+        self.rewrites = rewrites
+        self.statistics = CubeStatistics(database, tree)
+        self.threads = database.limits.threads or processors()
+        self.array_bytes_max = min(ARRAY_BYTES_MAX, (database.limits.memory_limit or data_memory_bytes()) // 8)
+
+    def rewrite_plan(self, plan: QueryPlan, run: Run, view: DataView) -> QueryPlan:
+        """Return a plan with faster scans for the cuboids that are aggregated from the rows of a view."""
+        frames = [cuboid for cuboid in plan.frames if cuboid not in (plan.facts or {})]
+        rewriter = ScanRewriter(self, run, view)
+        if not frames or not rewriter.may_rewrite:
+            return plan
+        within = find_look_back(plan)
+        scans = {cuboid: rewriter.rewrite(scan) for cuboid in frames if (scan := _find_scan(plan, cuboid, within))}
+        measured = tuple((level, self.rewrite_plan(each, run, view)) for level, each in plan.measured)
+        applied = (*plan.rewritten, *rewriter.applied, *(one for _, each in measured for one in each.rewritten))
+        if not (rewritten := tuple(dict.fromkeys(applied))):
+            return plan
+        return replace(plan, scans=scans, measured=measured, rewritten=rewritten, array_bits=rewriter.array_bits)
+
+
+@dataclass(eq=False, repr=False)
+class ScanRewriter:
+    """Rewrites the scans of one statement.
+
+    Attributes:
+        applied: the rewrites so far.
+        array_bits: the size of the arrays in which the statement may keep groups, as a power of two; 0 for the default.
+    """
+
+    optimizer: Optimizer
+    run: Run
+    view: DataView
+    applied: list[AppliedRewrite] = field(default_factory=list, init=False)
+    array_bits: int = field(default=0, init=False)
+
+    @property
+    def may_rewrite(self) -> bool:
+        """Whether any rewrite may apply to these rows."""
+        return self.optimizer.rewrites.forces_any or self._is_large
+
+    def rewrite(self, scan: Scan) -> RowSource:
+        """Return the fastest source of the rows of a scan."""
+        if not self.may_rewrite:
+            return BaseRows(scan.tree)
+        scan = replace(scan, tree=scan.tree.with_inner(self._choose_inner_joins(scan)))
+        estimates = ScanEstimates(self.optimizer.statistics, self.run, scan)
+        ranges = self._choose_ranges(scan)
+        rows = ScannedRows(scan.tree, ranges, masks_lists=self._choose_masks(scan, ranges))
+        grouping = self._choose_late_joins(scan, estimates) or self._choose_totals(scan, estimates)
+        self._choose_arrays(scan, estimates, grouping)
+        return rows if grouping is None else GroupedRows(rows, scan.tree, grouping)
+
+    def _choose_inner_joins(self, scan: Scan) -> frozenset[Path]:
+        inner: set[Path] = {()}
+        for join in scan.tree.needed(scan.paths) if self._allows("inner-joins") else ():
+            if join.path[:-1] in inner and self.optimizer.statistics.is_complete(self.run, self.view, join):
+                inner.add(join.path)
+                self._record("inner-joins", f"every row has a match in {'.'.join(join.path)}")
+        return frozenset(inner - {()})
+
+    def _choose_ranges(self, scan: Scan) -> list[DateRanges]:
+        ranges = find_date_ranges(scan.conditions, scan.tree) if self._allows("date-ranges") else []
+        for each in ranges:
+            self._record("date-ranges", str(each))
+        if scan.within is not None and self._allows("look-back-range"):
+            ranges.append(scan.within)
+            self._record("look-back-range", str(scan.within))
+        return ranges
+
+    def _choose_masks(self, scan: Scan, ranges: list[DateRanges]) -> bool:
+        if not self._allows("integer-lists"):
+            return False
+        names = [
+            one.level.full_name
+            for one in scan.list_filters()
+            if isinstance(one.filter, In | NotIn)
+            and write_integer_list(one.level, "", one.filter.members)
+            and not any(one in each.replaced for each in ranges)
+        ]
+        for name in names:
+            self._record("integer-lists", name)
+        return bool(names)
+
+    def _choose_late_joins(self, scan: Scan, estimates: ScanEstimates) -> FirstGrouping | None:
+        if not self._allows("join-after-grouping") or (grouping := scan.group_by_keys()) is None:
+            return None
+        if not self._is_forced("join-after-grouping"):
+            before = (one for one in scan.conditions if one not in grouping.tested_after)
+            is_filtered = any(level.joins & grouping.joined_after for one in before for level in levels_of(one))
+            rows_min = estimates.count_keys(grouping) * (ROWS_PER_KEY_MIN if is_filtered else ROWS_PER_GROUP_MIN)
+            if rows_min > estimates.all_rows:  # saves the estimates of members
+                return None
+            if rows_min * estimates.count_members(grouping.levels) > estimates.count_rows(grouping):
+                return None
+        tables = _name_paths(path for path in scan.tree.joins if path in grouping.joined_after)
+        self._record("join-after-grouping", f"group by {', '.join(grouping.columns)}, then join {tables}")
+        return grouping
+
+    def _choose_totals(self, scan: Scan, estimates: ScanEstimates) -> FirstGrouping | None:
+        if not self._allows("totals-from-cells") or (grouping := scan.group_by_levels()) is None:
+            return None
+        is_forced = self._is_forced("totals-from-cells")
+        if not is_forced and ROWS_PER_GROUP_MIN * estimates.count_members(grouping.levels) > estimates.count_rows():
+            return None
+        self._record("totals-from-cells", f"by {', '.join(level.full_name for level in grouping.levels)}")
+        return grouping
+
+    def _choose_arrays(self, scan: Scan, estimates: ScanEstimates, grouping: FirstGrouping | None) -> None:
+        """Allow larger arrays of groups. The engine uses one only if it knows that all keys fit into it."""
+        levels = scan.keys if grouping is None else grouping.levels
+        types = [scan.tree.joins[()].table.columns[name].type for name in (grouping.columns if grouping else ())]
+        types += [level.type for level in levels]
+        if not types or any(kind.family not in ("integer", "date", "boolean") for kind in types):
+            return
+        if not self._allows("array-grouping") or any(level.derived for level in levels):
+            return
+        threads = self.optimizer.threads
+        places = self.optimizer.array_bytes_max / (threads * STATE_BYTES * max(1, len(scan.measures)))
+        if not self._is_forced("array-grouping"):
+            if (estimates.count_keys(grouping) if grouping else 1) * estimates.count_members(levels) < ARRAY_GROUPS_MIN:
+                return
+            places = min(places, estimates.count_rows(grouping) / (threads * ROWS_PER_PLACE_MIN))
+        if (bits := min(int(places).bit_length() - 1, ARRAY_BITS[-1])) in ARRAY_BITS:
+            self.array_bits = min(self.array_bits or bits, bits)
+            self._record("array-grouping", f"up to {2**bits:,} groups")
+
+    def _allows(self, name: Rewrite) -> bool:
+        return self._is_forced(name) or self.optimizer.rewrites.applies(name, pays=self._is_large)
+
+    def _is_forced(self, name: Rewrite) -> bool:
+        return self.optimizer.rewrites.mode(name) == "always"
+
+    @cached_property
+    def _is_large(self) -> bool:
+        return self.optimizer.statistics.is_large(self.run)
+
+    def _record(self, name: Rewrite, change: str) -> None:
+        self.applied.append(AppliedRewrite(name, change))
+
+
+def _find_scan(plan: QueryPlan, cuboid: Cuboid, within: DateRanges | None) -> Scan | None:
+    """Return the scan of a cuboid, None if the statement may not read its rows at all."""
+    keys, conditions = tuple(key.level for key in cuboid.keys), cuboid.held(plan.conditions)
+    if plan.spans is not None:
+        return Scan(plan.tree, keys, plan.spans.conditions, plan.aggregates, needs_rows=True)
+    if plan.calculations is None:
+        return Scan(plan.tree, keys, conditions, plan.aggregates, has_totals=plan.totals != "none")
+    needs = plan.calculations.cuboids[cuboid]
+    if not needs.aggregates and cuboid != plan.calculations.top.cuboid:
+        return None
+    return Scan(
+        plan.tree,
+        keys,
+        conditions,
+        tuple(needs.aggregates.values()),
+        tuple(one for context, _ in needs.aggregates for one in context),
+        has_totals=needs.groupings != {0},
+        needs_rows=cuboid.ends is not None or cuboid.members,
+        within=within if cuboid.without or cuboid.instead else None,
+    )
+
+
+def _name_paths(paths: Iterable[Path]) -> str:
+    return ", ".join(".".join(path) for path in paths)

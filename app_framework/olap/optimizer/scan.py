@@ -1,0 +1,103 @@
+"""What the cells of one cuboid need from the rows, and the ways to group these rows first. It is pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from app_framework.olap.model.cube_model import AggregateMeasure
+from app_framework.olap.model.dimension import AnyOf, AnyPath, Condition, JoinTree, Level, Path, Predicate, levels_of
+from app_framework.olap.optimizer.date_ranges import DateRanges
+from app_framework.olap.optimizer.grouped_rows import FirstGrouping
+from app_framework.olap.query import In, NotIn
+
+
+@dataclass(frozen=True, slots=True)
+class Scan:
+    """One pass over the rows."""
+
+    tree: JoinTree
+    keys: tuple[Level, ...]  # the levels of the cells
+    conditions: tuple[Condition, ...]  # the conditions on all rows
+    measures: tuple[AggregateMeasure, ...]
+    contexts: tuple[Condition, ...] = ()  # the conditions on the rows of single measures
+    has_totals: bool = False  # whether some cells roll up levels
+    needs_rows: bool = False  # whether the statement does more with the rows than to aggregate them
+    within: DateRanges | None = None  # the days outside of which nothing reads the cells
+
+    @property
+    def levels(self) -> tuple[Level, ...]:
+        """The levels that tell apart the rows of different cells, and those of different measures."""
+        return tuple(dict.fromkeys([*self.keys, *(level for one in self.contexts for level in levels_of(one))]))
+
+    @property
+    def paths(self) -> frozenset[Path]:
+        """The tables that are read."""
+        paths = {path for level in self.levels for path in level.joins | level.order.joins}
+        paths |= {path for one in self.conditions for level in levels_of(one) for path in level.joins}
+        return frozenset(paths | {path for measure in self.measures for path in measure.joins})
+
+    def list_filters(self) -> Iterator[Predicate]:
+        """Yield all filters on single levels, including those among alternatives."""
+        left = [*self.conditions, *self.contexts]
+        while left:
+            one = left.pop(0)
+            left += one.parts if isinstance(one, AnyOf) else ()
+            if isinstance(one, Predicate):
+                yield one
+
+    def group_by_keys(self) -> FirstGrouping | None:
+        """Return the grouping by the keys of the joined tables, None if it is impossible or would save no join."""
+        after = [level for level in self.levels if self._is_in_joined_tables(level)]
+        # The engine turns the other filters into an inner join, which leaves out rows before they are grouped.
+        tested = tuple(
+            one
+            for one in self.conditions
+            if isinstance(one, Predicate)
+            and _keeps_missing(one)
+            and self._is_in_joined_tables(one.level)
+            and not one.level.joins <= self.tree.inner
+        )
+        paths = {path for level in (*after, *(one.level for one in tested)) for path in level.joins | level.order.joins}
+        others = tuple(level for level in self.levels if level not in after)
+        return self._group(others, paths, tested) if paths else None
+
+    def group_by_levels(self) -> FirstGrouping | None:
+        """Return the grouping into the finest cells, None if totals cannot be computed from them."""
+        return self._group(self.levels, (), ()) if self.has_totals and self.keys else None
+
+    def _group(
+        self, levels: tuple[Level, ...], paths: Iterable[Path], tested: tuple[Condition, ...]
+    ) -> FirstGrouping | None:
+        read = (*self.levels, *(level for one in self.conditions for level in levels_of(one)))
+        if self.needs_rows or any(level.derived for level in read) or not all(map(_reads_own_row, self.contexts)):
+            return None
+        joins = self.tree.needed(paths)
+        references = (join.reference for join in joins if len(join.path) == 1 and join.reference)
+        columns = tuple(dict.fromkeys(name for reference in references for name in reference.source_columns))
+        joined = frozenset(join.path for join in joins)
+        merged = tuple(measure for measure in self.measures if measure.stored_state is not None)
+        for measure in (each for each in self.measures if each.stored_state is None):
+            is_there = all(path in joined if path else name in columns for path, name in measure.columns)
+            if not (measure.aggregation.ignores_repetition and measure.columns and is_there):
+                return None
+        return FirstGrouping(columns, levels, merged, joined, tested)
+
+    def _is_in_joined_tables(self, level: Level) -> bool:
+        """Return whether the members and the order of a level depend only on rows that plain keys refer to."""
+        names = level.expression.names | level.order.names
+        joins = self.tree.needed(level.joins | level.order.joins)
+        is_plain = all(join.reference and not join.reference.latest and not join.flat for join in joins)
+        return bool(joins) and is_plain and all(isinstance(name, tuple) and name[0] for name in names)
+
+
+def _keeps_missing(predicate: Predicate) -> bool:
+    filter_ = predicate.filter
+    return isinstance(filter_, In | NotIn) and (None in filter_.members) == isinstance(filter_, In)
+
+
+def _reads_own_row(condition: Condition) -> bool:
+    """Return whether a row alone decides whether it passes a condition. The first member depends on all rows."""
+    if isinstance(condition, AnyOf):
+        return all(map(_reads_own_row, condition.parts))
+    return isinstance(condition, Predicate | AnyPath)

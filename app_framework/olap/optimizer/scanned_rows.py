@@ -1,0 +1,38 @@
+"""The rows of the base table, with filters in the form that the engine tests fastest. It is pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from app_framework.olap.model.dimension import Condition, JoinTree, Level, Path
+from app_framework.olap.optimizer.date_ranges import DateRanges
+from app_framework.olap.optimizer.integer_lists import write_integer_list
+from app_framework.olap.planner.cells import BaseRows, ConditionWriter
+
+
+class ScannedRows(BaseRows):
+    """The rows of one cuboid.
+
+    Args:
+        tree: the tables, with their inner joins.
+        ranges: the days outside of which the cuboid needs no row.
+        masks_lists: whether lists of integers become ranges and bit masks.
+    """
+
+    def __init__(self, tree: JoinTree, ranges: Sequence[DateRanges], *, masks_lists: bool) -> None:
+        super().__init__(tree)
+        self._ranges = ranges
+        self._masks_lists = masks_lists
+
+    def select_rows(
+        self, joins: Iterable[Path], conditions: Sequence[Condition], where: ConditionWriter
+    ) -> tuple[str, list[str]]:
+        """Return the SQL after FROM, and that of the conditions, with ranges instead of the filters they replace."""
+        replaced = [one for each in self._ranges for one in each.replaced]
+        paths = {*joins, *(path for each in self._ranges for path in each.column.joins)}
+        source, others = super().select_rows(paths, [one for one in conditions if one not in replaced], where)
+        return source, [*(each.sql for each in self._ranges), *others]
+
+    def among(self, level: Level, members: Sequence[object]) -> str:
+        """Return the test whether a row has one of some members, if there is a better one than IN."""
+        return write_integer_list(level, self.level(level), members) if self._masks_lists else ""
