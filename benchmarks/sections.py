@@ -91,10 +91,11 @@ SECTIONS: Sequence[Section] = (
         "Applications",
         """\
 The route with three components gets two singletons and one component that is opened and closed for each request. Each
-framework serves it in one process without an access log, to 8 connections. A start is timed from launching the process
-to its first successful response.""",
+framework serves it in one process without an access log, to 8 connections. With FastAPI, it belongs to an `APIRouter`,
+as ours does; FastAPI is somewhat faster for routes that are declared on the application itself. A start is timed from
+launching the process to its first successful response.""",
         {
-            "routes": Comparison(lambda _: compare_with_frameworks(), 20),
+            "routes": Comparison(lambda _: compare_with_frameworks(), 25),
             "request": Comparison(lambda _: autowired_request()),
             "session": Comparison(lambda _: relational_request()),
             "start": Comparison(lambda _: node_start(), 25),

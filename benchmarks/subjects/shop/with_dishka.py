@@ -2,7 +2,7 @@
 
 from dishka import FromDishka, Provider, Scope, make_async_container
 from dishka.integrations.fastapi import DishkaRoute, setup_dishka
-from fastapi import FastAPI
+from fastapi import APIRouter, FastAPI
 
 from benchmarks.subjects.shop.components import Basket, Catalog, Inventory, make_offer, open_basket
 
@@ -10,13 +10,16 @@ provider = Provider(scope=Scope.APP)
 provider.provide_all(Catalog, Inventory)
 provider.provide(open_basket, scope=Scope.REQUEST)
 
-app = FastAPI()
-app.router.route_class = DishkaRoute
-setup_dishka(make_async_container(provider), app)
+router = APIRouter(route_class=DishkaRoute)
 
 
-@app.get("/offers/{article}")
+@router.get("/offers/{article}")
 async def offer(
     article: int, catalog: FromDishka[Catalog], inventory: FromDishka[Inventory], basket: FromDishka[Basket]
 ) -> dict[str, object]:
     return make_offer(article, catalog, inventory, basket)
+
+
+app = FastAPI()
+app.include_router(router)
+setup_dishka(make_async_container(provider), app)

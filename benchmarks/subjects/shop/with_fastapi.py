@@ -2,11 +2,11 @@
 
 from typing import Annotated
 
-from fastapi import Depends, FastAPI
+from fastapi import APIRouter, Depends, FastAPI
 
 from benchmarks.subjects.shop.components import Basket, Catalog, Inventory, make_offer, open_basket
 
-app = FastAPI()
+router = APIRouter()
 CATALOG, INVENTORY = Catalog(), Inventory()
 
 
@@ -18,7 +18,7 @@ async def get_inventory() -> Inventory:
     return INVENTORY
 
 
-@app.get("/offers/{article}")
+@router.get("/offers/{article}")
 async def offer(
     article: int,
     catalog: Annotated[Catalog, Depends(get_catalog)],
@@ -26,3 +26,7 @@ async def offer(
     basket: Annotated[Basket, Depends(open_basket)],
 ) -> dict[str, object]:
     return make_offer(article, catalog, inventory, basket)
+
+
+app = FastAPI()
+app.include_router(router)
