@@ -349,6 +349,13 @@ class RequestContext:
         elif self.is_interruptible and not self.is_complete:
             self.end()
 
+    def release(self) -> None:
+        """Break the reference cycles of an answered request, whose collection would take a tenth of its time."""
+        if self.is_complete:
+            self._send = _refuse_late_message
+            if self.scoped is not None:
+                self.scoped.release_request()
+
     def stop_watching(self) -> None:
         """Stop checking the login."""
         if self.login is not None:
@@ -463,6 +470,7 @@ class RequestMiddleware:
             self._report(scope, context, time.perf_counter() - started_s)
             self._audit(scope, scope["method"], path, context)
             reset_request_log_context(token)
+            context.release()
 
     async def _serve_websocket(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve a WebSocket.
@@ -909,6 +917,10 @@ def _shown_path(scope: Scope) -> str:
     if text.isascii() and text.isprintable() and " " not in text:
         return text
     return "".join(chr(byte) if 0x20 < byte < 0x7F else f"%{byte:02X}" for byte in raw[:PATH_SHOWN_MAX])
+
+
+async def _refuse_late_message(message: Message) -> None:
+    raise RuntimeError(f"the ASGI message {message['type']!r} was sent after the response was complete")
 
 
 async def _receive_disconnect() -> Message:

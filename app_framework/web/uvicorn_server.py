@@ -187,11 +187,13 @@ class BoundedHeads(HttpToolsProtocol):
         """Pass the request to the application, unless its head is too large."""
         self._begun = False
         self._stop_waiting()
-        if len(self.url) + sum(len(name) + len(value) for name, value in self.headers) > self._limits.bytes_max:
+        size, hosts = len(self.url), 0
+        for name, value in self.headers:
+            size += len(name) + len(value)
+            hosts += name == b"host"
+        if size > self._limits.bytes_max:
             self._refusal = _too_large(self._limits)
-        elif (
-            hosts := sum(name == b"host" for name, _ in self.headers)
-        ) != 1 and self.parser.get_http_version() != "1.0":
+        elif hosts != 1 and self.parser.get_http_version() != "1.0":
             self._refusal = Problem("INVALID_REQUEST", f"a request has one Host header, not {hosts or 'none'}")
         if self._refusal is not None:
             raise ValueError(self._refusal.detail)  # the parser stops and calls `send_400_response`
@@ -328,6 +330,10 @@ class BufferedTransport:
             self._head, self._turn = data, self._loop.call_soon(self._flush)
             return
         self._transport.write(data)
+
+    def is_closing(self) -> bool:
+        """Return whether the connection is closed. uvicorn asks after each answer, and `__getattr__` is slow."""
+        return self._transport.is_closing()
 
     def close(self) -> None:
         """Send waiting data, and close the connection."""

@@ -2,6 +2,8 @@
 
 import asyncio
 import functools
+import gc
+import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Annotated, Any
 
@@ -20,7 +22,7 @@ from starlette.responses import JSONResponse
 from app_framework.boot import ApplicationContext, bean
 from app_framework.testing import AsyncClient, ContextRunner
 from app_framework.web import Autowired, WebApp
-from app_framework.web.autowired import Resolver
+from app_framework.web.autowired import REQUEST_CONTEXT, Resolver
 
 
 class Journal(list[str]):
@@ -282,6 +284,37 @@ def test_only_the_first_request_needs_the_solver(web: ContextRunner, solved: lis
         handled = "handle with Session and Audit"
         assert first[3:] == ("open session", "open audit", "validate", handled, "close audit", "commit")
 
+    run(web, add_routes(APIRouter()), check)
+
+
+def test_an_answered_request_is_freed_without_the_garbage_collector(web: ContextRunner) -> None:
+    class Connection:
+        """Refers to the scope and sends for it, as that of a server does."""
+
+        def __init__(self) -> None:
+            self.scope: dict[str, Any] = {"type": "http", "method": "POST", "path": "/body/1", "query_string": b""}
+            self.scope["headers"] = [(b"host", b"localhost"), (b"content-type", b"application/json")]
+
+        async def receive(self) -> dict[str, object]:
+            return {"type": "http.request", "body": b'{"amount": 2}'}
+
+        async def send(self, message: Any) -> None:
+            assert message.get("status", 200) == 200
+
+    async def check(context: ApplicationContext) -> None:
+        gc.disable()
+        try:
+            for _ in range(2):
+                connection = Connection()
+                await context[WebApp](connection.scope, connection.receive, connection.send)
+            request = weakref.ref(connection.scope[REQUEST_CONTEXT])
+            del connection
+            assert request() is None
+        finally:
+            if was_enabled:
+                gc.enable()
+
+    was_enabled = gc.isenabled()
     run(web, add_routes(APIRouter()), check)
 
 

@@ -129,6 +129,11 @@ class ScopedAnswer:
         if cause is not None:
             raise cause  # exception handlers can still answer it, because nothing was sent
 
+    def release_request(self) -> None:
+        """Drop the references that lead back to the request, once its components are closed."""
+        if self._has_ended:
+            self._layer = self._task = self._dependencies = None
+
     async def _send_body(self, message: Message) -> None:
         self._held.append(message)
         self._is_complete = not message.get("more_body", False)
