@@ -24,8 +24,7 @@ from app_framework.olap.cube import Cube, Reading
 from app_framework.olap.errors import QueryError
 from app_framework.olap.manager import ABREAST, Manager, Question, answer_all
 from app_framework.olap.optimizer.optimizer import ScanRewriter
-from app_framework.olap.optimizer.scan import Scan
-from app_framework.olap.planner.shared_scan import ScanNeed, SharedScan, find_fixed_conditions, plan_scans
+from app_framework.olap.optimizer.shared_scan import ScanNeed, SharedScan, find_fixed_conditions, plan_scans
 from app_framework.olap.planner.statement import write_sql
 
 if TYPE_CHECKING:
@@ -163,15 +162,14 @@ class _QueryGroup:
     ) -> None:
         """Run a scan, and add the answers of its queries to `answers`."""
         cube = self.cube
-        plan = scan.plan
-        levels = tuple(key.level for key in plan.keys)
-        rows_needed = Scan(plan.tree, levels, plan.conditions, plan.aggregates, (*scan.flags,), needs_rows=True)
-        text, parameters = scan.write(ScanRewriter(cube._optimizer, cursor.rows, view).rewrite(rows_needed))
+        rewriter = ScanRewriter(cube._optimizer, cursor.rows, view)
+        text, parameters = scan.write(rewriter.rewrite(scan.find_scan()))
         try:
             create = f"CREATE OR REPLACE TEMP TABLE {_TABLE} AS {text}\nLIMIT {TABLE_ROWS_MAX + 1}"
-            if cursor.count(create, parameters) > TABLE_ROWS_MAX:
-                cube._optimizer.statistics.forget_estimates()
-                return
+            with cursor.grouping_in_arrays(rewriter.array_bits):
+                if cursor.count(create, parameters) > TABLE_ROWS_MAX:
+                    cube._optimizer.statistics.forget_estimates()
+                    return
             _log.debug("cube %r: %s", cube.name, scan.applied)
             for need in scan.needs:
                 cursor.check_wanted()

@@ -646,9 +646,10 @@ class Cube:
 
         of_rows, is_plain, is_tuned = plan, False, False
         calendars: CalendarReader | None = None
+        keys: KeyReader | None = None
 
         def read(view: DataView) -> Reading[T]:
-            nonlocal of_rows, is_tuned, calendars
+            nonlocal of_rows, is_tuned, calendars, keys
             known = self._with_nodes(plan, view, cursor.rows)
             of_rows = known.at(view.sources)
             calendars = self._read_calendars(cursor, plan, view, query.branch)
@@ -656,9 +657,13 @@ class Cube:
                 calendars.prepare(of_rows) if calendars else self._seen(known, view, query.branch) as seen,
                 running_functions(cursor, seen, self.rows_max) as run,
                 self._aggregating(cursor, query.timeout_s) as aggregate,
+                ExitStack() as reading,
             ):
                 is_tuned = not is_plain  # its own statements may fail, too
-                final = seen if is_plain else self._tune(seen, cursor, view)
+                if keys := None if is_plain else self._read_keys(cursor, seen, view, query.branch):
+                    final = reading.enter_context(keys.prepare(seen))
+                else:
+                    final = seen if is_plain else self._tune(seen, cursor, view)
                 is_tuned = final is not seen
                 rows_max = self.rows_max if bounded else None
                 statement = write_sql(final, rows_max, run_functions=run, aggregate=aggregate)
@@ -671,8 +676,8 @@ class Cube:
 
         def read_version() -> Reading[T]:
             reading = self.database.read(cursor, read, self._version_of(query), query.branch)
-            if calendars is not None:  # those of a first attempt may have rows of two versions
-                calendars.keep()
+            if reader := calendars or keys:  # those of a first attempt may have rows of two versions
+                reader.keep()
             return reading
 
         with cursor.in_time_zone(plan.time_zone):
@@ -704,13 +709,13 @@ class Cube:
         return CalendarReader(self._calendars, cursor, (branch, view.version), choose)
 
     def _read_keys(self, cursor: Cursor, plan: QueryPlan, view: DataView, branch: str) -> KeyReader | None:
-        """Return the reader of the keys that have the members of a level, None if they are read in another way."""
-        from app_framework.olap.execution.kept_keys import KeyReader, list_key_columns
+        """Return the reader of the keys that have the members of a plan, None if they are read in another way."""
+        from app_framework.olap.execution.kept_keys import KeyReader, has_few_keys, list_key_columns
 
-        if self.outside is not None or not plan.of_rows or not list_key_columns(plan):
+        if self.outside is not None or not list_key_columns(plan):
             return None
-        applies = self.rewrites.applies("kept-keys", pays=self._optimizer.statistics.is_large(cursor.rows))
-        return KeyReader(self._keys, cursor, view, branch) if applies else None
+        pays = has_few_keys(plan) and self._optimizer.statistics.is_large(cursor.rows)
+        return KeyReader(self._keys, cursor, view, branch) if self.rewrites.applies("kept-keys", pays=pays) else None
 
     def _aggregating(
         self, cursor: Cursor, timeout_s: float = MEMBERS_TIMEOUT_S

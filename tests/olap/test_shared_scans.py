@@ -14,13 +14,13 @@ from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, EngineError, Insert, QueryTimeoutError, Table
 from app_framework.olap import Catalog, CellSet, Cube, CubeDefinition, CubeQuery, Manager, Rewrites, batch
-from app_framework.olap.optimizer import statistics
-from app_framework.olap.planner import shared_scan
+from app_framework.olap.optimizer import shared_scan, statistics
 from app_framework.security.cube_rules import ReadablePart
 from tests.examples import examples
 from tests.olap import test_cube_oracle as generated
 
 ALWAYS, NEVER = Rewrites({"shared-scan": "always"}), Rewrites({"shared-scan": "never"})
+EVERY = Rewrites(default="always")
 SALES = CubeDefinition.of(
     "sales",
     base="sales",
@@ -109,6 +109,7 @@ def test_queries_with_different_levels_and_measures_share_one_scan(shop: Databas
     assert scans() == [4]
 
 
+@pytest.mark.slow
 def test_a_batch_is_split_by_filters_data_and_time_zone(shop: Database, scans: Any) -> None:
     before = shop.version
     shop.create_branch("plan").result()
@@ -121,7 +122,7 @@ def test_a_batch_is_split_by_filters_data_and_time_zone(shop: Database, scans: A
     assert scans() == [6] * 5
 
 
-@pytest.mark.parametrize("rewrites", [ALWAYS, Rewrites()], ids=["always", "auto"])
+@pytest.mark.parametrize("rewrites", [EVERY, Rewrites()], ids=["always", "auto"])
 @pytest.mark.parametrize("kinds", ["tea", {"not": ["tea"]}, [None, *generated.FILLER, "cocoa"], "milk"])
 def test_lists_that_filter_each_other_share_one_scan(
     shop: Database, scans: Any, monkeypatch: pytest.MonkeyPatch, rewrites: Rewrites, kinds: Any
@@ -133,7 +134,7 @@ def test_lists_that_filter_each_other_share_one_scan(
         {"measures": ["lines", "amount"], "where": {**WHERE, "kind": kinds, "city": "Oslo"}},
     ]
     assert_as_alone(Cube.of(SALES, shop, rewrites=rewrites), documents)
-    assert scans() == [3] or (rewrites != ALWAYS and scans() == [2])
+    assert scans() == [3] or (rewrites != EVERY and scans() == [2])
 
 
 def test_a_level_may_have_the_expression_of_a_filter(
@@ -153,7 +154,7 @@ def test_a_level_may_have_the_expression_of_a_filter(
 
 
 def test_a_user_with_a_rule_shares_a_scan_of_the_readable_rows(shop: Database, scans: Any) -> None:
-    cube = Cube.of(SALES, shop, rewrites=ALWAYS).readable(ReadablePart(rows=({"city": "Rome"},)))
+    cube = Cube.of(SALES, shop, rewrites=EVERY).readable(ReadablePart(rows=({"city": "Rome"},)))
     assert_as_alone(cube, filtered(DASHBOARD))
     assert scans() == [6]
 
@@ -238,9 +239,10 @@ def test_a_cancelled_batch_stops_its_scan(shop: Database, monkeypatch: pytest.Mo
     generated.CITIES,
     st.lists(generated.questions(), min_size=4, max_size=8),
     st.one_of(st.just({}), generated.FILTERS),
+    st.booleans(),
 )
 def test_generated_batches_have_the_answers_of_their_queries_alone(
-    facts: Any, shops: Any, regions: Any, cities: Any, asked: list[dict[str, Any]], where: dict[str, Any]
+    facts: Any, shops: Any, regions: Any, cities: Any, asked: list[dict[str, Any]], where: dict[str, Any], every: bool
 ) -> None:
     with generated.database({"facts": facts, "shops": shops, "regions": regions, "cities": cities}) as database:
         left_out = cycle([None, "word", "region", "flag", "Shop", "target_country"])
@@ -248,4 +250,4 @@ def test_generated_batches_have_the_answers_of_their_queries_alone(
             {**each, "where": {name: body for name, body in where.items() if name != own}, "any": []}
             for each, own in zip(asked, left_out, strict=False)
         ]
-        assert_as_alone(Cube.of(generated.CUBE, database, rewrites=ALWAYS), documents)
+        assert_as_alone(Cube.of(generated.CUBE, database, rewrites=EVERY if every else ALWAYS), documents)

@@ -1,5 +1,7 @@
 """The rewrite `kept-keys`: the members of a level in a joined table are listed without reading the base table.
 
+It also applies to queries that aggregate nothing, and whose levels and filters read only joined tables.
+
 These members depend only on which keys the rows of the base table use. The used keys are kept until the table changes,
 and serve every level behind the same reference. For each level, one key per member is kept too, because joining all
 keys of a large table takes several times as long as reading it. The ordinary statement then reads these keys in the
@@ -21,7 +23,7 @@ from app_framework._internal.recent import RecentValues
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.rows import ArrowStream, ArrowTable
 from app_framework.database.versions.branches import MASTER
-from app_framework.olap.model.dimension import JoinTree
+from app_framework.olap.model.dimension import JoinTree, Level
 from app_framework.olap.planner.cells import BaseRows
 from app_framework.olap.planner.cuboids import Cuboid
 from app_framework.olap.planner.plan import QueryPlan
@@ -64,11 +66,11 @@ class _Keys:
 
 
 class KeptKeys:
-    """The keys of one cube that were used last, by the SQL that reads them. It includes the rule of a user."""
+    """The keys of one cube that were used last, by time zone and the SQL that reads them, which has a user's rule."""
 
     def __init__(self, database: Database) -> None:
         self.database = database
-        self.keys = RecentValues[str, _Keys](BYTES_MAX, weigh=lambda keys: keys.size)
+        self.keys = RecentValues[Hashable, _Keys](BYTES_MAX, weigh=lambda keys: keys.size)
 
     def drop_outdated(self) -> None:
         """Drop the keys that no version that can still be read is known to have."""
@@ -95,26 +97,27 @@ class KeyReader:
     cursor: Cursor
     view: DataView
     branch: str
-    _found: dict[str, _Keys] = field(default_factory=dict, init=False)
+    _found: dict[Hashable, _Keys] = field(default_factory=dict, init=False)
 
     def keep(self) -> None:
         """Keep what was read. Call this only when it is certain that no commit came between the statements."""
         self.kept.drop_outdated()
-        for sql, keys in self._found.items():
-            self.kept.keys.keep(sql, keys)
+        for name, keys in self._found.items():
+            self.kept.keys.keep(name, keys)
 
     @contextmanager
     def prepare(self, plan: QueryPlan) -> Iterator[QueryPlan]:
-        """Yield the plan of the members of a level over one key per member, or the same plan if there are too many."""
-        tree, level, columns = plan.tree, plan.keys[0].level, list_key_columns(plan)
+        """Yield the plan over one key per combination of members, or the same plan if there are too many."""
+        tree, levels, columns = plan.tree, _list_levels(plan), list_key_columns(plan)
         base = quote(tree.joins[()].alias)
         distinct = f"SELECT DISTINCT {names(each.name for each in columns)} FROM {tree.from_clause(())}"
-        member = ", ".join([level.sql, *filter(None, [level.order.key])])
-        chosen = f"SELECT DISTINCT ON ({member}) {base}.* FROM "
-        name, tables = chosen + _over(tree, f"({distinct})").from_clause(plan.joins), plan.tables
+        values = [*(level.sql for level in levels), *filter(None, (key.level.order.key for key in plan.keys))]
+        chosen = f"SELECT DISTINCT ON ({', '.join(values)}) {base}.* FROM "
+        name = chosen + _over(tree, f"({distinct})").from_clause(plan.joins), plan.time_zone
+        used_name, tables = (distinct, plan.time_zone), plan.tables
         keys = self._get(name, tables)
         if keys is None:
-            used = self._get(distinct, tree.base_tables) or self._read(distinct, tree.base_tables, distinct, columns)
+            used = self._get(used_name, tree.base_tables) or self._read(used_name, tree.base_tables, distinct, columns)
             if used.rows is None:
                 yield plan
                 return
@@ -122,17 +125,18 @@ class KeyReader:
                 keys = self._read(name, tables, chosen + over_used.from_clause(plan.joins), columns)
         with ExitStack() as reading:
             if keys.rows is not None:
-                rows = BaseRows(reading.enter_context(self._as_base(tree, keys.rows, columns)))
-                applied = AppliedRewrite("kept-keys", f"{keys.rows.num_rows:,} keys have the members of {level.name}")
+                rows = _KeyRows(reading.enter_context(self._as_base(tree, keys.rows, columns)))
+                shown = ", ".join(level.name for level in levels)
+                applied = AppliedRewrite("kept-keys", f"{keys.rows.num_rows:,} keys have the members of {shown}")
                 _log.debug("cube %r: %s", plan.cube, applied)
                 plan = replace(plan, facts={Cuboid(plan.keys): rows}, rewritten=(*plan.rewritten, applied))
             yield plan
 
-    def _get(self, name: str, tables: frozenset[str]) -> _Keys | None:
+    def _get(self, name: Hashable, tables: frozenset[str]) -> _Keys | None:
         keys = self.kept.keys.get(name)
         return keys if keys is not None and keys.state == self._find_state(tables) else None
 
-    def _read(self, name: str, tables: frozenset[str], sql: str, columns: Sequence[Column]) -> _Keys:
+    def _read(self, name: Hashable, tables: frozenset[str], sql: str, columns: Sequence[Column]) -> _Keys:
         state = self._find_state(tables)
         stored = [
             f"CAST({quote(each.name)} AS {each.type.sql if each.type.sql in _NATIVE else 'VARCHAR'}) AS k{i}"
@@ -157,14 +161,38 @@ class KeyReader:
             yield _over(tree, f"(SELECT {', '.join(typed)} FROM {quote('#keys')})")
 
 
+class _KeyRows(BaseRows):
+    """Kept keys, joined with the rows that they refer to."""
+
+    def __str__(self) -> str:
+        return "the kept keys"
+
+
 def list_key_columns(plan: QueryPlan) -> list[Column]:
-    """Return the columns of the base table that refer to the tables of a level, none if the level also reads others."""
-    level, base = plan.keys[0].level, plan.tree.joins[()]
+    """Return the columns of the base table that refer to the tables of a plan, none if it needs more of the rows."""
+    if plan.aggregates or plan.calculations is not None or plan.measured or not plan.keys or not plan.of_rows:
+        return []
+    # The engine could test an expression of the user on joined rows that no readable row refers to.
+    if plan.has_derived and plan.tree.rule is not None:
+        return []
+    levels, base = _list_levels(plan), plan.tree.joins[()]
     reads_base = re.compile(rf'(?<!\w){re.escape(quote(base.alias)[1:-1])}"?\.', re.IGNORECASE)
-    if level.derived or not level.joins or reads_base.search(f"{level.sql} {level.order.key}"):
+    if not levels or any(not level.joins or reads_base.search(f"{level.sql} {level.order.key}") for level in levels):
         return []
     references = [join.reference for join in plan.joins if join.reference is not None and len(join.path) == 1]
     return [base.table.columns[name] for name in sorted({name for each in references for name in each.source_columns})]
+
+
+def has_few_keys(plan: QueryPlan) -> bool:
+    """Return whether a plan reads one plain reference. Several, or one to the latest row, may have a key per row."""
+    first, *others = (join.reference for join in plan.joins if len(join.path) == 1)
+    return not others and first is not None and not first.latest
+
+
+def _list_levels(plan: QueryPlan) -> list[Level]:
+    """Return the levels of the model that decide in which cell a row is, and whether it passes the filters."""
+    levels = {each for level in plan.levels_read(Cuboid(plan.keys)) for each in level.of_rows}
+    return sorted(levels, key=lambda level: level.full_name)
 
 
 def _over(tree: JoinTree, rows: str) -> JoinTree:

@@ -56,12 +56,12 @@ class FieldTraits:
 def find_traits(manager: Manager, cube: str) -> FieldTraits:
     """Return the traits of a cube. A cube of user code has none, nor has a query cube without a model."""
     with suppress(ServiceUnavailableError, UserError):
-        if dates := dates_of(manager.cube(cube)):
-            return _read_traits(dates.read_levels())
+        if dates := dates_of(found := manager.cube(cube)):
+            return _read_traits(dates.read_levels(), keeps_keys=isinstance(found, Cube) and found.outside is None)
     return FieldTraits()
 
 
-def _read_traits(dates: DateLevels) -> FieldTraits:
+def _read_traits(dates: DateLevels, *, keeps_keys: bool) -> FieldTraits:
     model = dates.model
     traits: dict[str, dict[str, object]] = {level.full_name: {} for level in model.levels}
     ways: dict[str, list[DayLevels]] = defaultdict(list)
@@ -70,6 +70,7 @@ def _read_traits(dates: DateLevels) -> FieldTraits:
         own, found = traits[level.full_name], None if level.measured else dates.find(level.full_name)
         key = level.date or (found.levels[0].date or found.levels[0].full_name if found else "")
         own |= {"measured": True} if level.measured else {}
+        own |= {"joined": True} if keeps_keys and level.joins and not level.measured else {}
         own |= {"part": part} if (part := _find_part(dates, level)) else {}
         if found:
             own |= {"unit": found.unit}

@@ -12,7 +12,7 @@ from hypothesis import given, settings
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Table
 from app_framework.database.engine.duckdb import Cursor
-from app_framework.olap import Cube, CubeDefinition, Rewrites
+from app_framework.olap import Cube, CubeDefinition, CubeQuery, Rewrites
 from app_framework.olap.execution import kept_keys
 from app_framework.security.cube_rules import ReadablePart
 from tests.examples import examples
@@ -89,6 +89,41 @@ def test_later_requests_for_any_level_of_a_table_do_not_read_the_rows(
     assert 'FROM "sales"' in statements[-1]
 
 
+@pytest.mark.parametrize(
+    ("more", "applies"),
+    [
+        ({}, (True, True)),
+        ({"where": {"city_name": {"not": ["Oslo"]}}, "totals": "grand"}, (True, True)),
+        ({"offset": 1, "limit": 2, "order": [{"by": "name", "descending": True}]}, (True, True)),
+        ({"levels": ["list"], "where": {"name": [None, "west"]}}, (True, True)),
+        ({"where": {"found": True}}, (True, False)),
+        ({"where": {"seller": "bob"}}, (False, False)),
+        ({"measures": ["lines"]}, (False, False)),
+    ],
+)
+def test_a_query_that_aggregates_nothing_reads_the_keys(
+    shop: Database, more: dict[str, Any], applies: tuple[bool, bool]
+) -> None:
+    shop.commit([Insert("sales", [sale(None), sale(9, "bob")])])
+    define = {"one": {"formula": "1"}, "found": {"expression": "contains(name, 'as')"}}
+    query = CubeQuery.parse({"measures": ["one"], "levels": ["name"], "define": define, **more})
+    whole = [Cube.of(SALES, shop, rewrites=each) for each in (ALWAYS, NEVER)]
+    parts = [each.readable(ReadablePart(rows=({"seller": "bob"},))) for each in whole]
+    for (kept, plain), is_applied in zip((whole, parts), applies, strict=True):
+        assert kept.query_sync(query).rows == plain.query_sync(query).rows
+        explained: Any = asyncio.run(Cube.explain(kept, query))
+        assert ("kept-keys" in explained["rewrites"]) == is_applied
+
+
+def test_a_level_may_fail_for_rows_that_a_filter_leaves_out(shop: Database) -> None:
+    shop.commit([Insert("tills", [till(4, "7", 3)]), Insert("sales", [sale(4)])])
+    dimensions = {"Till": ["tills.name", {"number": "cast(tills.name as integer)"}]}
+    definition = CubeDefinition.of("c", base="sales", dimensions=dimensions, measures={"one": {"formula": "1"}})
+    query = CubeQuery(measures=["one"], levels=["number"], where={"name": "7"})
+    assert Cube.of(definition, shop, rewrites=ALWAYS).query_sync(query).rows == [(7, 1)]
+
+
+@pytest.mark.slow
 def test_members_follow_commits_versions_and_branches(shop: Database) -> None:
     kept, plain = Cube.of(SALES, shop, rewrites=ALWAYS), Cube.of(SALES, shop, rewrites=NEVER)
     shop.create_branch("plan").result()

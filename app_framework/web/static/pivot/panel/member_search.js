@@ -28,10 +28,12 @@ export class MemberSearch {
   // Returns the first members, or those whose text passes a condition of SQL.
   async #ask(condition = null, limit = MEMBERS_MAX + 1) {
     const { cube, field } = this;
-    const measure = cube.measures.find(({ kind }) => kind === "count") ?? cube.measures[0];
+    // A constant needs no rows, so the node can read the members from their own table.
+    const constant = field.joined ? { "is listed": { formula: "1" } } : null;
+    const measure = constant ? { name: "is listed" } : (cube.measures.find(({ kind }) => kind === "count") ?? cube.measures[0]);
     const text = `lower(CAST(${field.definition?.expression ?? quoted(field.name)} AS VARCHAR))`;
     const layout = condition ? { ...this.layout, where: { ...this.layout.where, "is searched": true } } : this.layout;
-    const scope = scopeOf(layout, cube, condition ? { define: { "is searched": { expression: condition(text) } } } : {});
+    const scope = scopeOf(layout, cube, { define: { ...constant, ...(condition && { "is searched": { expression: condition(text) } }) } });
     const { rows } = await (await post(cube, "query", { measures: [measure.name], levels: [field.name], ...scope, limit })).json();
     return rows.map(([member]) => member);
   }

@@ -21,7 +21,9 @@ from typing import TypeGuard
 
 from app_framework.database.model.quoting import quote
 from app_framework.olap.model.aggregation import ROWS, StatePart
+from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Condition, FirstMember, Level, Path, Predicate, Slice, levels_of
+from app_framework.olap.optimizer.scan import Scan
 from app_framework.olap.planner.cells import ConditionWriter, RowSource, key_expressions, select_cells
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, Key
 from app_framework.olap.planner.merged_rows import MergedRows
@@ -43,7 +45,7 @@ FLAGS_MAX = 6
 """The most filters in which the queries of one scan differ. Each may double the number of groups."""
 
 # The time per row of the steps of a scan, measured in relation to each other.
-_SCAN, _FILTER, _JOIN, _SET, _LEVEL, _PART = 1, 3, 3, 1, 3, 1
+_SCAN, _FILTER, _JOIN, _SET, _LEVEL, _JOINED_LEVEL, _KEY, _PART = 1, 3, 8, 1, 3, 8, 4, 1
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -52,7 +54,8 @@ class ScanNeed:
 
     plan: QueryPlan
     levels: Levels  # the levels of its cells, and those by which its measures are filtered
-    parts: frozenset[str]  # the SQL of the parts of its measures
+    measures: tuple[AggregateMeasure, ...]
+    parts: Mapping[str, StatePart]  # the parts of the measures, by their SQL
     joins: frozenset[Path]
 
     @staticmethod
@@ -73,15 +76,15 @@ class ScanNeed:
             if any(isinstance(one, FirstMember | Slice) for context, _ in needs.aggregates for one in context):
                 return None
             measures += needs.aggregates.values()
-        parts: set[str] = set()
+        parts: dict[str, StatePart] = {}
         for measure in measures:
             if (state := measure.stored_state) is None:
                 return None
-            parts |= {part.sql for part in state.sent}
+            parts |= {part.sql: part for part in state.sent}
         unfiltered = replace(plan, conditions=())
         levels = frozenset(level for frame in plan.frames for level in unfiltered.levels_read(frame))
         joins = frozenset(join.path for frame in plan.frames for join in plan.joins_of(frame))
-        return ScanNeed(plan, levels, frozenset(parts), joins) if len(levels) <= LEVELS_MAX else None
+        return ScanNeed(plan, levels, tuple(measures), parts, joins) if len(levels) <= LEVELS_MAX else None
 
 
 def find_fixed_conditions(plan: QueryPlan) -> frozenset[Condition]:
@@ -158,9 +161,9 @@ class SharedScan:
         return sorted(frozenset[Level]().union(*self.sets), key=lambda level: level.full_name)
 
     @cached_property
-    def parts(self) -> list[str]:
-        """The SQL of the parts of all measures, in the order of their columns."""
-        return sorted({part for need in self.needs for part in need.parts}) or [ROWS.sql]
+    def parts(self) -> list[StatePart]:
+        """The parts of all measures, in the order of their columns."""
+        return [*{sql: part for need in self.needs for sql, part in need.parts.items()}.values()]
 
     @cached_property
     def common(self) -> tuple[Condition, ...]:
@@ -186,38 +189,33 @@ class SharedScan:
             return prod(_estimate_share(one, count) for one in conditions)
 
         share = estimate_share(self.common) * min(1, sum(map(estimate_share, {*map(self._list_own, self.needs)})))
-        joins = {path for need in self.needs for path in need.joins}
-        grouping = sum(_SET + _LEVEL * len(each) + _PART * (len(self.parts) + len(self.flags)) for each in self.sets)
-        return _SCAN + _FILTER * (len(self.common) + len(self.flags)) + share * (_JOIN * len(joins) + grouping)
+        read = [*self.levels, *(level for one in self.flags for level in levels_of(one))]
+        references = {path[:1] for level in read for path in level.joins or [()]}
+        if len(references) == 1 and references != {()}:  # the rows are grouped by one key, and joined afterwards
+            grouping = _KEY + _PART * len(self.parts)
+        else:
+            grouping = _JOIN * len({path for level in read for path in level.joins})
+            grouping += sum(_JOINED_LEVEL if level.joins else _LEVEL for each in self.sets for level in each)
+            grouping += len(self.sets) * (_SET + _PART * (len(self.parts) + len(self.flags)))
+        tested = (levels_of(one)[:1] for one in (*self.common, *self.flags))
+        return _SCAN + sum(_FILTER * (2 if level.joins else 1) for each in tested for level in each) + share * grouping
 
-    @property
-    def plan(self) -> QueryPlan:
-        """The plan of the rows that are read: their tables, filters and levels."""
-        first = self.needs[0].plan
-        joins = first.tree.needed(path for need in self.needs for path in need.joins)
-        keys = tuple(Key(f"level {i}", level) for i, level in enumerate(self.levels))
-        measures = {measure.sql: measure for need in self.needs for measure in need.plan.aggregates}
-        return QueryPlan(
-            first.cube,
-            first.tree,
-            joins,
-            self.common,
-            keys,
-            aggregates=tuple(measures.values()),
-            time_zone=first.time_zone,
-        )
+    def find_scan(self) -> Scan:
+        """Return what the queries need from the rows together."""
+        measures = {measure.sql: measure for need in self.needs for measure in need.measures}
+        return Scan(self.needs[0].plan.tree, tuple(self.levels), self.common, tuple(measures.values()), self.flags)
 
     def write(self, facts: RowSource) -> tuple[str, list[object]]:
-        """Return the query for the groups of some rows, with its bound values."""
-        plan = self.plan
-        keys = dict(zip(self.levels, key_expressions(plan.keys, facts), strict=True))
+        """Return the query for the groups with its bound values, given the source of the rows."""
+        keys = dict(zip(self.levels, key_expressions((Key("", level) for level in self.levels), facts), strict=True))
         columns = [f"{sql} AS l{i}" for i, sql in enumerate(keys.values())]
         columns += [
             f"min({facts.sort_key(level, sql)}) AS o{i}"
             for i, (level, sql) in enumerate(keys.items())
             if level.order.key
         ]
-        columns += [f"{sql} AS p{i}" for i, sql in enumerate(self.parts)]
+        parts = [facts.part(part) if isinstance(facts, MergedRows) else part.sql for part in self.parts]
+        columns += [f"{sql} AS p{i}" for i, sql in enumerate(parts or [ROWS.sql])]
         where, flags = ConditionWriter(facts), [quote(f"#passes {i}") for i in range(len(self.flags))]
         columns += [f"({where.write(one)}) IS TRUE AS {name}" for one, name in zip(self.flags, flags, strict=True)]
         sets = [", ".join([*flags, *(sql for level, sql in keys.items() if level in each)]) for each in self.sets]
@@ -225,7 +223,7 @@ class SharedScan:
         if len(sets) > 1:
             bits = f"GROUPING({', '.join(reversed(keys.values()))})"
             group_by = f"GROUPING SETS ({', '.join(f'({each})' for each in sets)})"
-        source, conditions = facts.select_rows([join.path for join in plan.joins], plan.conditions, where)
+        source, conditions = facts.select_rows({path for need in self.needs for path in need.joins}, self.common, where)
         if "true" not in (wanted := dict.fromkeys(map(self._write_passes, self.needs))):
             conditions.append(f"({' OR '.join(wanted)})")
         return select_cells([*columns, f"{bits} AS {quote(GROUPING)}"], source, conditions, group_by), where.parameters
@@ -237,7 +235,7 @@ class SharedScan:
         rows = SharedRows(
             f"(SELECT * FROM {table} WHERE {quote(GROUPING)} = {grouping} AND {self._write_passes(need)})",
             {level: i for i, level in enumerate(self.levels)},
-            {sql: f"shared.p{i}" for i, sql in enumerate(self.parts)},
+            {part.sql: f"shared.p{i}" for i, part in enumerate(self.parts)},
         )
         plan = need.plan
         return replace(
