@@ -7,10 +7,11 @@ to compute ``month(day)`` for every row.
 from __future__ import annotations
 
 from calendar import monthrange
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from datetime import date, timedelta
 
+from app_framework.database.expressions.parser import Expression
 from app_framework.database.model.quoting import quote
 from app_framework.olap.model.calendar import ABOVE, TIMES, read_date, read_part
 from app_framework.olap.model.dimension import AnyPath, Condition, JoinTree, Level, Predicate, read_by
@@ -65,7 +66,7 @@ def find_date_column(level: Level, tree: JoinTree) -> Level | None:
     if column is None or column.type.family not in TIMES:
         return None
     sql = f"{quote(join.alias)}.{quote(column.name)}"
-    expression = replace(level.expression, text=column.name, sql=sql, narrow_sql=sql)
+    expression = Expression(column.name, sql, sql, names)
     return Level(column.name, "", join.alias, 0, column.type, sql, level.joins, expression)
 
 
@@ -140,19 +141,18 @@ def _find_years(filters: Sequence[Predicate | AnyPath]) -> list[int]:
 
 def _list_passing_days(years: Sequence[int], filters: Sequence[Predicate | AnyPath]) -> Iterator[Days]:
     """Yield the months that pass all filters, or the days if a filter reads them."""
-    by_day = any(_name_part(level) == "day" for one in filters for level in read_by(one))
+    tests = [(one, [*map(_name_part, read_by(one))]) for one in filters]
+    by_day = any("day" in names for _, names in tests)
     for year in years:
         for month in range(1, 13):
-            length = monthrange(year, month)[1]
-            for day in range(1, length + 1 if by_day else 2):
+            for day in range(1, monthrange(year, month)[1] + 1 if by_day else 2):
                 parts = {"year": year, "quarter": (month + 2) // 3, "month": month, "day": day}
-                if all(_passes(one, parts) for one in filters):
+                if all(_passes(one, tuple(map(parts.__getitem__, names))) for one, names in tests):
                     first = date(year, month, day)
-                    yield first, first + timedelta(1 if by_day else length)
+                    yield first, first + timedelta(1 if by_day else monthrange(year, month)[1])
 
 
-def _passes(condition: Predicate | AnyPath, parts: Mapping[str, int]) -> bool:
-    members = tuple(parts[_name_part(level)] for level in read_by(condition))
+def _passes(condition: Predicate | AnyPath, members: tuple[int, ...]) -> bool:
     if isinstance(condition, AnyPath):
         return any(path == members[: len(path)] for path in condition.paths)
     filter_ = condition.filter

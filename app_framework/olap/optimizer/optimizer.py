@@ -98,7 +98,8 @@ class ScanRewriter:
         """Return the fastest source of the rows of a scan."""
         if not self.may_rewrite:
             return BaseRows(scan.tree)
-        scan = replace(scan, tree=scan.tree.with_inner(self._choose_inner_joins(scan)))
+        if inner := self._choose_inner_joins(scan):
+            scan = replace(scan, tree=scan.tree.with_inner(inner))
         estimates = ScanEstimates(self.optimizer.statistics, self.run, scan)
         ranges = self._choose_ranges(scan)
         rows = ScannedRows(scan.tree, ranges, masks_lists=self._choose_masks(scan, ranges))

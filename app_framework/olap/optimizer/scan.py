@@ -85,10 +85,12 @@ class Scan:
 
     def _is_in_joined_tables(self, level: Level) -> bool:
         """Return whether the members and the order of a level depend only on rows that plain keys refer to."""
+        if not level.joins:
+            return False
         names = level.expression.names | level.order.names
         joins = self.tree.needed(level.joins | level.order.joins)
         is_plain = all(join.reference and not join.reference.latest and not join.flat for join in joins)
-        return bool(joins) and is_plain and all(isinstance(name, tuple) and name[0] for name in names)
+        return is_plain and all(isinstance(name, tuple) and name[0] for name in names)
 
 
 def _keeps_missing(predicate: Predicate) -> bool:
