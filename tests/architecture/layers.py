@@ -77,7 +77,10 @@ SUB_PACKAGES: dict[str, tuple[str, ...]] = {
         *("files", "parsing", "reading", "commits", "loading", "feeding"),
     ),
     "documents": ("model", "storage", "search", "placement", "replication", "transactions", "tasks"),
-    "olap": ("model", "calendars", "planner", "optimizer", "execution", "builder", "access", "aggregates", "continuous", "partial"),
+    "olap": (
+        *("model", "calendars", "planner", "optimizer", "execution"),
+        *("builder", "access", "aggregates", "continuous", "partial"),
+    ),
     "sql_endpoint": ("syntax", "typing", "limits", "catalogue", "translation", "protocol"),
     "testing": ("simulation", "clusters"),
 }
