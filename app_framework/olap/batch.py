@@ -9,9 +9,9 @@ import asyncio
 import logging
 import time
 from collections import Counter
-from collections.abc import Hashable, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, field
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from math import ceil
 from typing import TYPE_CHECKING
@@ -29,6 +29,7 @@ from app_framework.olap.planner.statement import write_sql
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.model.rows import Row
     from app_framework.database.versions.history import DataView
     from app_framework.olap.cellset import CellSet
     from app_framework.olap.planner.plan import QueryPlan
@@ -43,6 +44,48 @@ _TABLE = quote("#shared scan")
 
 async def answer_batch(manager: Manager, questions: Sequence[Question]) -> list[CellSet | Exception]:
     """Return the answer or the error of each query, like `answer_all`."""
+    async with _sharing(manager, questions) as (planned, find_shared):
+
+        async def ask(name: str, query: CubeQuery) -> CellSet:
+            shared = await find_shared(name, query)
+            return await manager.query(name, query) if shared is None else shared.cube._annotated(shared.cells, query)
+
+        return await answer_all(planned, ask, manager.batch_rows_max)
+
+
+async def explain_batch(manager: Manager, questions: Sequence[Question]) -> list[dict[str, object] | Exception]:
+    """Return how each query is answered, or its error."""
+    slots = asyncio.Semaphore(ABREAST)
+    async with _sharing(manager, questions) as (planned, find_shared):
+
+        async def explain(question: Question) -> dict[str, object] | Exception:
+            if isinstance(question, Exception):
+                return question
+            try:
+                async with slots:
+                    if (shared := await find_shared(*question)) is None:
+                        return await manager.explain(*question)
+            except Exception as error:  # queries fail independently; the caller judges the errors
+                return error
+            return shared.cube._explain_reading(shared.reading, question[1], shared.cells.elapsed_ms)
+
+        return await asyncio.gather(*map(explain, planned))
+
+
+@dataclass(frozen=True, slots=True)
+class _SharedAnswer:
+    """An answer from a shared scan."""
+
+    cube: Cube
+    reading: Reading[list[Row]]
+    cells: CellSet
+
+
+@asynccontextmanager
+async def _sharing(
+    manager: Manager, questions: Sequence[Question]
+) -> AsyncIterator[tuple[list[Question], Callable[[str, CubeQuery], Awaitable[_SharedAnswer | None]]]]:
+    """Yield the queries with their days pinned, and the function that answers one of them unless it runs alone."""
     questions = [*questions]
     groups: dict[Hashable, _QueryGroup] = {}
     found: dict[tuple[str, int], _QueryGroup] = {}
@@ -67,13 +110,12 @@ async def answer_batch(manager: Manager, questions: Sequence[Question]) -> list[
             questions[position] = name, query
         await asyncio.sleep(0)  # serve other requests between two queries
 
-    async def ask(name: str, query: CubeQuery) -> CellSet:
+    async def find_shared(name: str, query: CubeQuery) -> _SharedAnswer | None:
         group = found.get((name, id(query)))
-        cells = await group.answer(query) if group is not None and len(group.queries) > 1 else None
-        return await manager.query(name, query) if cells is None else cells
+        return await group.answer(query) if group is not None and len(group.queries) > 1 else None
 
     try:
-        return await answer_all(questions, ask, manager.batch_rows_max)
+        yield questions, find_shared
     finally:
         for group in groups.values():
             group.cancel()
@@ -98,9 +140,9 @@ class _QueryGroup:
 
     cube: Cube
     queries: list[tuple[CubeQuery, QueryPlan]] = field(default_factory=list)
-    _task: asyncio.Task[dict[int, CellSet]] | None = None
+    _task: asyncio.Task[dict[int, _SharedAnswer]] | None = None
 
-    async def answer(self, query: CubeQuery) -> CellSet | None:
+    async def answer(self, query: CubeQuery) -> _SharedAnswer | None:
         """Return the answer to one of the queries, None if it has to run alone."""
         if self._task is None:
             # Alone, the queries would take turns, and the time of each would begin with its turn.
@@ -110,23 +152,22 @@ class _QueryGroup:
             pending = self.cube.database.submit_job(lambda cursor: self._answer_all(cursor, started), timeout_s)
             self._task = asyncio.ensure_future(pending.wait())
             self._task.add_done_callback(lambda _: pending.cancel())  # also if it is cancelled before it begins
-        cells = (await self._task).pop(id(query), None)
-        return None if cells is None else self.cube._annotated(cells, query)
+        return (await self._task).pop(id(query), None)
 
     def cancel(self) -> None:
         """Stop the job if it still runs."""
         if self._task is not None:
             self._task.cancel()
 
-    def _answer_all(self, cursor: Cursor, started: float) -> dict[int, CellSet]:
+    def _answer_all(self, cursor: Cursor, started: float) -> dict[int, _SharedAnswer]:
         """Return the answers that shared scans give, by the identity of their queries."""
         cube, (first, plan) = self.cube, self.queries[0]
         statistics = cube._optimizer.statistics
         if not cube.rewrites.applies("shared-scan", pays=statistics.is_large(cursor.rows)):
             return {}
 
-        def read(view: DataView) -> dict[int, CellSet]:
-            answers: dict[int, CellSet] = {}
+        def read(view: DataView) -> dict[int, _SharedAnswer]:
+            answers: dict[int, _SharedAnswer] = {}
             try:
                 needs = self._list_needs(cursor, view)
                 count = cache(partial(statistics.estimate_groups, cursor.rows))
@@ -157,7 +198,7 @@ class _QueryGroup:
         view: DataView,
         scan: SharedScan,
         queries: Mapping[ScanNeed, CubeQuery],
-        answers: dict[int, CellSet],
+        answers: dict[int, _SharedAnswer],
         started: float,
     ) -> None:
         """Run a scan, and add the answers of its queries to `answers`."""
@@ -174,9 +215,11 @@ class _QueryGroup:
             for need in scan.needs:
                 cursor.check_wanted()
                 query, plan = queries[need], scan.rewrite(need, f"temp.{_TABLE}")
+                plan = replace(plan, rewritten=(*plan.rewritten, *rewriter.applied))
                 statement = write_sql(plan)
                 rows = cursor.rows(statement.text, statement.parameters, cube.rows_max)
-                answers[id(query)] = cube._answer(plan, Reading(view.version, plan, statement, rows), started)
+                reading = Reading(view.version, plan, statement, rows, ((create, tuple(parameters)),))
+                answers[id(query)] = _SharedAnswer(cube, reading, cube._answer(plan, reading, started))
                 with cube._seen(need.plan, view, query.branch):
                     pass  # the advisor of aggregates learns that the query had to read rows
         finally:

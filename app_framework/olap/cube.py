@@ -418,6 +418,9 @@ class Cube:
         reading = await self.database.submit_job(
             lambda cursor: self._read(cursor, plan, query, cursor.rows), query.timeout_s
         ).wait()
+        return self._explain_reading(reading, query, milliseconds_since(started))
+
+    def _explain_reading(self, reading: Reading[list[Row]], query: CubeQuery, elapsed_ms: float) -> dict[str, object]:
         return {
             "cube": self.name,
             "plan": repr(reading.plan),
@@ -426,7 +429,7 @@ class Cube:
             "parameters": [value for _, parameters in reading.statements for value in parameters],
             "nodes": [{"node": self.node, "version": reading.version, "rows": len(reading.rows)}],
             "bytes": 0,
-            "elapsed_ms": round(milliseconds_since(started), 3),
+            "elapsed_ms": round(elapsed_ms, 3),
         }
 
     async def members(

@@ -256,6 +256,14 @@ class Manager:
         """Return how a query is answered: plan, SQL, nodes, milliseconds."""
         return await self.cube(cube).explain(query)
 
+    async def explain_all(self, questions: Sequence[Question]) -> list[dict[str, object] | Exception]:
+        """Return how each query of a batch is answered, which shows the scans that they share. See `query_all`."""
+        from app_framework.olap.batch import explain_batch
+
+        if len(questions) > self.batch_max:
+            raise TooManyQuestionsError(self.batch_max)
+        return await explain_batch(self, questions)
+
     async def drillthrough(self, cube: str, drillthrough: Drillthrough) -> RowSet:
         """Return exactly the rows that a cell counts. The caller closes them.
 

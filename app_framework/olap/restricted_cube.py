@@ -7,11 +7,12 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
 from app_framework.olap.access.restricted_model import readable_model
-from app_framework.olap.cube import Cells, Cube
+from app_framework.olap.cube import Cells, Cube, Reading
 from app_framework.olap.model.cube_model import MaterializationPolicy
 from app_framework.security.cube_rules import ReadablePart
 
 if TYPE_CHECKING:
+    from app_framework.database.model.rows import Row
     from app_framework.olap.aggregates import AggregateStore
     from app_framework.olap.query import CubeQuery
 
@@ -71,9 +72,9 @@ class ReadableCube(Cube):
         """Describe dimensions, hierarchies, levels and measures, without their definitions."""
         return without_definitions(super().discovery())
 
-    async def explain(self, query: CubeQuery) -> dict[str, object]:
-        """Run a query and return how long it took, without the rule and the definitions of the model."""
-        return without_statement(await super().explain(query), query)
+    def _explain_reading(self, reading: Reading[list[Row]], query: CubeQuery, elapsed_ms: float) -> dict[str, object]:
+        """Return how long a query took, without the rule and the definitions of the model."""
+        return without_statement(super()._explain_reading(reading, query, elapsed_ms), query)
 
 
 def without_definitions(described: dict[str, object]) -> dict[str, object]:

@@ -129,6 +129,7 @@ LOGIN = (
 
 TABLE: tuple[AccessRule, ...] = (
     AccessRule("/cubes/query", Role.READER, frozenset({"POST"})),
+    AccessRule("/cubes/explain", Role.READER, frozenset({"POST"})),
     AccessRule("/cubes/*/query", Role.READER, frozenset({"POST"})),
     AccessRule("/cubes/*/explain", Role.READER, frozenset({"POST"})),
     AccessRule("/cubes/*/explain-change", Role.READER, frozenset({"POST"})),
@@ -199,8 +200,8 @@ _WRITES = frozenset({"DELETE", "PATCH", "POST", "PUT"})
 _NUMBERS = frozenset({"query", "stream", "drillthrough", "explain-change", "export", "prove", "verify"})
 """The last steps of the routes that return values or rows of a cube."""
 _BELOW = (
-    (re.compile(r"/cubes/(?!query\Z)[^/]+\Z"), "query", frozenset({"GET", "POST"})),
-    (re.compile(r"/cubes/(?!query\Z)[^/]+\Z"), "members", _READ),
+    (re.compile(r"/cubes/(?!(?:query|explain)\Z)[^/]+\Z"), "query", frozenset({"GET", "POST"})),
+    (re.compile(r"/cubes/(?!(?:query|explain)\Z)[^/]+\Z"), "members", _READ),
     (re.compile(r"/databases/[^/]+\Z"), "docs/ID", _READ | _WRITES),
     (re.compile(r"/tables/[^/]+\Z"), "entries/KEY", _READ | _WRITES),
     (re.compile(r"/database/tables/[^/]+\Z"), "rows", frozenset({"POST"})),

@@ -83,6 +83,7 @@ _DECLARED = {
     """,
     DataUse.READS_CUBES: """
         GET /cubes
+        POST /cubes/explain
         POST /cubes/query
         GET /cubes/{cube}
         GET /cubes/{cube}/distribution

@@ -63,7 +63,7 @@ def test_discovery_describes_everything(manager: Manager, golden: GoldenFiles) -
 
 def test_explain_shows_plan_sql_node_and_time(manager: Manager) -> None:
     explained = asyncio.run(manager.explain("flights", CubeQuery(measures=["flights"], where={"origin": "JFK"})))
-    assert list(explained) == ["cube", "plan", "sql", "parameters", "nodes", "bytes", "elapsed_ms"]
+    assert list(explained) == ["cube", "plan", "rewrites", "sql", "parameters", "nodes", "bytes", "elapsed_ms"]
     assert explained["parameters"] == ["JFK"]
     assert "Scan flights" in str(explained["plan"])
 

@@ -251,3 +251,17 @@ def test_generated_batches_have_the_answers_of_their_queries_alone(
             for each, own in zip(asked, left_out, strict=False)
         ]
         assert_as_alone(Cube.of(generated.CUBE, database, rewrites=EVERY if every else ALWAYS), documents)
+
+
+def test_the_explanation_of_a_batch_shows_which_queries_share_a_scan(shop: Database) -> None:
+    documents = filtered([*DASHBOARD[:2], {"measures": ["kinds"]}, {"measures": ["unknown"]}])
+    questions = [("sales", CubeQuery.parse(each)) for each in documents]
+    whole = Cube.of(SALES, shop, rewrites=ALWAYS)
+    total, by_kind, alone, refused = asyncio.run(Manager([Catalog("all", [whole])]).explain_all(questions))
+    assert [total["rewrites"], by_kind["rewrites"], alone["rewrites"]] == [["shared-scan"], ["shared-scan"], []]
+    assert "Rewrite shared-scan: 2 queries" in by_kind["plan"]
+    assert 'FROM "sales"' in by_kind["sql"]
+    assert "no measure 'unknown'" in str(refused)
+
+    part = whole.readable(ReadablePart(rows=({"city": "Rome"},)))
+    assert "Rome" not in str(asyncio.run(Manager([Catalog("all", [part])]).explain_all(questions)))

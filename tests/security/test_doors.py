@@ -27,6 +27,7 @@ TABLE = [
     ("GET /cubes", READER),
     ("GET /cubes/tpch/members", READER),
     ("POST /cubes/query", READER),
+    ("POST /cubes/explain", READER),
     ("POST /cubes/tpch/query", READER),
     ("POST /cubes/tpch/explain", READER),
     ("POST /cubes/tpch/drillthrough", READER),

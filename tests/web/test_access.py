@@ -147,6 +147,7 @@ def test_the_walk_would_find_the_cube(node: ApplicationContext) -> None:
         "GET /cubes/salaries/members",
         "GET /studio",
         "GET /studio/cubes/salaries",
+        "POST /cubes/explain",
         "POST /cubes/query",
         "POST /cubes/salaries/drillthrough",
         "POST /cubes/salaries/explain",

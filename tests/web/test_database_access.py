@@ -96,6 +96,8 @@ def test_a_protected_database_is_protected_wherever_it_is_named(clients: dict[st
     assert reader.post("/cubes/pay/query", json=query).status_code == 403
     assert reader.post("/cubes/free/query", json=query).status_code == 200
     assert reader.post("/cubes/query", json=[{"cube": "pay", **query}]).json()[0]["status"] == 403
+    pay, free = reader.post("/cubes/explain", json=[{"cube": name, **query} for name in ("pay", "free")]).json()
+    assert (pay["status"], "sql" in pay, "sql" in free) == (403, False, True)
     assert admin.post("/cubes/pay/query", json=query).status_code == 200
 
 

@@ -166,6 +166,20 @@ async def query_cubes(request: Request, manager: Autowired[Manager]) -> Response
     return await while_connected(request, answering)
 
 
+@router.post("/cubes/explain")
+@answers({"type": "array", "items": {"type": "object"}}, takes="BatchQueries")
+async def explain_queries(request: Request, manager: Autowired[Manager]) -> Response:
+    """Explain how the queries of a batch are answered, and which of them read the rows together."""
+    document = await read_document(request, lambda document: document)
+    is_large = len(await request.body()) > LONG_BYTES
+    questions = await _read_batch(manager, document, access_of(request), "explain", is_large=is_large)
+    for _, read in questions:
+        if read is not None:
+            read.note(0)  # an explanation has no rows
+    explained = await while_connected(request, manager.explain_all([question for question, _ in questions]))
+    return _json([_problem(each).as_json() if isinstance(each, Exception) else each for each in explained])
+
+
 @router.post("/cubes/{cube}/query")
 @answers("CellSet", *QUERY_CODES, "NOT_ACCEPTABLE", takes="CubeQuery", formats=_FORMATS, headers=_CELL_HEADERS)
 async def query_cube(
@@ -518,14 +532,7 @@ async def answer_batch(
         InvalidBodyError: if the body is not a list.
         TooManyQuestionsError: if the list is too long.
     """
-    if not isinstance(document, list):
-        raise InvalidBodyError('a batch is a list of queries, each with its cube: [{"cube": …, "measures": […]}, …]')
-    if len(document) > manager.batch_max:
-        raise TooManyQuestionsError(manager.batch_max)
-    questions = []
-    for each in document:
-        questions.append(await run_aside(partial(_read, manager, each, access), if_long=is_large))
-        await asyncio.sleep(0)  # serve other requests between two queries
+    questions = await _read_batch(manager, document, access, "query", is_large=is_large)
     answers = await manager.query_all([question for question, _ in questions])
     for answer, (_, read) in zip(answers, questions, strict=True):
         if read is not None and isinstance(answer, CellSet):
@@ -539,8 +546,23 @@ async def answer_batch(
     return Response(b"".join([piece async for piece in _pieces(results, as_texts)]), media_type=JSON)
 
 
+async def _read_batch(
+    manager: Manager, document: object, access: AccessCheck, route: str, *, is_large: bool
+) -> list[tuple[tuple[str, CubeQuery] | Exception, AuditedRead | None]]:
+    """Return the queries of a batch. The sender needs the right to the same `route` of each cube."""
+    if not isinstance(document, list):
+        raise InvalidBodyError('a batch is a list of queries, each with its cube: [{"cube": …, "measures": […]}, …]')
+    if len(document) > manager.batch_max:
+        raise TooManyQuestionsError(manager.batch_max)
+    questions = []
+    for each in document:
+        questions.append(await run_aside(partial(_read, manager, each, access, route), if_long=is_large))
+        await asyncio.sleep(0)  # serve other requests between two queries
+    return questions
+
+
 def _read(
-    manager: Manager, document: object, access: AccessCheck
+    manager: Manager, document: object, access: AccessCheck, route: str
 ) -> tuple[tuple[str, CubeQuery] | Exception, AuditedRead | None]:
     """Return one query with its read for the audit log, or its error."""
     if not isinstance(document, dict):
@@ -550,7 +572,7 @@ def _read(
         text = "`cube` is required: the name of a cube."
         return QueryError.of([QueryProblem(INVALID_REQUEST, "cube", text)]), None
     try:
-        access.check("POST", f"/cubes/{cube}/query")
+        access.check("POST", f"/cubes/{cube}/{route}")
         query = manager.read(cube, {key: value for key, value in document.items() if key != "cube"})
         return (cube, query), access.check_query(cube, query)
     except Exception as error:  # becomes the answer to this query
