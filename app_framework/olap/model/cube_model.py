@@ -455,35 +455,34 @@ def fingerprint(model: CubeModel) -> str:
     """Return the fingerprint of a model, which covers all its parts and the version of the code that reads it."""
     from app_framework import __version__
 
-    digest = blake2b(__version__.encode(), digest_size=16)
-    for part in _parts(model):
-        digest.update(part.encode("utf-8", "surrogatepass") + b"\0")
-    return digest.hexdigest()
+    text = f"{__version__}{_write_parts(model, {})}"
+    return blake2b(text.encode("utf-8", "surrogatepass"), digest_size=16).hexdigest()
 
 
-def _parts(value: object) -> Iterator[str]:
-    """Yield the parts of a value, down to texts and numbers."""
+def _write_parts(value: object, known: dict[int, str]) -> str:
+    """Return the parts of a value, down to texts and numbers, each followed by a null character.
+
+    `known` has the texts of dataclasses by their `id`, because hundreds of measures share a few types and aggregations.
+    """
+    if value is None or isinstance(value, str | int):
+        return f"{value!r}\0"
     if isinstance(value, JoinTree):
         value = (*value.joins.values(), *(() if value.rule is None else (value.rule,)))
+    if isinstance(value, list | tuple):
+        return f"{len(value)}\0" + "".join([_write_parts(each, known) for each in value])
+    if id(value) in known:
+        return known[id(value)]
     if is_dataclass(value) and not isinstance(value, type):
-        yield type(value).__name__
-        for field in fields(value):
-            if not field.compare:  # derived from the other fields
-                continue
-            yield field.name
-            yield from _parts(getattr(value, field.name))
-    elif isinstance(value, Mapping):
-        for key, each in value.items():
-            yield str(key)
-            yield from _parts(each)
-    elif isinstance(value, Set):
-        yield from sorted(map(repr, value))
-    elif isinstance(value, list | tuple):
-        yield f"{len(value)}"
-        for each in value:
-            yield from _parts(each)
-    else:
-        yield repr(value)
+        # Fields that are not compared are derived from the others.
+        parts = [
+            f"{each.name}\0{_write_parts(getattr(value, each.name), known)}" for each in fields(value) if each.compare
+        ]
+        return known.setdefault(id(value), f"{type(value).__name__}\0{''.join(parts)}")
+    if isinstance(value, Set):
+        return "".join([f"{each}\0" for each in sorted(map(repr, value))])
+    if isinstance(value, Mapping):
+        return "".join([f"{key!s}\0{_write_parts(each, known)}" for key, each in value.items()])
+    return f"{value!r}\0"
 
 
 def describe_model(model: CubeModel) -> dict[str, object]:
