@@ -15,6 +15,8 @@ endif
 BIN := $(ENV)/bin
 USUAL := not acceptance and not soak
 PROCESSES := (browser or processes)
+# Their tables are too small for the rewrites of the planner, so `make acceptance` runs them again with all of these.
+ORACLES := oracle or measure_pairs or calendars or trees or readable_part or test_versions or split_equals_whole
 # Otherwise, every process that a test or the demo starts would compile the source again.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -61,6 +63,7 @@ acceptance: $(READY) .make/spark ## run every scenario on real processes (more t
 	$(BIN)/python -m pytest tests/acceptance $(ARGS) || failed=1; \
 	$(BIN)/python -m pytest -m "(acceptance or hypothesis or $(PROCESSES)) and not soak" --hypothesis-profile acceptance \
 		--ignore tests/acceptance -n 2 --dist loadfile $(ARGS) || failed=1; \
+	$(BIN)/python -m pytest -m "$(USUAL)" --rewrites always tests/olap -k "$(ORACLES)" -n 2 --dist loadfile $(ARGS) || failed=1; \
 	exit $$failed
 
 soak: $(READY) ## run the property tests and the soak tests on seeds by the thousand

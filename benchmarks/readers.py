@@ -278,7 +278,7 @@ def _run_trial(quiet: Load, rows: int) -> Sequence[Figure]:
                 beside_ms = load.read(rate, PHASE_S)
             committed = len(load.versions) * load.batch_per_cell * CELLS / (time.monotonic() - started)
         loads.append(load)
-        title = f"Readers beside a writer of {wanted:,} rows/s: median latency relative to the quiet node"
+        title = f"Readers beside a writer of up to {wanted:,} rows/s: median latency relative to the quiet node"
         figures += [
             Figure(title, [median(beside_ms) / alone_ms], "x", bound),
             Figure("… slowest query", [max(beside_ms)], "ms"),

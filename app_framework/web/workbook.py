@@ -13,12 +13,15 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.format import FormatError, NumberFormat
-from app_framework.olap import CellSet, RowSet
+from app_framework.olap import CellSet
 from app_framework.olap.cellset import NOT_AVAILABLE, ROLLED_UP, CellColumn, value_text
 from app_framework.web.errors import NotInWorkbookError
+
+if TYPE_CHECKING:
+    from app_framework.olap import RowSet
 
 XLSX = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
 ROWS_MAX = 1_048_575
