@@ -303,11 +303,14 @@ def test_a_value_that_a_filter_leaves_out_causes_no_error(shop: Database) -> Non
 
 def test_rewrites_apply_by_themselves_only_where_they_pay(shop: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     cube = Cube.of(SALES, shop, rewrites=Rewrites())
-    assert explain(cube, levels=["name"])["rewrites"] == []
+    assert explain(cube, levels=["country", "name"])["rewrites"] == []
     monkeypatch.setattr(statistics, "ROWS_MIN", 400)
-    assert explain(cube, levels=["name"])["rewrites"] == ["inner-joins", "join-after-grouping"]
-    assert explain(cube, levels=["name", "units"])["rewrites"] == ["inner-joins"]
-    assert explain(cube, levels=["name"], where={"units": 7})["rewrites"] == ["inner-joins"]
+    assert explain(cube, levels=["country", "name"])["rewrites"] == ["inner-joins", "join-after-grouping"]
+    assert explain(cube, levels=["country", "name", "units"])["rewrites"] == ["inner-joins"]
+    assert explain(cube, levels=["country", "name"], where={"units": 7})["rewrites"] == ["inner-joins"]
+    assert explain(cube, levels=["name"])["rewrites"] == ["inner-joins"]
+    shop.commit([Insert("sales", [{"id": 1000, "customer": 50}])])
+    assert explain(cube, levels=["name"])["rewrites"] == ["join-after-grouping"]
 
 
 def test_larger_arrays_of_groups_end_with_their_query(shop: Database) -> None:

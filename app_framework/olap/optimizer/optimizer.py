@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.machine import data_memory_bytes, processors
 from app_framework.database.versions.history import DataView
-from app_framework.olap.model.dimension import JoinTree, Path, levels_of
+from app_framework.olap.model.dimension import JoinTree, Path
 from app_framework.olap.optimizer.date_ranges import DateRanges, find_date_ranges
 from app_framework.olap.optimizer.estimates import ScanEstimates
 from app_framework.olap.optimizer.grouped_rows import FirstGrouping, GroupedRows
@@ -32,8 +32,8 @@ if TYPE_CHECKING:
 
 ROWS_PER_GROUP_MIN = 4
 """The fewest rows in each group for which a first grouping saves more than it costs."""
-ROWS_PER_KEY_MIN = 16
-"""The same if the rows are joined anyway, for a filter."""
+HASHED_GROUPS_MAX = 30_000
+"""The most entries of a fast hash table. With more, each row takes several times as long."""
 ARRAY_BITS = range(13, 21)
 """The sizes of arrays of groups, as powers of two. The engine itself uses smaller ones."""
 ARRAY_GROUPS_MIN = 1_000
@@ -141,17 +141,28 @@ class ScanRewriter:
     def _choose_late_joins(self, scan: Scan, estimates: ScanEstimates) -> FirstGrouping | None:
         if not self._allows("join-after-grouping") or (grouping := scan.group_by_keys()) is None:
             return None
-        if not self._is_forced("join-after-grouping"):
-            before = (one for one in scan.conditions if one not in grouping.tested_after)
-            is_filtered = any(level.joins & grouping.joined_after for one in before for level in levels_of(one))
-            rows_min = estimates.count_keys(grouping) * (ROWS_PER_KEY_MIN if is_filtered else ROWS_PER_GROUP_MIN)
-            if rows_min > estimates.all_rows:  # saves the estimates of members
-                return None
-            if rows_min * estimates.count_members(grouping.levels) > estimates.count_rows(grouping):
-                return None
+        if not (self._is_forced("join-after-grouping") or self._pays_to_join_late(scan, estimates, grouping)):
+            return None
         tables = _name_paths(path for path in scan.tree.joins if path in grouping.joined_after)
         self._record("join-after-grouping", f"group by {', '.join(grouping.columns)}, then join {tables}")
         return grouping
+
+    def _pays_to_join_late(self, scan: Scan, estimates: ScanEstimates, grouping: FirstGrouping) -> bool:
+        keys = estimates.count_keys(grouping)
+        if keys * ROWS_PER_GROUP_MIN > estimates.all_rows:  # saves the estimates of members
+            return False
+        groups = keys * estimates.count_members(grouping.levels)
+        if groups * ROWS_PER_GROUP_MIN > estimates.count_rows(grouping):
+            return False
+        is_outer = not grouping.joined_after <= scan.tree.inner
+        late = [level for level in scan.levels if level not in grouping.levels]
+        if groups <= HASHED_GROUPS_MAX:
+            # The engine groups by one level of a small table as fast as by its key, if the join is an inner one.
+            return is_outer or len(late) > 1
+        if groups <= 2 ** self._find_array_bits(scan, estimates, grouping):
+            return is_outer or len(late) > 1 or keys > HASHED_GROUPS_MAX
+        # A large hash table is worth it only in the place of another one, or of a large outer join.
+        return (is_outer and not grouping.levels) or estimates.count_members(late) * ROWS_PER_GROUP_MIN > keys
 
     def _choose_totals(self, scan: Scan, estimates: ScanEstimates) -> FirstGrouping | None:
         if not self._allows("totals-from-cells") or (grouping := scan.group_by_levels()) is None:
@@ -164,22 +175,27 @@ class ScanRewriter:
 
     def _choose_arrays(self, scan: Scan, estimates: ScanEstimates, grouping: FirstGrouping | None) -> None:
         """Allow larger arrays of groups. The engine uses one only if it knows that all keys fit into it."""
+        if bits := self._find_array_bits(scan, estimates, grouping):
+            self.array_bits = min(self.array_bits or bits, bits)
+            self._record("array-grouping", f"up to {2**bits:,} groups")
+
+    def _find_array_bits(self, scan: Scan, estimates: ScanEstimates, grouping: FirstGrouping | None) -> int:
+        """Return the size of the largest arrays that pay for the first groups of a scan, 0 for none."""
         levels = scan.keys if grouping is None else grouping.levels
         types = [scan.tree.joins[()].table.columns[name].type for name in (grouping.columns if grouping else ())]
         types += [level.type for level in levels]
         if not types or any(kind.family not in ("integer", "date", "boolean") for kind in types):
-            return
+            return 0
         if not self._allows("array-grouping") or any(level.derived for level in levels):
-            return
+            return 0
         threads = self.optimizer.threads
         places = self.optimizer.array_bytes_max / (threads * STATE_BYTES * max(1, len(scan.measures)))
         if not self._is_forced("array-grouping"):
             if (estimates.count_keys(grouping) if grouping else 1) * estimates.count_members(levels) < ARRAY_GROUPS_MIN:
-                return
+                return 0
             places = min(places, estimates.count_rows(grouping) / (threads * ROWS_PER_PLACE_MIN))
-        if (bits := min(int(places).bit_length() - 1, ARRAY_BITS[-1])) in ARRAY_BITS:
-            self.array_bits = min(self.array_bits or bits, bits)
-            self._record("array-grouping", f"up to {2**bits:,} groups")
+        bits = min(int(places).bit_length() - 1, ARRAY_BITS[-1])
+        return bits if bits in ARRAY_BITS else 0
 
     def _allows(self, name: Rewrite) -> bool:
         return self._is_forced(name) or self.optimizer.rewrites.applies(name, pays=self._is_large)
