@@ -126,6 +126,8 @@ def test_every_part_of_a_query_has_a_limit(client: Client, path: str, part: dict
 OTHER_BODIES: list[tuple[str, object, str]] = [
     (BATCH, [{}] * 101, "at most 100 queries (`olap.max-batch`)"),
     (BATCH, [{}] * 1_000_000, READ),
+    ("/cubes/explain", [{}] * 101, "at most 100 queries (`olap.max-batch`)"),
+    ("/cubes/explain", [{}] * 1_000_000, READ),
     (DRILL, {"coordinates": BY_NAME}, ENTRIES),
     (DRILL, {"coordinates": {LONG: 1}}, NAME),
     (DRILL, {"columns": MANY}, "`columns` names at most 1,000"),

@@ -102,8 +102,9 @@ def test_later_requests_for_any_level_of_a_table_do_not_read_the_rows(
     ],
 )
 def test_a_query_that_aggregates_nothing_reads_the_keys(
-    shop: Database, more: dict[str, Any], applies: tuple[bool, bool]
+    shop: Database, more: dict[str, Any], applies: tuple[bool, bool], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("app_framework.olap.restricted_cube.without_statement", lambda explained, _: explained)
     shop.commit([Insert("sales", [sale(None), sale(9, "bob")])])
     define = {"one": {"formula": "1"}, "found": {"expression": "contains(name, 'as')"}}
     query = CubeQuery.parse({"measures": ["one"], "levels": ["name"], "define": define, **more})
@@ -111,7 +112,7 @@ def test_a_query_that_aggregates_nothing_reads_the_keys(
     parts = [each.readable(ReadablePart(rows=({"seller": "bob"},))) for each in whole]
     for (kept, plain), is_applied in zip((whole, parts), applies, strict=True):
         assert kept.query_sync(query).rows == plain.query_sync(query).rows
-        explained: Any = asyncio.run(Cube.explain(kept, query))
+        explained: Any = asyncio.run(kept.explain(query))
         assert ("kept-keys" in explained["rewrites"]) == is_applied
 
 
