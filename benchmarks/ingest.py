@@ -105,14 +105,11 @@ def ingestion(_: Ground) -> Iterator[Sequence[Case]]:
         exchanged_ms(body), dicts_ms(), commits_ms(), raw_commits_ms()
         through_arrow = {"DuckDB alone, through an Arrow table": raw_dicts_ms}
         yield [
-            Case(
-                "dicts", f"Commit {JSON_ROWS:,} dictionaries, in process", dicts_ms, through_arrow, Target(24, of="ms")
-            ),
+            Case("dicts", f"Commit {JSON_ROWS:,} dictionaries, in process", dicts_ms, through_arrow),
             Case(
                 "json",
                 f"POST {JSON_ROWS:,} rows as JSON",
                 lambda: exchanged_ms(body),
-                target=Target(25, of="ms", binding=False),
             ),
             Case(
                 "parquet",

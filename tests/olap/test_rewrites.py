@@ -309,6 +309,9 @@ def test_rewrites_apply_by_themselves_only_where_they_pay(shop: Database, monkey
     assert explain(cube, levels=["country", "name", "units"])["rewrites"] == ["inner-joins"]
     assert explain(cube, levels=["country", "name"], where={"units": 7})["rewrites"] == ["inner-joins"]
     assert explain(cube, levels=["name"])["rewrites"] == ["inner-joins"]
+    with monkeypatch.context() as patch:
+        patch.setattr("app_framework.olap.optimizer.optimizer.FEW_MEMBERS_MAX", 5)
+        assert explain(cube, levels=["name"])["rewrites"] == ["inner-joins", "join-after-grouping"]
     shop.commit([Insert("sales", [{"id": 1000, "customer": 50}])])
     assert explain(cube, levels=["name"])["rewrites"] == ["join-after-grouping"]
 

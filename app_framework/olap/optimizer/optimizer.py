@@ -32,8 +32,9 @@ if TYPE_CHECKING:
 
 ROWS_PER_GROUP_MIN = 4
 """The fewest rows in each group for which a first grouping saves more than it costs."""
-HASHED_GROUPS_MAX = 30_000
+HASHED_GROUPS_MAX = 20_000
 """The most entries of a fast hash table. With more, each row takes several times as long."""
+FEW_MEMBERS_MAX = 1_000
 ARRAY_BITS = range(13, 21)
 """The sizes of arrays of groups, as powers of two. The engine itself uses smaller ones."""
 ARRAY_GROUPS_MIN = 1_000
@@ -156,11 +157,10 @@ class ScanRewriter:
             return False
         is_outer = not grouping.joined_after <= scan.tree.inner
         late = [level for level in scan.levels if level not in grouping.levels]
-        if groups <= HASHED_GROUPS_MAX:
-            # The engine groups by one level of a small table as fast as by its key, if the join is an inner one.
-            return is_outer or len(late) > 1
-        if groups <= 2 ** self._find_array_bits(scan, estimates, grouping):
-            return is_outer or len(late) > 1 or keys > HASHED_GROUPS_MAX
+        if groups <= max(HASHED_GROUPS_MAX, 2 ** self._find_array_bits(scan, estimates, grouping)):
+            # After an inner join with a small table, the engine groups by one level with few members as fast.
+            is_simple = not is_outer and len(late) <= 1 and keys <= HASHED_GROUPS_MAX
+            return not is_simple or estimates.count_members(late) > FEW_MEMBERS_MAX
         # A large hash table is worth it only in the place of another one, or of a large outer join.
         return (is_outer and not grouping.levels) or estimates.count_members(late) * ROWS_PER_GROUP_MIN > keys
 

@@ -89,7 +89,7 @@ class Scan:
             return False
         names = level.expression.names | level.order.names
         joins = self.tree.needed(level.joins | level.order.joins)
-        is_plain = all(join.reference and not join.reference.latest and not join.flat for join in joins)
+        is_plain = all(join.reference and not join.reference.latest for join in joins)
         return is_plain and all(isinstance(name, tuple) and name[0] for name in names)
 
 
