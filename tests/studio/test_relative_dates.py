@@ -35,9 +35,9 @@ def test_a_view_keeps_its_period_in_words_and_moves_on_at_midnight(tmp_path: Pat
         pivot.shows(("Total", "2"), ("cup", "1"), ("pot", "1"))
         save(pivot, "Today")
 
-        pivot.open(rows=["city"], values=["lines"])
+        page.goto("about:blank")  # so that the next WebSocket cannot be a late one of this page
         with page.expect_websocket() as opened:
-            page.reload()
+            pivot.open(rows=["city"], values=["lines"])
         with opened.value.expect_event("framereceived", lambda frame: "periods" in str(frame)):
             choose(page, "Views", "Today")
         expect(pivot.place("Filters")).to_contain_text("day: today")
