@@ -351,6 +351,17 @@ class Manager:
     def _described(self, cube: Queryable) -> dict[str, object]:
         return cube.discovery() | self._about(cube.name)
 
+    def _heading(self, cube: str) -> dict[str, object]:
+        """Describe at least the caption and the kind of a cube, for menus."""
+        from app_framework.olap.cube import Cube
+
+        found = self.cube(cube)
+        if not isinstance(found, Cube):
+            return self._described(found)
+        model = found.model
+        own = {"name": cube, "caption": model.caption or cube, "description": model.description, "kind": "cube"}
+        return own | self._about(cube)
+
     def _outline(self, cube: str) -> dict[str, object]:
         """Describe at least the names in a cube, for lists. A whole description needs the fingerprint of the model."""
         from app_framework.olap.cube import Cube
@@ -368,9 +379,8 @@ class Manager:
             }
             for dimension in model.dimensions
         ]
-        about = {"name": cube, "caption": model.caption or cube, "description": model.description, "kind": "cube"}
         measures = [{"name": measure.name} for measure in model.measures.values()]
-        return {**about, "dimensions": dimensions, "measures": measures, **self._about(cube)}
+        return {**self._heading(cube), "dimensions": dimensions, "measures": measures}
 
     def _about(self, cube: str) -> dict[str, object]:
         """Return what other sources know about a cube."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gzip
+import posixpath
 import re
 from functools import cache
 from importlib.util import find_spec
@@ -41,11 +42,12 @@ class Assets(StaticFiles):
 @cache
 def list_modules(script: str) -> list[str]:
     """Return the scripts that a script imports, directly or not. A page asks for all at once, not layer by layer."""
-    files = [STATIC.resolve() / script]
-    for file in files:
-        imported = ((file.parent / name).resolve() for name in _IMPORT.findall(file.read_text("utf-8")))
-        files.extend([each for each in imported if each not in files])
-    return [file.relative_to(STATIC.resolve()).as_posix() for file in files[1:]]
+    scripts = [script]
+    for each in scripts:
+        names = _IMPORT.findall((STATIC / each).read_text("utf-8"))
+        imported = dict.fromkeys(posixpath.normpath(posixpath.join(posixpath.dirname(each), name)) for name in names)
+        scripts.extend([name for name in imported if name not in scripts])
+    return scripts[1:]
 
 
 async def _send_chart_library(request: Request) -> Response:

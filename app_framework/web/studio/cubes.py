@@ -40,7 +40,6 @@ from app_framework.web.studio.section import (
     widest_first,
 )
 from app_framework.web.studio.shown_table import ShownTable
-from app_framework.web.studio.views import create_views
 from app_framework.web.studio.views_file import add_file_routes
 from app_framework.web.workbook import XLSX
 
@@ -148,6 +147,8 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
         await context.begin(DATABASES)
         if not (databases := context.all(DATABASES)):
             raise HTTPException(404, "This node has no document databases.")
+        from app_framework.web.studio.views import create_views
+
         await create_views(databases[0])
         return json_page({"database": VIEWS_DATABASE})
 
@@ -272,7 +273,7 @@ def _settings(context: ApplicationContext, properties: StudioProperties) -> dict
 
 
 def _link(manager: Manager, name: str) -> dict[str, object]:
-    return {"name": name, "caption": manager._outline(name)["caption"], "url": cube_url(name)}
+    return {"name": name, "caption": manager._heading(name)["caption"], "url": cube_url(name)}
 
 
 def _why_empty(manager: Manager, cube: str) -> str:

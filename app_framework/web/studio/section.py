@@ -316,4 +316,4 @@ def widest_first(manager: Manager, access: AccessCheck | None = None) -> list[st
         access: leaves out the cubes that the reader may not see.
     """
     names = [name for name in manager.cubes if access is None or access.allows("GET", f"/cubes/{name}")]
-    return sorted(names, key=lambda name: manager._outline(name).get("kind") != "query cube")
+    return sorted(names, key=lambda name: manager._heading(name).get("kind") != "query cube")
