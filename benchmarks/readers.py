@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import math
 import random
 import tempfile
 import threading
@@ -33,7 +34,8 @@ CHANNELS = ("partner", "phone", "shop", "web")
 CELLS = BUCKETS * len(CHANNELS)
 ROWS = 4_000_000
 """The size of the quiet table, and of a growing one halfway through its writes."""
-BATCH_ROWS = 10_000
+COMMITS_PER_S = 10
+"""A faster writer sends larger batches. It waits for each commit, so with small ones it would miss its rate."""
 ROWS_PATH = "/database/tables/sales/rows"
 READERS = 8
 CAPACITY_S = 1.5
@@ -250,13 +252,13 @@ def readers_and_writer(ground: Ground, trials: int, tell: Tell) -> Sequence[Figu
 
 
 @contextlib.contextmanager
-def _start_node(rows: int) -> Iterator[Load]:
+def _start_node(rows: int, batch_rows: int = 0) -> Iterator[Load]:
     per_cell = max(1, rows // CELLS)
     with tempfile.TemporaryDirectory(prefix="benchmark-load-") as name:
         folder = made(Path(name), per_cell, "none")
         command = af("run", f"--config={folder}", "--server.port={port}", f"--app.data-dir={folder}/.app")
         with served(command, READY) as node:
-            load = Load(node.port, per_cell + 1, BATCH_ROWS // CELLS)
+            load = Load(node.port, per_cell + 1, math.ceil(batch_rows / CELLS))
             with KeepAlive(node.port) as connection:  # the first commit and the first query import modules
                 connection.p50_ms([post_bytes(ROWS_PATH, batch(1), ARROW)])
             load.capacity(WARM_UP_S)
@@ -272,9 +274,9 @@ def _run_trial(quiet: Load, rows: int) -> Sequence[Figure]:
     ]
     loads = []
     for wanted, bound, slowest in PHASES:
-        with _start_node(rows - int(wanted * PHASE_S / 2)) as load:
+        with _start_node(rows - int(wanted * PHASE_S / 2), wanted // COMMITS_PER_S) as load:
             started = time.monotonic()
-            with load.writing(wanted / BATCH_ROWS):
+            with load.writing(COMMITS_PER_S):
                 beside_ms = load.read(rate, PHASE_S)
             committed = len(load.versions) * load.batch_per_cell * CELLS / (time.monotonic() - started)
         loads.append(load)

@@ -165,8 +165,9 @@ for each version of the data, so the first query after a commit reads the rows t
         "Loading and writing rows",
         """\
 The readers send queries at half the rate that a quiet node can sustain, whether or not earlier queries have been
-answered, so waiting time is included. The quiet node has a table of the size that the busy node reaches halfway
-through the writes. Every answer is checked against the known sums of the version that it read.""",
+answered, so waiting time is included. The writer commits ten times per second. The quiet node has a table of the size
+that the busy node reaches halfway through the writes. Every answer is checked against the known sums of the version
+that it read.""",
         {
             "load": Comparison(lambda _: sample_data()),
             "ingest": Comparison(ingestion),
