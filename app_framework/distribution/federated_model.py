@@ -251,7 +251,8 @@ class MergedModel:
     dimensions, hierarchies, measures: by name, each one once.
     concealed: the names of measures and the full names of hierarchies and levels that an application conceals.
     columns: the types of the columns that measures of a query may aggregate.
-    calendars: the levels of calendar tables, each with the level of its dates.
+    calendars: the levels of calendars, each with the level of its dates.
+    listed: those of them whose members are read from a calendar table.
     """
 
     dimensions: Mapping[str, PublishedDimension]
@@ -260,6 +261,7 @@ class MergedModel:
     concealed: frozenset[str]
     columns: Mapping[str, str]
     calendars: Mapping[str, str]
+    listed: frozenset[str]
 
     @staticmethod
     def of(outlines: Iterable[PublishedModel]) -> MergedModel:
@@ -281,7 +283,9 @@ class MergedModel:
                 f"{name}.{level}" for name, levels in outline.concealed_hierarchies.items() for level in levels
             }
         calendars = {level: date for outline in reversed(outlines) for level, date in outline.calendars.items()}
-        return MergedModel(dimensions, hierarchies, measures, frozenset(concealed), _columns(outlines), calendars)
+        listed = frozenset(level for outline in outlines for level in outline.levels if outline.is_listed(level))
+        columns = _columns(outlines)
+        return MergedModel(dimensions, hierarchies, measures, frozenset(concealed), columns, calendars, listed)
 
     def without(self, measure: str) -> MergedModel:
         """Return the merged model with a measure concealed."""
@@ -394,6 +398,7 @@ class RowlessCube:
             order,
             level.text,
             calendar=self.merged.calendars.get(full_name, ""),
+            is_listed=full_name in self.merged.listed,
         )
 
     def _measure(self, measure: PublishedMeasure) -> MeasureDefinition:

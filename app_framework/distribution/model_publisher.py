@@ -26,7 +26,7 @@ from app_framework.distribution.published_model import (
 )
 from app_framework.errors import near_matches
 from app_framework.olap.access.hidden_fields import Concealed, alike, drillable, revealing
-from app_framework.olap.calendars.membership import list_calendar_tables
+from app_framework.olap.calendars.membership import list_calendars
 from app_framework.olap.model.calculation import (
     Ancestor,
     At,
@@ -104,7 +104,8 @@ class _ModelPublisher:
             self._concealed.measures,
             {name: _type(column.type) for name, column in self._columns.items() if column.type.family != "other"},
             alike(visible),
-            list_calendar_tables([*visible.levels]),
+            list_calendars([*visible.levels]),
+            listed=tuple(level.full_name for level in visible.levels if level.role == "listed"),
         )
 
     @property

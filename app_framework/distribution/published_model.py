@@ -194,13 +194,15 @@ class PublishedModel:
     columns: Mapping[Text, TypeName] | None = None
     # the levels and measures that show the members or values of others, each with the names of these: see `alike`
     alike: Mapping[str, tuple[str, ...]] = field(default_factory=dict, compare=False)
-    # the levels of calendars that have a calendar table, each with the full name of the level of its dates
+    # the levels of calendars, each with the full name of the level of its dates
     calendars: Mapping[str, str] = field(default_factory=dict, compare=False)
     # Only while it is read: the measures that need trees, each with its position. Release 0.2 would refuse the whole
     # data cube because of them, so they are sent apart and listed as concealed.
     of_trees: Annotated[tuple[tuple[int, PublishedMeasure], ...], Field(alias="tree-measures")] = field(
         default=(), compare=False
     )
+    # the levels whose members are read from a calendar table; None from a node of an earlier release
+    listed: tuple[str, ...] | None = field(default=None, compare=False)
 
     def __post_init__(self) -> None:
         if self.of_trees:
@@ -230,6 +232,13 @@ class PublishedModel:
     def levels(self) -> Mapping[str, PublishedLevel]:
         """The levels by full name."""
         return dict(pair for hierarchy in self.hierarchies for pair in hierarchy.full_names())
+
+    def is_listed(self, level: str) -> bool:
+        """Return whether the members of a level, given by its full name, are read from a calendar table."""
+        if self.listed is not None:
+            return level in self.listed
+        # Earlier releases name only the listed levels and the dates in `calendars`.
+        return level in self.calendars and DataType.parse(self.levels[level].type).family != "date"
 
     def find_levels(self, name: str) -> tuple[str, ...]:
         """Return the full names of the levels that a name may refer to: one, none or several."""
@@ -286,6 +295,7 @@ class PublishedModel:
             "columns": None if self.columns is None else dict(self.columns),
             **({"alike": {name: list(others) for name, others in self.alike.items()}} if self.alike else {}),
             **({"calendars": dict(self.calendars)} if self.calendars else {}),
+            **({"listed": list(self.listed)} if self.calendars and self.listed is not None else {}),
             **({"tree-measures": [*apart.values()]} if apart else {}),
         }
 

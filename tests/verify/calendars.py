@@ -150,6 +150,8 @@ def list_tables(calendar: str) -> dict[str, list[dict[str, object]]]:
         {"day": day, "day_key": int(f"{day:%Y%m%d}"), "y": y, "p": p, "w": day.isoweekday(), "period_key": keys[y, p]}
         for day, (y, p) in members.items()
     ]
+    for row in days:
+        row["monday"] = row["day"] - timedelta(row["w"] - 1)
     return {
         "sales": sales,
         "days": days,

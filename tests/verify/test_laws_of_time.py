@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 from datetime import timedelta
 from functools import cache
 from pathlib import Path
@@ -20,7 +20,7 @@ from app_framework.olap import CellSet, CubeQuery, Manager
 from app_framework.testing import ContextRunner, CubeTester, DistributionTestHelper, verify
 from tests.engines.sample import AUTO
 from tests.examples import examples, sample
-from tests.verify.calendars import ALONG_TIME, CALENDARS, DAYS, SPELLINGS
+from tests.verify.calendars import ALONG_TIME, BY_DATE, CALENDARS, DAYS, SPELLINGS, Spelling
 
 Question = dict[str, Any]
 Numbers = dict[frozenset[tuple[str, object]], tuple[object, ...]]
@@ -134,14 +134,39 @@ def test_aggregates_change_no_number(cubes: Cubes, name: str) -> None:
 @pytest.mark.parametrize("name", sample(1, TABLES_FIRST))
 def test_two_nodes_have_the_numbers_of_one_cube(cubes: Cubes, name: str, spare_engines: EnginePool) -> None:
     """Each shop has days on which only the other one sells."""
-    model = SPELLINGS[name].write_model()
-    with DistributionTestHelper(engines=spare_engines) as distribution:
+    with split_by_shop(SPELLINGS[name], spare_engines) as world:
+        for question in draw_with_relative_dates(name, 5):
+            assert ask(world, question) == ask(cubes(name), question), question
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "levels",
+    [
+        ["year(day)", "days.p", "days.day", "isodow(day)"],
+        ["year(day)", "month(day)", "day", "isodow(days.day)"],
+        ["days.y", "days.p", "days.day", "days.w"],
+    ],
+    ids=str,
+)
+def test_two_nodes_know_which_columns_have_the_same_day(levels: list[str], spare_engines: EnginePool) -> None:
+    """Both sides of the reference have it. The Monday is a date of the calendar table too, but another one."""
+    spelling = Spelling("civil", levels, BY_DATE, {"Weeks": {"levels": {"monday": "days.monday"}}})
+    with spelling.open() as whole, split_by_shop(spelling, spare_engines) as world:
+        for shown in ({"levels": ["shop"], "where": {"weekday": 2}}, {"levels": ["monday"]}):
+            question = {"measures": ["stock", "last_year", "year_ago"], **shown}
+            assert ask(world, question) == ask(whole, question), question
+
+
+@contextmanager
+def split_by_shop(spelling: Spelling, engines: EnginePool) -> Iterator[Any]:
+    """Yield a query node over one data node for each shop."""
+    model = spelling.write_model()
+    with DistributionTestHelper(engines=engines) as distribution:
         for shop in "NS":
             sales = [row for row in model["rows"]["sales"] if row["shop"] == shop]
             distribution.data_node(shop.lower(), **{**model, "rows": {**model["rows"], "sales": sales}})
-        world = distribution.query_node("world", {"app": ["shop"]})
-        for question in draw_with_relative_dates(name, 5):
-            assert ask(world, question) == ask(cubes(name), question), question
+        yield distribution.query_node("world", {"app": ["shop"]})
 
 
 @pytest.mark.parametrize("name", sample(0, [name for name in TABLES_FIRST if "days.y" in SPELLINGS[name].levels]))

@@ -127,9 +127,11 @@ class CalendarFinder:
         table, found = self._find_table(date, levels), {}
         # The dates of a calendar table that is joined by date are the same as those of the facts.
         same = {date.date, "" if table is None else self._name_joined_date(date, table)} - {""}
-        same |= {each.date for each in levels if is_date(each) and self._is_told(each, date)}
+        told = {each.full_name for each in levels if self.definitions[each.full_name].calendar == date.full_name}
+        listed = {name for name in told if self.definitions[name].is_listed}
+        same |= {each.date for each in levels if each.full_name in told - listed and each.date}
         for level in levels:
-            is_listed = self._is_told(level, date) or (
+            is_listed = level.full_name in listed or (
                 table is not None and _reads_only(level, table) and not level.slicing
             )
             if is_listed and not (level.of_day and level.date in same):
@@ -139,9 +141,6 @@ class CalendarFinder:
             elif level.date in same:
                 found[level.full_name] = replace(level, date=date.date)
         return found
-
-    def _is_told(self, level: Level, date: Level) -> bool:
-        return self.definitions[level.full_name].calendar == date.full_name
 
     def _name_joined_date(self, date: Level, table: Path) -> str:
         """Return the name of the date on the other side of the reference to a calendar table, "" if it has none."""
@@ -211,16 +210,13 @@ def probe_level(database: Database, level: Level, kind: DataType, spellings: Seq
     return replace(level, role="stored", timed=kind.family != "date")  # it fails on some days
 
 
-def list_calendar_tables(levels: Sequence[Level]) -> dict[str, str]:
-    """Return the dates and the listed levels of calendar tables, each with the first level of their dates.
+def list_calendars(levels: Sequence[Level]) -> dict[str, str]:
+    """Return the levels of calendars, each with the first level of their dates. Stored ones follow from these.
 
-    A query cube cannot find these itself, because it has neither tables nor references.
+    A query cube cannot find them itself: without references, it does not know that two columns have the same day.
     """
-    listed = {level.date for level in levels if level.role == "listed"}
-    dates = {level.date: level.full_name for level in reversed(levels) if is_date(level) and level.date in listed}
-    return {
-        each.full_name: dates[each.date] for each in levels if each.date in dates and each.role in ("date", "listed")
-    }
+    dates = {level.date: level.full_name for level in reversed(levels) if is_date(level)}
+    return {each.full_name: dates[each.date] for each in levels if each.date in dates and each.role != "stored"}
 
 
 def _store_above_date(levels: Sequence[Level]) -> dict[str, Level]:

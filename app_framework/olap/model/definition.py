@@ -38,7 +38,8 @@ class LevelDefinition:
     # For a level from a measure: the measure, and the levels for each member of which it is computed.
     of: str = ""
     per: tuple[str, ...] = ()
-    calendar: str = ""  # in a query cube, the full name of the date whose calendar table has its members
+    calendar: str = ""  # in a query cube, the full name of the date to whose calendar it belongs
+    is_listed: bool = False  # whether its members are then read from a calendar table, not computed from the day
 
 
 @dataclass(frozen=True, slots=True)
