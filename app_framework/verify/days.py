@@ -219,7 +219,7 @@ class Timeline:
             conditions.append(f"{DAY} IN (FROM {around.table})")
         if to_move:
             conditions.append(self._is_reached())
-        elif not self._is_shown:
+        elif not self._is_shown and around is None:  # a shift along years has chosen days up to the end of the last one
             conditions.append(f"({self._is_reached(whole=False)} OR NOT isfinite({START}))")
         where = f"\nWHERE {' AND '.join(conditions)}" if conditions else ""
         return self._named(f"SELECT {DAY}, {START} FROM {self._table}{where}", "the days of the cell")
