@@ -13,6 +13,7 @@ from app_framework.database.model.quoting import quote
 WORDS = ("hot", "cold", "tea", "cup", "North", "EUR", "USD", "ann")
 CALENDAR = ["date_key", "day", "retail_year", "week"]
 """The columns of the calendar table on the page about models."""
+PARENT = "parent_id"
 
 NULLS = 0.05
 """The part of the values outside keys that is null."""
@@ -33,7 +34,9 @@ VALUES: Mapping[str, Callable[[Random], object]] = {
 
 def fill(database: Database, rows: int, chance: Random) -> None:
     """Insert random rows, with different keys, into the tables of a database that have fewer."""
-    for name in database.tables:
+    for name, table in database.tables.items():
+        if PARENT in table.columns:  # random parents and signs would not be a tree
+            continue
         if database.query(f"SELECT count(*) FROM {quote(name)}")[0][0] < rows:  # type: ignore[operator]
             database.commit([Insert(name, _rows(database, name, rows, chance))])
 
