@@ -74,13 +74,14 @@ def closing(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -
     """Write a measure on the last day with a value in the cube: up to the end of the cell, or before its beginning."""
     of, level = measure.argument, _find_level(statement, measure)
     if (timeline := _find_timeline(statement, measure, cell, level)) is not None:
-        return timeline.write_balance(is_opening=measure.kind == "opening")
+        return statement.only_where_shown(of, cell, timeline.write_balance(is_opening=measure.kind == "opening"))
     if "per" in measure.options:
         raise NotVerifiedError(f"`{measure.kind}` with `per` along a level without dates has no naive statement")
     there, last = _on_last_member(statement, measure, level, cell)
     way = _find_way(statement, measure, there, level, past=True, future=False)
     there = way.around.at(there.members)
-    return f"SELECT {statement.value(of, there)}\nWHERE {last} AND {statement.exists(there, of)}"
+    sql = f"SELECT {statement.value(of, there)}\nWHERE {last} AND {statement.exists(there, of)}"
+    return statement.only_where_shown(of, cell, sql)
 
 
 def date_shift(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> str:
@@ -94,8 +95,10 @@ def date_shift(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell
         raise NotVerifiedError("an earlier period with alternatives that mix time and other levels")
     if isinstance(by, Mapping):
         ((name, count),) = by.items()
-        return timeline.write_shifted_by_members(statement.model.level(name), count)
-    return timeline.write_shifted(NaivePeriod.read(str(by)))
+        sql = timeline.write_shifted_by_members(statement.model.level(name), count)
+    else:
+        sql = timeline.write_shifted(NaivePeriod.read(str(by)))
+    return statement.only_where_shown(measure.argument, cell, sql)
 
 
 def _find_level(statement: NaiveStatement, measure: MeasureDefinition) -> NaiveLevel:

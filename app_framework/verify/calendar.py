@@ -55,6 +55,7 @@ class NaiveCalendar:
     levels: frozenset[NaiveLevel]  # the columns of the table
     decided: frozenset[NaiveLevel]  # the levels of which each member of `level` has one member, such as its year
     listed: frozenset[NaiveLevel]  # the levels that a calendar table has
+    within_days: frozenset[NaiveLevel]  # those of which every day has all members, such as the hour; none along hours
     path: tuple[NaiveLevel, ...]  # `level`, and the levels above it that tell its members apart
     first: str  # the first day with rows, as SQL
     last: str  # the same for the last one
@@ -247,6 +248,7 @@ class NaiveCalendars:
             levels=frozenset(levels),
             decided=decided,
             listed=frozenset(date.listed),
+            within_days=frozenset(e for e in date.timed if e.family not in TIMES and level not in date.timed),
             path=tuple(path),
             first=first,
             last=last,

@@ -207,9 +207,10 @@ class Timeline:
         around the measure does not choose them; it applies to the rows that are read.
         """
         cell, calendar = self._cell, self.calendar
-        conditions = [member.of(level.column) for level, member in cell.members.items() if level in calendar.levels]
+        choosing = calendar.levels if to_move else calendar.levels - calendar.within_days
+        conditions = [member.of(level.column) for level, member in cell.members.items() if level in choosing]
         conditions += [
-            each.sql for each in (*cell.filters, *(() if to_move else cell.fixed)) if each.levels <= calendar.levels
+            each.sql for each in (*cell.filters, *(() if to_move else cell.fixed)) if each.levels <= choosing
         ]
         if (around := cell.days.get(calendar.date)) is not None:
             if not around.table:
