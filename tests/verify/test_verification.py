@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from contextlib import closing
-from datetime import date
+from datetime import UTC, date, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -22,7 +22,7 @@ from tests.verify.mistakes import AGAINST_LAWS, MISTAKES, OF_DATES
 @pytest.mark.slow
 @pytest.mark.parametrize("questions", sample(1, [20, 200]))
 def test_right_answers_are_equal(shop: Cube, questions: int) -> None:
-    report = verify(shop, seed=3, questions_max=questions)
+    report = verify(shop, seed=3, seconds=600, questions_max=questions)
     assert report.answers > 3 / 4 * questions
     assert str(report).startswith(f"sales: {report.answers} answers equal")
 
@@ -30,7 +30,7 @@ def test_right_answers_are_equal(shop: Cube, questions: int) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("questions", sample(1, [15, 150]))
 def test_answers_in_other_time_zones_are_equal(calls: CubeTester, questions: int) -> None:
-    assert verify(calls, questions_max=questions).answers > 2 / 3 * questions
+    assert verify(calls, seconds=600, questions_max=questions).answers > 2 / 3 * questions
 
 
 @pytest.mark.slow
@@ -64,6 +64,28 @@ def test_a_total_has_the_value_of_the_last_day_in_time(above: str, word: str, co
     ) as tester:
         assert tester.query(["at_end"]).rows == [(count,)]
         assert verify(tester, questions_max=4).answers
+
+
+@pytest.mark.parametrize(
+    "levels", [["month", "date", "hour"], ["weekday", "date", "hour"], ["month", "year", "day", "hour"]], ids=str
+)
+def test_hours_follow_each_other_over_the_new_year(levels: list[str]) -> None:
+    """The levels above the day put January before December."""
+    rows = [{"moment": datetime(2023, 12, 31, 22, tzinfo=UTC) + timedelta(hours=i), "calls": 10**i} for i in range(4)]
+    along = {word: {word: "calls", "level": "hour"} for word in ("opening", "closing", "cumulative", "shift")}
+    with CubeTester.of(
+        {"calls": rows},
+        derive=False,
+        dimensions={"Time": {"date": "moment", "levels": levels}},
+        measures={"calls": {"sum": "calls"}, **along},
+    ) as tester:
+        assert sorted(row[len(levels) :] for row in tester.query(["calls", *along], levels).rows) == [
+            (1, None, 1, 1, None),
+            (10, 1, 10, 11, 1),
+            (100, 10, 100, 111, 10),
+            (1000, 100, 1000, 1111, 100),
+        ]
+        assert tester.query(["closing", "cumulative"]).rows == [(1000, 1111)]
 
 
 @pytest.mark.slow

@@ -77,10 +77,23 @@ def tells_time(path: Sequence[Level]) -> bool:
     return path[-1].type.family in TIMES or path[-1] in find_civil_parts(path)[-1:]
 
 
+def list_from_day(path: Sequence[Level]) -> Sequence[Level]:
+    """Return the levels of a path that tell the day, and the finer ones; none if the path does not tell the day.
+
+    They sort in the order of time. The levels above, such as the names of months, need not.
+    """
+    if not path or not path[-1].date:
+        return ()
+    if dates := [i for i, level in enumerate(path) if level.date and level.type.family in TIMES]:
+        return path[dates[-1] :]
+    parts = find_civil_parts(path)
+    return (*parts, *path[max(map(path.index, parts)) + 1 :]) if len(parts) > len(ABOVE["day"]) else ()
+
+
 def is_placed(path: Sequence[Level]) -> bool:
     """Return whether each member of a path is one period of a calendar. A month is not without its year."""
     top, way = path[0], path[-1]
-    if not way.date or tells_time(path):
+    if not way.date or tells_time(path) or list_from_day(path):
         return bool(way.date)
     comes_again = top.part is not None and top.part[0] not in ("year", "isoyear")
     # A level that is alone in its hierarchy, such as the weekday of a calendar table, may come again as well.

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.equality import equals, not_before
 from app_framework.database.model.quoting import literal, quote
-from app_framework.olap.calendars.levels import order_in_time
+from app_framework.olap.calendars.levels import list_from_day, order_in_time
 from app_framework.olap.calendars.table import write_first_day
 from app_framework.olap.model.aggregation import COUNTS, Argument, StatePart
 from app_framework.olap.model.calculation import (
@@ -195,10 +195,9 @@ def by_grouping(groupings: Iterable[int], write: Callable[[int], str], table: st
 
 def in_order(path: Sequence[Key]) -> str:
     """Write the order in which measures move along the levels of a path, null last."""
-    if path and path[-1].level.date and path[-1].level.type.family in TIMES:
-        path = path[-1:]  # the levels above a date, such as the names of months, need not sort in the order of time
-    levels = [key.level for key in path]
-    orders = ((order_in_time(key.level, levels), key.name) for key in path)
+    names = {key.level: key.name for key in path}
+    levels = list_from_day([*names]) or [*names]
+    orders = ((order_in_time(level, levels), names[level]) for level in levels)
     return ", ".join(term for order, name in orders for term in order.terms(quote(name), quote(sort_key(name))))
 
 
