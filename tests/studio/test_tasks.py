@@ -74,6 +74,7 @@ class Person:
         """Press Enter. The arrow keys lead to a cell of the table."""
         cell = place.evaluate("each => [Number(each.closest('[data-line]')?.dataset.line ?? -1), each.cellIndex]")
         if cell[0] < 0:
+            expect(place).to_be_enabled()  # a click waits for that by itself
             place.press("Enter")
             return
         self.pivot.table.locator('[tabindex="0"]').focus()

@@ -186,6 +186,8 @@ document.addEventListener("click", ({ target }) => {
   const button = target.closest?.("[data-act]");
   if (button) attempt(() => acts[button.dataset.act](button));
 });
+// The buttons are shown before this script has loaded, and a click would be lost then.
+for (const button of root.querySelectorAll(".page-head [data-act]")) button.disabled = false;
 
 const open = async () => {
   let [found, problem] = [BLANK, ""];
