@@ -194,14 +194,14 @@ class PublishedModel:
     columns: Mapping[Text, TypeName] | None = None
     # the levels and measures that show the members or values of others, each with the names of these: see `alike`
     alike: Mapping[str, tuple[str, ...]] = field(default_factory=dict, compare=False)
-    # the levels of calendars, each with the full name of the level of its dates
+    # the levels of calendars that read joined tables, each with the full name of the level of its dates
     calendars: Mapping[str, str] = field(default_factory=dict, compare=False)
     # Only while it is read: the measures that need trees, each with its position. Release 0.2 would refuse the whole
     # data cube because of them, so they are sent apart and listed as concealed.
     of_trees: Annotated[tuple[tuple[int, PublishedMeasure], ...], Field(alias="tree-measures")] = field(
         default=(), compare=False
     )
-    # the levels whose members are read from a calendar table; None from a node of an earlier release
+    # the levels whose members are read from a calendar table; None without `calendars`, or from an earlier release
     listed: tuple[str, ...] | None = field(default=None, compare=False)
 
     def __post_init__(self) -> None:

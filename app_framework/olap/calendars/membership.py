@@ -211,11 +211,12 @@ def probe_level(database: Database, level: Level, kind: DataType, spellings: Seq
 
 
 def list_calendars(levels: Sequence[Level]) -> dict[str, str]:
-    """Return the levels of calendars, each with the first level of their dates. Stored ones follow from these.
+    """Return the levels of calendars that read joined tables, each with the first level of their dates.
 
     A query cube cannot find them itself: without references, it does not know that two columns have the same day.
     """
-    dates = {level.date: level.full_name for level in reversed(levels) if is_date(level)}
+    joined = {level.date for level in levels if any(level.joins)}
+    dates = {level.date: level.full_name for level in reversed(levels) if is_date(level) and level.date in joined}
     return {each.full_name: dates[each.date] for each in levels if each.date in dates and each.role != "stored"}
 
 
