@@ -22,7 +22,7 @@ from tests.verify.mistakes import AGAINST_LAWS, MISTAKES, OF_DATES
 @pytest.mark.slow
 @pytest.mark.parametrize("questions", sample(1, [20, 200]))
 def test_right_answers_are_equal(shop: Cube, questions: int) -> None:
-    report = verify(shop, seed=3, seconds=600, questions_max=questions)
+    report = verify(shop, seed=3, questions_max=questions)
     assert report.answers > 3 / 4 * questions
     assert str(report).startswith(f"sales: {report.answers} answers equal")
 
@@ -30,7 +30,7 @@ def test_right_answers_are_equal(shop: Cube, questions: int) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("questions", sample(1, [15, 150]))
 def test_answers_in_other_time_zones_are_equal(calls: CubeTester, questions: int) -> None:
-    assert verify(calls, seconds=600, questions_max=questions).answers > 2 / 3 * questions
+    assert verify(calls, questions_max=questions).answers > 2 / 3 * questions
 
 
 @pytest.mark.slow
