@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 import nats
 
-from app_framework.messaging.trace import new_traceparent, with_traceparent
+from app_framework._internal.trace import new_traceparent, with_traceparent
 from benchmarks.comparison import Case, Target
 from benchmarks.messaging import LoopThread, connect, nats_server, p50_ms, told
 from benchmarks.processes import python

@@ -8,7 +8,16 @@ from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.clock import Clock
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.backup.properties import BackupProperties
-from app_framework.boot import ApplicationContext, Environment, Lifecycle, Metrics, bean, on_component, on_property
+from app_framework.boot import (
+    ApplicationContext,
+    Environment,
+    Lifecycle,
+    Metrics,
+    auto_configuration,
+    bean,
+    on_component,
+    on_property,
+)
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.scheduler import TaskClaims
 from app_framework.database.autoconfigure import COPIES
@@ -47,8 +56,14 @@ class BackupService(Lifecycle):
         await self._tasks.stop()
 
 
-class BackupComponents:
-    """Declares the components for backups. The web server has them, because they are reached over HTTP."""
+@auto_configuration(
+    properties=[BackupProperties],
+    after=["cluster", "database", "documents", "tables"],
+    order=1,
+    includes=["app_framework.backup.http.autoconfigure:BackupHttpAutoConfiguration"],
+)
+class BackupAutoConfiguration:
+    """Writes and restores backups of what the node stores."""
 
     @bean(on_component(DOCUMENTS), late=UNUSED)
     def node_backups(

@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, lru_cache, partial
+from pkgutil import resolve_name
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, TypeGuard, get_args, get_origin
 
@@ -53,7 +54,7 @@ from app_framework.boot.sources import (
     read_sources,
     value_definition,
 )
-from app_framework.boot.starters import AutoConfiguration
+from app_framework.boot.starters import AutoConfiguration, auto_configuration_of, with_included
 from app_framework.errors import UserError, did_you_mean, near_matches
 
 if TYPE_CHECKING:
@@ -236,6 +237,8 @@ def assemble(
     kept = _without_excluded(auto_configurations, tuple(excluded), assembly.report)
     for auto in order_auto_configurations(kept):
         _decide_auto_configuration(auto, assembly, context)
+    for auto in order_auto_configurations(_find_companions(assembly, auto_configurations)):
+        _decide_auto_configuration(auto, assembly, context)
     assembly.requirements = _requirements(assembly.definitions.values(), assembly.requirement_readers, assembly)
     for definition in assembly.definitions.values():
         if not is_ours(definition):
@@ -248,6 +251,17 @@ def assemble(
         _override(assembly, overrides)
         assembly.requirements = _requirements(assembly.definitions.values(), assembly.requirement_readers, Assembly())
     return assembly
+
+
+def _find_companions(assembly: Assembly, known: Iterable[AutoConfiguration]) -> list[AutoConfiguration]:
+    """Return the auto-configurations that classes of components name in `_af_companion`, unless a starter has them.
+
+    So a manager or a database that an application has built by hand, without their starter, is still served.
+    """
+    paths = {getattr(each.provided_class, "_af_companion", None) for each in assembly.definitions.values()}
+    named = [auto_configuration_of(resolve_name(path)) for path in paths if isinstance(path, str)]
+    targets = {each.target for each in known}
+    return [each for each in with_included(named) if each.target not in targets]
 
 
 def _requirements(

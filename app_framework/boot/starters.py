@@ -13,7 +13,6 @@ import re
 import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from functools import partial
 from itertools import zip_longest
 from pathlib import Path
 from pkgutil import resolve_name
@@ -118,12 +117,15 @@ def auto_configuration_of(
 
 
 def with_included(found: Iterable[AutoConfiguration]) -> tuple[AutoConfiguration, ...]:
-    """Return auto-configurations, each one followed by those that it includes."""
-    return tuple(each for one in found for each in (one, *map(partial(_included, one), one.mark.includes)))
-
-
-def _included(by: AutoConfiguration, path: str) -> AutoConfiguration:
-    return auto_configuration_of(resolve_name(path), distributions=by.distributions)
+    """Return auto-configurations and all that they include, directly or not. None is included twice."""
+    every = list(found)
+    known = {each.target for each in every}
+    for including in every:
+        for target in map(resolve_name, including.mark.includes):
+            if target not in known:
+                known.add(target)
+                every.append(auto_configuration_of(target, distributions=including.distributions))
+    return tuple(every)
 
 
 _EntryPoint = importlib.metadata.EntryPoint
@@ -226,10 +228,18 @@ def _by_id(
     for starter, points in announced:
         for point in points:
             first, owners = grouped.setdefault(point.name, (point, []))
-            if first.value != point.value:
+            if first.value != point.value and not _name_same_class(first, point):
                 problems.append(_clash(point, starter, first, owners[0]))
             owners.append(starter)
     return [grouped[name] for name in sorted(grouped)]
+
+
+def _name_same_class(one: _EntryPoint, other: _EntryPoint) -> bool:
+    """Return whether two entry points lead to one class, as the old and the new name of a moved class do."""
+    try:
+        return one.load() is other.load()
+    except Exception:  # a starter's module may raise anything while it is imported
+        return False
 
 
 def _clash(point: _EntryPoint, starter: Starter, first: _EntryPoint, owner: Starter) -> StarterProblem:

@@ -110,7 +110,12 @@ class TableFeeds(Lifecycle):
         await asyncio.gather(*(feed.stop() for feed in self.feeds))
 
 
-@auto_configuration(on_module("duckdb"), on_condition(has_rows, late=False), properties=[DatabaseProperties])
+@auto_configuration(
+    on_module("duckdb"),
+    on_condition(has_rows, late=False),
+    properties=[DatabaseProperties],
+    includes=["app_framework.database.http.autoconfigure:DatabaseHttpAutoConfiguration"],
+)
 class DatabaseAutoConfiguration:
     """Opens the analytic database and loads its tables."""
 

@@ -104,6 +104,8 @@ class Database:
     [(0,)]
     """
 
+    _af_companion = "app_framework.database.http.autoconfigure:DatabaseHttpAutoConfiguration"
+
     def __init__(
         self,
         engine: Engine,

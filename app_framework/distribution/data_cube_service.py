@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from app_framework._internal.trace import TRACEPARENT
 from app_framework.distribution.data_cube_requests import (
     ANSWERS,
     ENDPOINTS,
@@ -19,7 +20,6 @@ from app_framework.distribution.errors import OtherIncarnationError, PartTooLarg
 from app_framework.distribution.json_documents import read_json
 from app_framework.distribution.query_spans import ROWS, VERSION, answer_attributes, answer_span
 from app_framework.errors import ServiceUnavailableError
-from app_framework.messaging.trace import TRACEPARENT
 from app_framework.olap.errors import UNKNOWN_BRANCH, QueryError, QueryProblem, TooLargeError
 from app_framework.olap.long_queries import LONG_BYTES, run_aside
 

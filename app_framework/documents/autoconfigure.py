@@ -287,7 +287,10 @@ UNUSED = on_condition(unused)
 @auto_configuration(
     properties=[DocumentsProperties],
     after=["cluster", "database", "messaging"],
-    includes=["app_framework.tables.autoconfigure:TablesAutoConfiguration"],
+    includes=[
+        "app_framework.tables.autoconfigure:TablesAutoConfiguration",
+        "app_framework.documents.http.autoconfigure:DocumentsHttpAutoConfiguration",
+    ],
 )
 class DocumentsAutoConfiguration:
     """Provides document databases that are replicated between the nodes of the cluster."""

@@ -87,6 +87,8 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         known: returns entries of the consensus store as this node last knew them, also without a majority.
     """
 
+    _af_companion = "app_framework.documents.http.autoconfigure:DocumentsHttpAutoConfiguration"
+
     def __init__(
         self,
         node: str,

@@ -20,7 +20,7 @@ from app_framework.boot import (
 )
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.cluster.decision_store import decision_store
-from app_framework.security import Authenticator, ClusterSecret, Credentials, Principal
+from app_framework.security import Authenticator, ClusterSecret, Credentials, DataUse, Principal
 from app_framework.security.autoconfigure import configured_credentials
 from app_framework.security.cube_rules import EVERYBODY
 from app_framework.security.properties import SecurityProperties
@@ -42,6 +42,20 @@ _logger = logging.getLogger(__name__)
 COMPANY_LOGIN = "app_framework.login.company:CompanyLogin"
 BROWSER_SESSIONS = "app_framework.login.browser_sessions:BrowserSessions"
 
+DATA_USE = {
+    DataUse.NOTHING: [
+        "GET,POST /login",
+        "GET /login/callback",
+        "GET,POST /login/cli",
+        "GET /login/company",
+        "GET /login/done",
+        "POST /login/ended",
+        "GET /login/sessions",
+        "POST /login/sessions/{id}/end",
+        "POST /login/token",
+        "POST /logout",
+    ]
+}
 PATHS = ("/login", "/logout")
 STORE_FILE = "sessions.db"
 PROVIDER_FILE = "oidc.json"
@@ -148,4 +162,4 @@ class LoginAutoConfiguration:
 
             return router
 
-        return Routes(Later(make, PATHS))
+        return Routes(Later(make, PATHS), data_use=DATA_USE)

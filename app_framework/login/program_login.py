@@ -11,6 +11,7 @@ import secrets
 import time
 from dataclasses import replace
 from hashlib import sha256
+from pathlib import Path
 from typing import Annotated
 from urllib.parse import urlencode
 
@@ -25,8 +26,9 @@ from app_framework.login.session import Session, encoded
 from app_framework.security import UnauthenticatedError
 from app_framework.security.sessions import PROGRAM
 from app_framework.web.autowired import Autowired
-from app_framework.web.pages import json_page, render, with_forms_to
+from app_framework.web.pages import json_page, render_page, with_forms_to
 
+TEMPLATES = Path(__file__).parent / "templates"
 PURPOSE = "program"
 PORT_MAX = 65_535
 CODE_S = 60
@@ -42,7 +44,9 @@ async def ask_for_program(
     """Return the page on which a person allows the program `af` to act for them."""
     session = _session(request, sessions)
     ends = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(session.ends_s))
-    page = render("login_cli.html", name=session.name, ends=ends, challenge=challenge, port=port, code="")
+    page = render_page(
+        TEMPLATES / "login_cli.html", name=session.name, ends=ends, challenge=challenge, port=port, code=""
+    )
     return with_forms_to(page, f"http://127.0.0.1:{port}") if port else page
 
 
@@ -56,7 +60,7 @@ async def allow_program(request: Request, sessions: Autowired[BrowserSessions]) 
     code = (await sessions.key()).seal(PURPOSE, document)
     if int(port):
         return RedirectResponse(f"http://127.0.0.1:{port}/?{urlencode({'code': code})}", 303)
-    return render("login_cli.html", name=session.name, ends="", challenge="", port=0, code=code)
+    return render_page(TEMPLATES / "login_cli.html", name=session.name, ends="", challenge="", port=0, code=code)
 
 
 async def exchange_code(request: Request, sessions: Autowired[BrowserSessions]) -> Response:

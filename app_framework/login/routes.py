@@ -7,6 +7,7 @@ import time
 from base64 import b64encode
 from contextlib import suppress
 from hashlib import sha256
+from pathlib import Path
 from typing import Annotated
 from urllib.parse import urlencode, urlsplit
 
@@ -29,9 +30,10 @@ from app_framework.security import Authenticator, Principal, UnauthenticatedErro
 from app_framework.security.audit import log_session
 from app_framework.web.access import principal_of
 from app_framework.web.autowired import REQUEST_CONTEXT, Autowired
-from app_framework.web.pages import json_page, redirect, render, with_forms_to
-from app_framework.web.studio.routes import describe_node
+from app_framework.web.pages import json_page, redirect, render_page, with_forms_to
+from app_framework.web.studio.frame import describe_node
 
+TEMPLATES = Path(__file__).parent / "templates"
 REPLACED_MAX = 50
 """The number of earlier sessions of a browser that its logout also ends."""
 LOCATION_CHARS_MAX = 3_000
@@ -58,8 +60,8 @@ async def show_login(
 ) -> Response:
     """Return the login page."""
     ways = sessions.ways
-    return render(
-        "login.html",
+    return render_page(
+        TEMPLATES / "login.html",
         next=own_path(request, next),
         why=REASONS.get(why, ""),
         is_wrong=why == "wrong",
@@ -71,7 +73,7 @@ async def show_login(
 @router.get("/login/done")
 async def finish_login() -> Response:
     """Return the page at the end of a login beside another page. It closes itself."""
-    return render("login_done.html")
+    return render_page(TEMPLATES / "login_done.html")
 
 
 @router.post("/login")
@@ -191,7 +193,7 @@ async def _log_out_at_provider(request: Request, company: CompanyLogin, id_token
     if len(url := with_query(address, form)) <= LOCATION_CHARS_MAX:
         return RedirectResponse(url, 303)
     # An ID token with many groups does not fit into an address. Providers also have to accept a form.
-    return with_forms_to(render("logout.html", address=address, form=form), _site(address))
+    return with_forms_to(render_page(TEMPLATES / "logout.html", address=address, form=form), _site(address))
 
 
 def _own_url(request: Request, path: str) -> str:
@@ -233,7 +235,7 @@ async def show_sessions(
     }
     if format == "json":
         return json_page(document)
-    page = render("sessions.html", user=document, node=describe_node(context))
+    page = render_page(TEMPLATES / "sessions.html", user=document, node=describe_node(context))
     if company is not None:  # the logout leads to the provider
         with suppress(ServiceUnavailableError):
             if address := await company.provider.address("end_session_endpoint"):

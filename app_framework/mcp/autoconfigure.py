@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from app_framework.boot import auto_configuration, bean, on_component, on_module
+from app_framework.security import AccessRule, DataUse, Role
 from app_framework.web.app import Later, Routes
 
 if TYPE_CHECKING:
@@ -24,4 +25,8 @@ class McpAutoConfiguration:
 
             return router
 
-        return Routes(Later(make, ("/mcp",)))
+        return Routes(
+            Later(make, ("/mcp",)),
+            access_rules=[AccessRule("/mcp", Role.READER, frozenset({"POST"}))],
+            data_use={DataUse.READS_CUBES: ["POST /mcp"]},
+        )

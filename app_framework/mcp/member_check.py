@@ -17,6 +17,7 @@ from app_framework.errors import NEAR_KNOWN_MAX, near_matches
 from app_framework.mcp.cube_search import fold_text
 from app_framework.olap import CubeQuery, Manager, QueryError
 from app_framework.olap.errors import INVALID_QUERY, QueryProblem
+from app_framework.olap.model.level_names import named_levels
 from app_framework.olap.query import (
     MEMBERS_MAX,
     AtPath,
@@ -31,7 +32,6 @@ from app_framework.olap.query import (
     parse_member,
 )
 from app_framework.web.access import AccessCheck
-from app_framework.web.studio.perspective_layout import named_levels
 
 REPORTED_MAX = 5
 """The most missing members that an error names."""

@@ -14,12 +14,12 @@ from starlette.responses import Response
 from app_framework.mcp.protocol import PARSE_ERROR, McpReply, answer
 from app_framework.mcp.tools import TOOLS, CubeTools
 from app_framework.olap import Manager
+from app_framework.olap.http.section import CubePages
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.disconnect import while_connected
 from app_framework.web.encoding import dumps, loads
 from app_framework.web.problems import problem_of
-from app_framework.web.studio.section import CubePages
 
 _logger = logging.getLogger(__name__)
 

@@ -17,10 +17,10 @@ from app_framework.mcp.cube_search import rank_cubes
 from app_framework.mcp.member_check import MemberCheck, find_containing, find_similar
 from app_framework.olap import CubeQuery, Manager
 from app_framework.olap.change_explanation import ChangeQuestion, explain_change
+from app_framework.olap.http.section import widest_first
+from app_framework.olap.model.level_names import named_levels
 from app_framework.security.data_use import DataUse
 from app_framework.web.access import AccessCheck
-from app_framework.web.studio.perspective_layout import named_levels
-from app_framework.web.studio.section import widest_first
 
 ROWS_DEFAULT, ROWS_MAX = 100, 1_000
 CUBES_MAX = 50

@@ -18,6 +18,7 @@ import json
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable, Mapping
 from typing import Self
 
+from app_framework._internal.trace import TRACEPARENT, TRACESTATE, with_traceparent
 from app_framework.messaging.bus import NO_HEADERS, Bus, BusEvent, Handler, Message, Subscription
 from app_framework.messaging.direct import (
     BadTicketError,
@@ -38,7 +39,6 @@ from app_framework.messaging.rpc import (
     remaining_s,
 )
 from app_framework.messaging.service import Call, ServeHandler, Service
-from app_framework.messaging.trace import TRACEPARENT, TRACESTATE, with_traceparent
 from app_framework.security.tls import TlsFiles
 
 __all__ = ["Call", "MemoryNetwork", "Messenger", "MessengerLimits", "Reply", "Traffic"]

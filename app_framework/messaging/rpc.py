@@ -11,6 +11,7 @@ from contextvars import ContextVar
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Protocol
 
+from app_framework._internal.trace import TRACEPARENT, TRACESTATE, current_traceparent, current_tracestate
 from app_framework.messaging.bus import NO_HEADERS, Bus, Message
 from app_framework.messaging.errors import (
     DeadlineExceededError,
@@ -29,7 +30,6 @@ from app_framework.messaging.stream import (
     is_no_responders,
     read_error,
 )
-from app_framework.messaging.trace import TRACEPARENT, TRACESTATE, current_traceparent, current_tracestate
 
 logger = logging.getLogger(__name__)
 

@@ -11,6 +11,7 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from app_framework._internal.trace import TRACEPARENT, TRACESTATE, enter_traceparent
 from app_framework.errors import FrameworkError, UserError
 from app_framework.messaging.bus import Message, Subscription
 from app_framework.messaging.errors import MessengerError, PayloadTooLargeError
@@ -25,7 +26,6 @@ from app_framework.messaging.stream import (
     Producer,
     facts_of,
 )
-from app_framework.messaging.trace import TRACEPARENT, TRACESTATE, enter_traceparent
 
 if TYPE_CHECKING:
     from app_framework.messaging.direct import DirectStreams

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import TYPE_CHECKING, Literal
 
-from app_framework.messaging.trace import current_traceparent, current_tracestate, is_traceparent, with_traceparent
+from app_framework._internal.trace import current_traceparent, current_tracestate, is_traceparent, with_traceparent
 
 if TYPE_CHECKING:
     from opentelemetry import trace

@@ -144,6 +144,7 @@ def _section(environment: Environment, key: str) -> Mapping[str, object]:
     on_module("duckdb"),
     any_of(on_component(Database), on_component(CubeSource)),
     properties=[OlapProperties],
+    includes=["app_framework.olap.http.autoconfigure:OlapHttpAutoConfiguration"],
     after=["database", "distribution"],
 )
 class OlapAutoConfiguration:

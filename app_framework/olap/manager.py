@@ -104,6 +104,8 @@ class Manager:
     mappingproxy({})
     """
 
+    _af_companion = "app_framework.olap.http.autoconfigure:OlapHttpAutoConfiguration"
+
     def __init__(
         self,
         catalogs: Iterable[Catalog],

@@ -12,6 +12,7 @@ from app_framework.security.authenticator import Authenticator
 from app_framework.security.authorization import Authorization
 from app_framework.security.credentials import Credentials, Token, User
 from app_framework.security.cube_rules import CubeRule, CubeRules
+from app_framework.security.data_use import DataUse
 from app_framework.security.errors import (
     ForbiddenError,
     InvalidHashError,
@@ -35,6 +36,7 @@ __all__ = [
     "Credentials",
     "CubeRule",
     "CubeRules",
+    "DataUse",
     "ForbiddenError",
     "InvalidHashError",
     "InvalidPasswordError",

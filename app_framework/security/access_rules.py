@@ -127,7 +127,7 @@ LOGIN = (
 )
 """The rules of a node on which people log in with a page."""
 
-TABLE: tuple[AccessRule, ...] = (
+_RELEASED_DEFAULTS: tuple[AccessRule, ...] = (
     AccessRule("/cubes/query", Role.READER, frozenset({"POST"})),
     AccessRule("/cubes/explain", Role.READER, frozenset({"POST"})),
     AccessRule("/cubes/*/query", Role.READER, frozenset({"POST"})),
@@ -162,7 +162,8 @@ TABLE: tuple[AccessRule, ...] = (
     AccessRule("/api/cluster/**", Role.READER, READS),
     AccessRule("/api/cluster/**", Role.ADMIN),
 )
-"""The built-in rules for paths whose role does not follow from the method: queries sent by POST, and administration."""
+"""The roles that 0.3 gave to these paths, whoever served them. Routes of applications and callers of `AccessRules()`
+rely on them, so the list never changes. A feature declares its rules in its `Routes`, and these take precedence."""
 
 
 def actuator_rules(base_path: str, ids: Iterable[str], probes: Iterable[str] = ()) -> tuple[AccessRule, ...]:
@@ -253,7 +254,7 @@ class AccessRules:
         self._databases = databases
         self._tables = tables
         self._actuator = actuator_rules("/actuator", ()) if actuator is None else tuple(actuator)
-        self.table = (*self._own, *self._actuator, *TABLE)
+        self.table = (*self._own, *self._actuator, *_RELEASED_DEFAULTS)
 
     @cached_property
     def _by_first(self) -> dict[str | None, list[AccessRule]]:

@@ -12,7 +12,6 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from app_framework.security.access_rules import READS, AccessRules
-from app_framework.security.data_use import find_route
 from app_framework.security.principal import Role
 
 logger = logging.getLogger("app_framework.audit")
@@ -60,7 +59,10 @@ class Audit:
 
     def logs_write(self, method: str, path: str) -> bool:
         """Return whether a request is logged as a write, because its route declares that it changes data."""
-        route = find_route(method, path) if self._writes else None
+        declarations = self._rules.protected.declarations
+        if not declarations.routes:  # rules outside of a node know only roles
+            return self._writes and method not in READS and self._rules.needs(method, path) in (Role.WRITER, Role.ADMIN)
+        route = declarations.find_route(method, path) if self._writes else None
         return route is not None and route.use.changes
 
     def wrote(

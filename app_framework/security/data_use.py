@@ -1,24 +1,31 @@
 """Declarations of the data that each route, actuator endpoint and health component reads or changes.
 
 Cube rules protect data, not addresses, so every way to data is declared. `ProtectedData` and the audit log act on the
-declarations. SQL statements and MCP tools are declared beside their code. A test sends every declared request as a
-restricted user, and fails for a route that is missing here.
+declarations. Routes are declared in their `Routes`, SQL statements and MCP tools beside their code. A test sends every
+declared request as a restricted user, and fails for a route of the framework without a declaration.
 
->>> find_route("POST", "/database/tables/orders/delete")
-DeclaredRoute(use=<DataUse.CHANGES_TABLE: 'changes a table'>, template='/database/tables/{table}/delete', name='orders')
+>>> declared = DataDeclarations([{DataUse.CHANGES_TABLE: ["POST /database/tables/{table}/delete"]}])
+>>> declared.find_route("POST", "/database/tables/orders/delete").name
+'orders'
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import Enum
-from functools import cache
+from functools import cached_property
 from typing import NamedTuple
+
+_METHODS = frozenset({"DELETE", "GET", "OPTIONS", "PATCH", "POST", "PUT", "WEBSOCKET"})
 
 
 class DataUse(Enum):
-    """The data that a request reads or changes, which decides how cube rules protect it."""
+    """The data that a request reads or changes, which decides how cube rules protect it.
+
+    The audit log has every request that changes data. Users whom a cube rule restricts are refused where a route reads
+    or changes everything, changes branches, or changes a table behind their cube, which its first parameter names.
+    """
 
     NOTHING = "nothing"
     # Only through the manager of the user, which has the readable part of each cube.
@@ -41,175 +48,6 @@ class DataUse(Enum):
         """Whether the request changes data."""
         return self.value.startswith("changes")
 
-
-_DECLARED = {
-    DataUse.NOTHING: """
-        GET /
-        GET /actuator
-        GET /api/cluster
-        GET /api/cluster/decisions
-        POST /api/cluster/deregister
-        POST /api/cluster/peer/{operation}
-        POST /api/cluster/register
-        POST /api/cluster/stop
-        GET /assets/{path*}
-        GET /database/branches
-        POST /databases
-        GET /docs
-        GET,POST /login
-        GET /login/callback
-        GET,POST /login/cli
-        GET /login/company
-        GET /login/done
-        POST /login/ended
-        GET /login/sessions
-        POST /login/sessions/{id}/end
-        POST /login/token
-        POST /logout
-        GET /openapi.json
-        GET /raft/rpc/status
-        DELETE,GET,PATCH,POST,PUT /raft/rpc/{method}
-        GET /studio/application/openapi.json
-        GET /studio/cluster
-        POST /studio/cubes/{cube}/workbook
-        GET /studio/docs
-        GET /studio/openapi.json
-        GET /studio/status
-        POST /studio/views
-        GET,POST /studio/views/file
-        POST /tables
-        GET /tables/_system._clusternodes/entries
-        GET /tables/_system._clusternodes/entries/{id*}
-    """,
-    DataUse.READS_CUBES: """
-        GET /cubes
-        POST /cubes/explain
-        POST /cubes/query
-        GET /cubes/{cube}
-        GET /cubes/{cube}/distribution
-        POST /cubes/{cube}/drillthrough
-        POST /cubes/{cube}/explain
-        POST /cubes/{cube}/explain-change
-        GET /cubes/{cube}/members
-        POST /cubes/{cube}/prove
-        GET,POST /cubes/{cube}/query
-        WEBSOCKET /cubes/{cube}/stream
-        POST /mcp
-        POST /sql
-        GET /studio
-        GET /studio/cubes
-        GET /studio/cubes/{cube}
-        POST /studio/cubes/{cube}/export
-        GET /studio/cubes/{cube}/overview
-        POST /studio/cubes/{cube}/queries
-        GET /studio/dashboards
-        GET /studio/views
-    """,
-    DataUse.READS_NAMES: """
-        GET /databases
-        GET /studio/conflicts
-        GET /studio/databases
-        GET /studio/replication
-        GET /studio/tables
-        GET /tables
-    """,
-    DataUse.READS_DOCUMENTS: """
-        GET /databases/{database}
-        GET /databases/{database}/attachments/{name*}
-        GET /databases/{database}/changes
-        GET /databases/{database}/compare-exchange/{key*}
-        GET /databases/{database}/conflicts
-        POST /databases/{database}/conflicts/{id*}/try
-        GET /databases/{database}/docs/{id*}
-        GET /databases/{database}/indexes
-        GET,POST /databases/{database}/query
-        GET /databases/{database}/replication
-        GET /databases/{database}/revisions
-        GET /databases/{database}/settings
-        GET /databases/{database}/subscriptions
-        GET /databases/{database}/subscriptions/{name}
-        POST /databases/{database}/subscriptions/{name}/batch
-        POST /databases/{database}/subscriptions/{name}/worker
-        GET /databases/{database}/tasks
-        GET /databases/{database}/tasks/{name}
-        GET /databases/{database}/tasks/{name}/undelivered
-        GET /databases/{database}/topology
-        GET /studio/databases/{database}
-        GET /studio/databases/{database}/conflicts
-        GET /studio/databases/{database}/conflicts/{id*}
-        GET /studio/databases/{database}/docs/{id*}
-        GET /studio/databases/{database}/new
-        GET /studio/databases/{database}/tasks
-    """,
-    DataUse.CHANGES_DOCUMENTS: """
-        DELETE /databases/{database}
-        DELETE,PUT /databases/{database}/attachments/{name*}
-        POST /databases/{database}/bulk
-        DELETE,PUT /databases/{database}/compare-exchange/{key*}
-        POST /databases/{database}/conflicts/{id*}/resolve
-        POST /databases/{database}/docs
-        DELETE,PATCH,POST,PUT /databases/{database}/docs/{id*}
-        DELETE,POST /databases/{database}/nodes
-        POST /databases/{database}/replication
-        PUT /databases/{database}/replication/attachments/{hash}
-        PUT /databases/{database}/settings
-        POST /databases/{database}/subscriptions
-        DELETE /databases/{database}/subscriptions/{name}
-        DELETE,PUT /databases/{database}/tasks/{name}
-        DELETE,POST /databases/{database}/tasks/{name}/undelivered
-        POST /databases/{database}/transactions
-    """,
-    DataUse.READS_ENTRIES: """
-        GET /tables/{table}
-        GET /tables/{table}/conflicts
-        GET /tables/{table}/entries
-        GET /tables/{table}/entries/{key*}
-        GET /tables/{table}/partitions
-    """,
-    DataUse.CHANGES_ENTRIES: """
-        DELETE /tables/{table}
-        POST /tables/{table}/cas
-        DELETE,POST,PUT /tables/{table}/entries/{key*}
-        POST /tables/{table}/operations
-        POST /tables/{table}/purge
-        POST /tables/{table}/restore
-        POST /tables/{table}/streams/{stream}
-    """,
-    DataUse.CHANGES_TABLE: """
-        POST /database/tables/{table}/delete
-        POST /database/tables/{table}/rows
-    """,
-    DataUse.CHANGES_BRANCHES: """
-        POST /database/branches
-        DELETE /database/branches/{name}
-        POST /database/branches/{name}/fast-forward
-    """,
-    DataUse.READS_EVERYTHING: """
-        GET /backups
-        POST /backups/databases/{database}
-        POST /backups/nodes/{node}
-        GET,POST /backups/{kind}/{name}
-        GET /cubes/{cube}/rules
-        POST /cubes/{cube}/verify
-        POST /studio/cubes/{cube}/application
-    """,
-    DataUse.CHANGES_EVERYTHING: """
-        PUT /backups/{kind}/{name}
-        POST /cubes/{cube}/distribution/mask
-        POST /cubes/{cube}/distribution/roll-over
-        POST /cubes/{cube}/distribution/start
-        POST /cubes/{cube}/distribution/stop
-        POST /cubes/{cube}/distribution/unmask
-    """,
-}
-
-ROUTES: Mapping[tuple[str, str], DataUse] = {
-    (method, template): use
-    for use, lines in _DECLARED.items()
-    for methods, template in map(str.split, lines.strip().splitlines())
-    for method in methods.split(",")
-}
-"""The routes of the framework by method and path. A parameter with ``*`` may contain slashes."""
 
 ENDPOINTS: Mapping[str, DataUse] = {
     **dict.fromkeys(("info", "loggers", "mappings", "scheduledtasks", "startup"), DataUse.NOTHING),
@@ -249,28 +87,55 @@ class DeclaredRoute(NamedTuple):
     name: str  # the value of its first parameter, such as the name of the table
 
 
-def find_route(method: str, path: str) -> DeclaredRoute | None:
-    """Return the declaration for a request with a decoded path, None if the framework has no such route."""
-    path = path.removesuffix("\n")  # a router ignores it
-    key = "GET" if method == "HEAD" else method, _first_step(path)
-    for pattern, template, use in _compile_routes().get(key, ()):
-        if found := pattern.fullmatch(path):
-            return DeclaredRoute(use, template, next(iter(found.groups()), ""))
-    return None
+class DataDeclarations:
+    """The declarations of the routes of one node.
+
+    Args:
+        declared: for each starter, its routes by their use of data, such as ``GET,PUT /notes/{id}``.
+
+    Attributes:
+        routes: the use of data by method and path.
+
+    Raises:
+        ValueError: if a route is not written as methods and a path.
+    """
+
+    def __init__(self, declared: Iterable[Mapping[DataUse, Iterable[str]]] = ()) -> None:
+        self.routes = {
+            route: use for each in declared for use, lines in each.items() for line in lines for route in _parse(line)
+        }
+
+    def find_route(self, method: str, path: str) -> DeclaredRoute | None:
+        """Return the declaration for a request with a decoded path, None if no route declares it."""
+        path = path.removesuffix("\n")  # a router ignores it
+        key = "GET" if method == "HEAD" else method, _first_step(path)
+        for pattern, template, use in self._patterns.get(key, ()):
+            if found := pattern.fullmatch(path):
+                return DeclaredRoute(use, template, next(iter(found.groups()), ""))
+        return None
+
+    @cached_property
+    def _patterns(self) -> Mapping[tuple[str, str], list[tuple[re.Pattern[str], str, DataUse]]]:
+        """The patterns of the routes by method and first step. Those with fewer parameters come first."""
+        found: dict[tuple[str, str], list[tuple[re.Pattern[str], str, DataUse]]] = {}
+        for (method, template), use in sorted(self.routes.items(), key=lambda each: each[0][1].count("{")):
+            parts = (
+                "(.*)" if part.endswith(":path}") else "([^/]+)" if part.endswith("}") else re.escape(part)
+                for part in re.split(r"(\{[^}]*\})", template)
+            )
+            pattern = re.compile("".join(parts), re.DOTALL)
+            found.setdefault((method, _first_step(template)), []).append((pattern, template, use))
+        return found
 
 
-@cache
-def _compile_routes() -> Mapping[tuple[str, str], list[tuple[re.Pattern[str], str, DataUse]]]:
-    """Return the patterns of the routes by method and first step."""
-    found: dict[tuple[str, str], list[tuple[re.Pattern[str], str, DataUse]]] = {}
-    for (method, template), use in ROUTES.items():
-        steps = (
-            "(.*)" if step.endswith("*}") else "([^/]+)" if step.endswith("}") else re.escape(step)
-            for step in template.split("/")
+def _parse(line: str) -> list[tuple[str, str]]:
+    listed, _, template = line.partition(" ")
+    methods = listed.split(",")
+    if not _METHODS.issuperset(methods) or not template.startswith("/") or "{" in _first_step(template):
+        raise ValueError(
+            f"{line!r} does not name a route. Write a list such as ['GET /notes', 'PUT,POST /notes/{{id}}']"
         )
-        pattern = re.compile("/".join(steps), re.DOTALL)
-        found.setdefault((method, _first_step(template)), []).append((pattern, template, use))
-    return found
+    return [(method, template) for method in methods]
 
 
 def _first_step(path: str) -> str:

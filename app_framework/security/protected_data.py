@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from app_framework.security.credentials import NO_CREDENTIALS
 from app_framework.security.cube_rules import CubeRules
-from app_framework.security.data_use import DataUse, find_route
+from app_framework.security.data_use import DataDeclarations, DataUse
 from app_framework.security.errors import RestrictedDataError, UnauthenticatedError
 from app_framework.security.principal import Principal, Role
 
@@ -32,11 +32,17 @@ class ProtectedData:
         rules: the cube rules.
         tables: returns the names of the tables behind a cube.
         exceptions: the access rules of the application. One that names a table or a route opens it.
+        declarations: the data that each route uses.
     """
 
     def __init__(
-        self, rules: CubeRules, tables: Callable[[str], Collection[str]], exceptions: Iterable[AccessRule] = ()
+        self,
+        rules: CubeRules,
+        tables: Callable[[str], Collection[str]],
+        exceptions: Iterable[AccessRule] = (),
+        declarations: DataDeclarations | None = None,
     ) -> None:
+        self.declarations = declarations or DataDeclarations()
         self.rules = rules
         self._tables = tables
         self._exceptions = exceptions
@@ -63,7 +69,7 @@ class ProtectedData:
     def allows(self, principal: Principal | None, method: str, path: str) -> bool:
         """Return whether `check` accepts a request."""
         cubes = self.restricting_cubes(principal)
-        route = find_route(method, path) if cubes else None
+        route = self.declarations.find_route(method, path) if cubes else None
         if route is None:
             return True
         # For writes, a rule with only a role opens nothing: it is written to demand more, not to allow more.

@@ -15,6 +15,7 @@ from enum import IntEnum
 from functools import cached_property
 
 from app_framework.security.access_rules import ANYONE, AccessRule, AccessRules, Needs, _stricter
+from app_framework.security.data_use import DataDeclarations
 from app_framework.security.principal import Role
 from app_framework.security.protected_data import ProtectedData
 
@@ -32,8 +33,9 @@ class Reach(IntEnum):
 class _SelectedRules(AccessRules):
     """Some of the access rules of a node, with what these know about the sources of cubes."""
 
-    def __init__(self, rules: AccessRules, own: Iterable[AccessRule]) -> None:
-        super().__init__(own, rules._actuator, rules._parts, rules._databases, rules._tables, rules._restricted)
+    def __init__(self, rules: AccessRules, own: Iterable[AccessRule], defaults: Iterable[AccessRule] = ()) -> None:
+        built_in = (*rules._actuator, *defaults)
+        super().__init__(own, built_in, rules._parts, rules._databases, rules._tables, rules._restricted)
 
 
 class ApplicationRules(_SelectedRules):
@@ -57,14 +59,22 @@ class NodeRules(_SelectedRules):
     Args:
         rules: all access rules. Those with ``for: application`` are left out.
         reach_of: returns what a rule can open. It is first called with a request, when all routes are known.
+        defaults: the rules that starters bring for their routes. Those of the application override them.
+        declarations: the data that these routes use.
     """
 
-    def __init__(self, rules: AccessRules, reach_of: Callable[[AccessRule], Reach]) -> None:
-        super().__init__(rules, (each for each in rules._given if each.owner != "application"))
+    def __init__(
+        self,
+        rules: AccessRules,
+        reach_of: Callable[[AccessRule], Reach],
+        defaults: Iterable[AccessRule] = (),
+        declarations: DataDeclarations | None = None,
+    ) -> None:
+        super().__init__(rules, (each for each in rules._given if each.owner != "application"), defaults)
         self._all = _SelectedRules(self, self._given)
         self._built_in = _SelectedRules(self, ())
         self._reach_of = reach_of
-        self.protected = ProtectedData(rules.protected.rules, rules.protected._tables, _RulesOfNode(self))
+        self.protected = ProtectedData(rules.protected.rules, rules.protected._tables, _RulesOfNode(self), declarations)
 
     def needs(self, method: str, path: str) -> Needs:
         """Return the role that a request needs."""

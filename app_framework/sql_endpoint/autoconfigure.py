@@ -26,10 +26,10 @@ from app_framework.boot import (
     on_module,
 )
 from app_framework.boot.config.app_properties import AppProperties
-from app_framework.security import Authenticator
+from app_framework.security import AccessRule, Authenticator, DataUse, Role
 from app_framework.sql_endpoint.properties import SECTION, SqlEndpointProperties
 from app_framework.web.app import Later, Routes, WebApp
-from app_framework.web.autoconfigure import DRAIN_MARGIN_S, MANAGER
+from app_framework.web.autoconfigure import DRAIN_MARGIN_S
 from app_framework.web.properties import ServerProperties
 from app_framework.web.server import safe_address
 
@@ -67,7 +67,7 @@ _is_wanted = on_condition(is_wanted, late=False)
 @auto_configuration(
     on_module("fastapi"),
     on_module("pyarrow"),
-    on_component(MANAGER),
+    on_component("app_framework.olap:Manager"),
     on_component(WebApp),
     properties=[SqlEndpointProperties],
     after=["olap", "security", "web"],
@@ -104,7 +104,11 @@ class SqlEndpointAutoConfiguration:
 
             return sql_router(lambda: self._catalog(environment))
 
-        yield Routes(Later(make, ("/sql",)))
+        yield Routes(
+            Later(make, ("/sql",)),
+            access_rules=[AccessRule("/sql", Role.READER, frozenset({"POST"}))],
+            data_use={DataUse.READS_CUBES: ["POST /sql"]},
+        )
         if self._opened is not None:
             self._opened.close()
 

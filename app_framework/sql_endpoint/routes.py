@@ -14,6 +14,8 @@ from starlette.responses import Response
 from app_framework.olap import Manager, RowSet
 from app_framework.olap.execution.arrow import ArrowRows
 from app_framework.olap.execution.drillthrough import RowSetColumn
+from app_framework.olap.http.routes import FORMS, SCHEMAS, rows_response
+from app_framework.olap.http.workbook import XLSX
 from app_framework.olap.planner.statement import Statement as CubeStatement
 from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog
 from app_framework.sql_endpoint.translation.cube_statements import CubeStatements
@@ -25,8 +27,6 @@ from app_framework.web.encoding import read_json
 from app_framework.web.errors import InvalidBodyError
 from app_framework.web.http_headers import ARROW, CSV, negotiate
 from app_framework.web.openapi import BINARY, TEXT, answers
-from app_framework.web.routes.cubes import FORMS, rows_response
-from app_framework.web.workbook import XLSX
 
 FIELDS: Mapping[str, tuple[type, str]] = {
     "sql": (str, "a statement"),
@@ -62,7 +62,13 @@ def sql_router(catalog: Callable[[], SqlCatalog]) -> APIRouter:
     router = APIRouter(tags=["cubes"])
 
     @router.post("/sql")
-    @answers("RowSet", "INVALID_QUERY", "NOT_ACCEPTABLE", takes=BODY, formats={ARROW: BINARY, CSV: TEXT, XLSX: BINARY})
+    @answers(
+        f"{SCHEMAS}:RowSet",
+        "INVALID_QUERY",
+        "NOT_ACCEPTABLE",
+        takes=BODY,
+        formats={ARROW: BINARY, CSV: TEXT, XLSX: BINARY},
+    )
     async def answer_statement(request: Request, manager: Autowired[Manager]) -> Response:
         """Answer a `SELECT` over cubes. Cubes are tables, and their levels and measures are columns."""
         media_type = negotiate(", ".join(request.headers.getlist("accept")), FORMS)

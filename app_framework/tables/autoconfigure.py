@@ -61,6 +61,7 @@ class KeyedTableService(StorageService):
 @auto_configuration(
     on_component("app_framework.documents.databases:DocumentDatabases"),
     properties=[TablesProperties],
+    includes=["app_framework.tables.http.autoconfigure:TablesHttpAutoConfiguration"],
     after=["cluster", "database", "documents", "messaging"],
 )
 class TablesAutoConfiguration:

@@ -90,6 +90,8 @@ class KeyedTables(WaitingStorage):
         known: returns entries of the consensus store as this node last knew them, also without a majority.
     """
 
+    _af_companion = "app_framework.tables.http.autoconfigure:TablesHttpAutoConfiguration"
+
     def __init__(
         self,
         node: str,

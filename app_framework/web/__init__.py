@@ -1,4 +1,4 @@
-"""The HTTP server of a node: routes of an application, cubes, actuator endpoints and the Studio.
+"""The HTTP server of a node: routes of the application and of starters, the actuator, and the frame of the Studio.
 
 router = APIRouter()
 
@@ -10,46 +10,36 @@ app = Application(sources=[Greeter, router])
 
 from __future__ import annotations
 
-from app_framework.web.access import principal_of
-from app_framework.web.app import Direct, Later, Routes, WebApp, asgi_app
-from app_framework.web.application.guards import requires
-from app_framework.web.autowired import Autowired, autowired_types
-from app_framework.web.errors import (
-    BodyTooLargeError,
-    ForeignRequestError,
-    InvalidBodyError,
-    NotAcceptableError,
-    OverloadedError,
-    PortInUseError,
-    RequestError,
-    RequestTimeoutError,
-)
-from app_framework.web.exception_handlers import exception_handler
-from app_framework.web.properties import ServerProperties
-from app_framework.web.server import WebServer
-from app_framework.web.studio import StudioItem, StudioSection
+from typing import TYPE_CHECKING
 
-__all__ = [
-    "Autowired",
-    "BodyTooLargeError",
-    "Direct",
-    "ForeignRequestError",
-    "InvalidBodyError",
-    "Later",
-    "NotAcceptableError",
-    "OverloadedError",
-    "PortInUseError",
-    "RequestError",
-    "RequestTimeoutError",
-    "Routes",
-    "ServerProperties",
-    "StudioItem",
-    "StudioSection",
-    "WebApp",
-    "WebServer",
-    "asgi_app",
-    "autowired_types",
-    "exception_handler",
-    "principal_of",
-    "requires",
-]
+from app_framework._internal.lazy_exports import lazy_exports
+
+if TYPE_CHECKING:
+    from app_framework.web.access import principal_of as principal_of
+    from app_framework.web.app import (
+        Direct as Direct,
+        Later as Later,
+        Routes as Routes,
+        WebApp as WebApp,
+        asgi_app as asgi_app,
+    )
+    from app_framework.web.application.guards import requires as requires
+    from app_framework.web.autowired import Autowired as Autowired, autowired_types as autowired_types
+    from app_framework.web.errors import (
+        BodyTooLargeError as BodyTooLargeError,
+        ForeignRequestError as ForeignRequestError,
+        InvalidBodyError as InvalidBodyError,
+        NotAcceptableError as NotAcceptableError,
+        OverloadedError as OverloadedError,
+        PortInUseError as PortInUseError,
+        RequestError as RequestError,
+        RequestTimeoutError as RequestTimeoutError,
+    )
+    from app_framework.web.exception_handlers import exception_handler as exception_handler
+    from app_framework.web.pages import render_page as render_page
+    from app_framework.web.properties import ServerProperties as ServerProperties
+    from app_framework.web.server import WebServer as WebServer
+    from app_framework.web.studio import StudioItem as StudioItem, StudioSection as StudioSection
+    from app_framework.web.studio.section import StudioPage as StudioPage
+
+__getattr__, __dir__ = lazy_exports(globals())

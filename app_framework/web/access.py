@@ -8,10 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 from urllib.parse import quote, unquote, urlsplit
 
-from app_framework.database.versions.branches import MASTER
 from app_framework.security import ANYONE, AccessRules, ForbiddenError, Principal, UnauthenticatedError
 from app_framework.security.access_rules import WEBSOCKET, Needs
 from app_framework.security.audit import AuditedRead
@@ -24,13 +23,38 @@ if TYPE_CHECKING:
     from starlette.requests import HTTPConnection
 
     from app_framework.errors import NoSuchNameError
-    from app_framework.olap import CubeQuery
-    from app_framework.olap.execution.drillthrough import Drillthrough
     from app_framework.security.audit import Audit
     from app_framework.web.request_middleware import RequestContext
 
 LogRead = Callable[[AuditedRead], None]
 _UNPROTECTED = AccessRules().protected
+_DEFAULT_BRANCH = "master"
+
+
+class _Query(Protocol):
+    """The parts of a query that access rules and the audit log look at."""
+
+    @property
+    def branch(self) -> str: ...
+    @property
+    def levels(self) -> Iterable[str]: ...
+    @property
+    def measures(self) -> Iterable[str]: ...
+    @property
+    def where(self) -> Iterable[str]: ...
+    @property
+    def any(self) -> Iterable[Iterable[str]]: ...
+
+
+class _Drillthrough(Protocol):
+    """The same for the rows behind a cell."""
+
+    @property
+    def query(self) -> _Query: ...
+    @property
+    def coordinates(self) -> Iterable[str]: ...
+    @property
+    def columns(self) -> Iterable[str] | None: ...
 
 
 class AccessCheck:
@@ -118,10 +142,10 @@ class AccessCheck:
 
     def check_branch(self, branch: str, method: str = "GET") -> None:
         """Refuse a request that reads or changes a protected branch, see `check`."""
-        if self._rules is not None and branch != MASTER:
+        if self._rules is not None and branch != _DEFAULT_BRANCH:
             self.check(method, f"/database/branches/{branch}")
 
-    def check_query(self, cube: str, query: CubeQuery) -> AuditedRead:
+    def check_query(self, cube: str, query: _Query) -> AuditedRead:
         """Refuse a query of a protected branch, see `check`.
 
         Return the read, which the caller has to log with the number of rows that it sends.
@@ -129,16 +153,16 @@ class AccessCheck:
         filters = _filters(query)
         return self._read(cube, query, levels=query.levels, measures=query.measures, filters=filters)
 
-    def check_drillthrough(self, cube: str, drillthrough: Drillthrough) -> AuditedRead:
+    def check_drillthrough(self, cube: str, drillthrough: _Drillthrough) -> AuditedRead:
         """Refuse a drillthrough of a protected branch, and return the read like `check_query`."""
         filters = dict.fromkeys([*drillthrough.coordinates, *_filters(drillthrough.query)])
         return self._read(cube, drillthrough.query, columns=drillthrough.columns or ["*"], filters=filters)
 
-    def check_members(self, cube: str, level: str, query: CubeQuery | None = None) -> AuditedRead:
+    def check_members(self, cube: str, level: str, query: _Query | None = None) -> AuditedRead:
         """Refuse to list the members of a level on a protected branch, and return the read like `check_query`."""
         return self._read(cube, query, levels=[level], measures=(), filters=())
 
-    def _read(self, cube: str, query: CubeQuery | None, **names: Iterable[str]) -> AuditedRead:
+    def _read(self, cube: str, query: _Query | None, **names: Iterable[str]) -> AuditedRead:
         if query is not None:
             self.check_branch(query.branch)
         return AuditedRead(cube, names, self._log)
@@ -167,7 +191,7 @@ class AccessCheck:
         return f"<AccessCheck of {self._principal.name if self._principal else 'nobody'}>"
 
 
-def _filters(query: CubeQuery) -> Iterable[str]:
+def _filters(query: _Query) -> Iterable[str]:
     """Return the names of the filtered levels of a query."""
     return dict.fromkeys(name for filters in (query.where, *query.any) for name in filters)
 

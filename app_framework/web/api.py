@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property, partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from fastapi import APIRouter, FastAPI
@@ -35,6 +36,7 @@ from app_framework.web.request_scope import direct_wiring
 from app_framework.web.request_scope.router_layer import wrap_routers
 from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, NodeRoutes, usable
 from app_framework.web.studio.assets import Assets
+from app_framework.web.studio.frame import describe_node
 
 if TYPE_CHECKING:
     from app_framework.web.application.descriptions import Descriptions
@@ -96,12 +98,13 @@ def build_api(
     )
     api.state.components = HandlerComponents(context)
     api.state.exception_handlers = handlers
+    api.state.describe_node = partial(describe_node, context)
     api.state.audit = settings.audit
     api.state.access_rules = settings.access_rules
     api.settings, api.owners = settings, owners
     node = APIRouter() if owners.is_shared else api.router
     pages = Later(partial(_docs_router, context, api), (*DOCS, *STUDIO_DOCS))
-    _add_node_routes(node, [*routers, *([pages] if docs else [])])
+    _add_node_routes(node, [*routers, *([pages] if docs else [])], owners.asset_folders)
     owners.node_routes = node.routes
     if owners.is_shared:
         api.router.routes.append(NodeRoutes(node))
@@ -111,13 +114,13 @@ def build_api(
     return api
 
 
-def _add_node_routes(node: APIRouter, routers: Iterable[Router | Later]) -> None:
+def _add_node_routes(node: APIRouter, routers: Iterable[Router | Later], assets: tuple[Path, ...]) -> None:
     for router in routers:
         if isinstance(router, Later):
             node.routes.append(LaterRoutes(node.routes, router))
         else:
             node.routes.extend(router.routes)
-    node.mount(ASSETS, Assets(), name="assets")
+    node.mount(ASSETS, Assets(assets), name="assets")
 
 
 def _add_own_routes(api: FastAPI, owners: Owners, handlers: ExceptionHandlers) -> None:

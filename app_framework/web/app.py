@@ -13,11 +13,17 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Se
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from pathlib import Path
+from pkgutil import resolve_name
+from types import FunctionType
 from typing import TYPE_CHECKING
 
 from app_framework.boot import Application, ApplicationContext, EndpointRegistry, Lifecycle
 from app_framework.boot.actuator import RouteMapping
 from app_framework.errors import FrameworkError
+from app_framework.security import AccessRule, DataUse
+from app_framework.web.declarations import check_declarations
+from app_framework.web.studio.asset_files import find_assets
 
 if TYPE_CHECKING:
     from fastapi import APIRouter, FastAPI
@@ -65,11 +71,65 @@ class Routes:
         router: the routes, or a `Later` that creates them.
         tag: the group of the API documentation that shows them, with a sentence.
         direct: those routes that get so many requests that they bypass FastAPI's routing.
+        access_rules: the roles that the routes need unless ``security.access-rules`` says otherwise. Without a rule,
+            reading needs a reader and everything else a writer.
+        data_use: the routes by the data that they use, such as ``{DataUse.READS_EVERYTHING: ["GET /notes/{id}"]}``.
+            Cube rules and the audit log act on it.
+        assets: a folder with scripts, styles and pictures, which are served below ``/assets``.
+
+    Raises:
+        ValueError: if a rule or a declaration is not for these routes, or the folder does not exist.
     """
 
     router: APIRouter | Later
     tag: tuple[str, str] | None = None
     direct: tuple[Direct, ...] = ()
+    access_rules: Sequence[AccessRule] = field(default=(), kw_only=True)
+    data_use: Mapping[DataUse, Sequence[str]] = field(default_factory=dict, kw_only=True)
+    assets: Path | None = field(default=None, kw_only=True)
+
+    def __post_init__(self) -> None:
+        if self.assets is not None and not Path(self.assets).is_dir():
+            raise ValueError(f"the folder of assets {self.assets} does not exist")
+        if self.access_rules or self.data_use:
+            served = self.router.below if isinstance(self.router, Later) else self.router
+            check_declarations(served, self.access_rules, self.data_use)
+
+
+def import_later(place: str, below: tuple[str, ...], *arguments: object) -> Later:
+    """Return a router that is imported with the first request below some paths.
+
+    The function of a route names its operation for generated clients: `list_cubes` becomes `listCubes`.
+
+    Args:
+        place: the router, or a function that creates it, as ``module:name``.
+        below: the paths.
+        *arguments: the arguments of the function.
+    """
+
+    def load() -> APIRouter:
+        from pydantic.alias_generators import to_camel
+
+        found = resolve_name(place)
+        router: APIRouter = found(*arguments) if isinstance(found, FunctionType) else found
+        for route in router.routes:
+            if getattr(route, "operation_id", "") is None:
+                route.operation_id = to_camel(route.name)  # type: ignore[attr-defined]
+        return router
+
+    return Later(load, below)
+
+
+def list_asset_folders(routes: Iterable[Routes]) -> tuple[Path, ...]:
+    """Return the folders with the assets of starters.
+
+    Raises:
+        UserError: if two of them have a file with the same path.
+    """
+    folders = tuple(dict.fromkeys(Path(each.assets).absolute() for each in routes if each.assets is not None))
+    if not all(each.is_relative_to(Path(__file__).parents[1]) for each in folders):  # a start does not list our own
+        find_assets(folders)
+    return folders
 
 
 def prefixes_of(routes: Iterable[Routes]) -> Iterator[str]:
@@ -119,7 +179,9 @@ class WebApp:
         self.state = settings.state
         self._context = context
         self._routes = tuple(routes)
-        self._owners = settings.owners or Owners(context, prefixes_of(routes), docs=docs)
+        self._owners = settings.owners or Owners(
+            context, prefixes_of(routes), docs=docs, asset_folders=list_asset_folders(routes)
+        )
         self.settings = replace(settings, owners=self._owners)
         self._docs = docs
         self._telemetry = telemetry
@@ -147,9 +209,9 @@ class WebApp:
         Raises:
             UserError: if that part has a mistake.
         """
+        from app_framework.web.actuator import health_routes
         from app_framework.web.exception_handlers import ExceptionHandlers
         from app_framework.web.later_api import LaterApi
-        from app_framework.web.routes.actuator import health_routes
 
         owners = self._owners
         own = owners.is_shared or owners.sources.outer or owners.sources.inner

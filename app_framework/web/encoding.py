@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, cast
 
 import orjson
 
-from app_framework.database.model.rows import Row
 from app_framework.web.errors import BodyTooLargeError, InvalidBodyError, TooManyValuesError
 
 if TYPE_CHECKING:
@@ -153,7 +152,9 @@ def dump_answer(answer: Mapping[str, object], *, as_texts: bool = False) -> byte
 
 
 def _with_texts(rows: Sequence[object]) -> list[list[object]]:
-    return [[str(value) if _is_rounded(value) else value for value in row] for row in cast("list[Row]", rows)]
+    return [
+        [str(value) if _is_rounded(value) else value for value in row] for row in cast("list[tuple[object, ...]]", rows)
+    ]
 
 
 def _is_rounded(value: object) -> bool:

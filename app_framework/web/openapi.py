@@ -38,8 +38,6 @@ JSON = "application/json"
 TEXT = {"type": "string"}
 BINARY = {"type": "string", "format": "binary"}
 ETAG = {"ETag": "Changes with the model, the data and the query."}
-SCHEMAS = "app_framework.web.schemas"
-"""The module with types that are loaded with the first request for the documentation."""
 _EVERYWHERE = ("INVALID_REQUEST", "OVERLOADED", "INTERNAL", "SERVICE_UNAVAILABLE", "TIMEOUT")
 _UNSAFE = ("FORBIDDEN", "TOO_LARGE")
 _NAMED = ("NOT_FOUND",)
@@ -115,8 +113,8 @@ def answers(
 ) -> Callable[[F], F]:
     """Describe the answers of a request handler. Write it below the decorator of the route.
 
-    On a class of routes, it adds codes and parameters to all of them. A type may also be a JSON schema, or the name of
-    a type in `schemas`, which is loaded with the first request for the documentation.
+    On a class of routes, it adds codes and parameters to all of them. A type may also be a JSON schema, or a name as
+    ``module:Type``, which is imported with the first request for the documentation.
 
     Args:
         type_: the type of the JSON answer; None for another media type.
@@ -126,7 +124,7 @@ def answers(
         formats: the types of further media types of the answer.
         body_formats: the types of further media types of the body.
         headers: headers of the answer, with a sentence for each.
-        parameters: parameters that the handler reads by itself, as OpenAPI describes them; or their name in `schemas`.
+        parameters: parameters that the handler reads by itself, as OpenAPI describes them; or ``module:NAME``.
         others: answers with another status, with a sentence for each.
     """
     marked = Answers(
@@ -175,7 +173,7 @@ def complete(
                 _describe(route, marked, operation, types)
                 for each in filter(None, (marked, mark_of(type(route), Answers))):
                     codes += each.codes
-                    own = _load(each.parameters) if isinstance(each.parameters, str) else each.parameters
+                    own = pkgutil.resolve_name(each.parameters) if isinstance(each.parameters, str) else each.parameters
                     operation["parameters"] = [*operation.get("parameters", ()), *own]
             access = access_of(method.upper(), path) if access_of else Access()
             _add_problems(operation, types, codes, access)
@@ -235,7 +233,7 @@ class _Types:
         """
         if not self._schemas:
             return {}
-        types = [_load(each) if isinstance(each, str) else each for each in self._schemas]
+        types = [pkgutil.resolve_name(each) if isinstance(each, str) else each for each in self._schemas]
         adapters: Any = [(number, "validation", TypeAdapter(each)) for number, each in enumerate(types)]
         for prefix in ("", "Framework"):
             template = f"#/components/schemas/{prefix}{{model}}"
@@ -246,10 +244,6 @@ class _Types:
         for place, schema in zip(self._schemas.values(), schemas.values(), strict=True):
             place.update(schema)
         return definitions
-
-
-def _load(name: str) -> Any:
-    return pkgutil.resolve_name(f"{SCHEMAS}:{name}")
 
 
 def _tidy(definition: dict[str, Any]) -> dict[str, Any]:

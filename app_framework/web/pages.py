@@ -41,14 +41,19 @@ HEADERS = {
 _PREFIX = re.compile(r"(/[A-Za-z0-9._~-]+)+")
 
 
-def render(template: str, **values: object) -> HtmlPage:
-    """Return an HTML page.
+TEMPLATES = Path(__file__).parent / "templates"
+"""The frame of the Studio, and the pages that every node has."""
+
+
+def render_page(template: Path, /, **values: object) -> Response:
+    """Return an HTML page of the Studio.
 
     Args:
-        template: a file in ``templates``. It begins each path of this node with ``{{ root }}``.
+        template: a Jinja2 file. It can use the files beside it, and extend ``base.html``, the frame of the Studio, with
+            the blocks ``title``, ``head`` and ``main``. It begins each path of this node with ``{{ root }}``.
         **values: the variables of the template; they are escaped.
     """
-    return HtmlPage(template, values)
+    return HtmlPage(Path(template), values)
 
 
 class HtmlPage(Response):
@@ -56,19 +61,22 @@ class HtmlPage(Response):
 
     media_type = "text/html"
 
-    def __init__(self, template: str, values: Mapping[str, object]) -> None:
+    def __init__(self, template: Path, values: Mapping[str, object]) -> None:
         super().__init__(headers=HEADERS)
         self._template = template
         self._values = values
 
     def render_below(self, root: str) -> bytes:
         """Return the body for a path prefix, and set its length."""
-        self.body = _templates().get_template(self._template).render(root=root, **self._values).encode()
+        template = _load_templates(self._template.parent).get_template(self._template.name)
+        self.body = template.render(root=root, **self._values).encode()
         self.headers["content-length"] = str(len(self.body))
         return self.body
 
     @override
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if "node" not in self._values:
+            self._values = {**self._values, "node": scope["app"].state.describe_node()}
         self.render_below(path_prefix(scope))
         await super().__call__(scope, receive, send)
 
@@ -98,12 +106,11 @@ def json_page(document: object) -> Response:
 
 
 @cache
-def _templates() -> Environment:
+def _load_templates(folder: Path) -> Environment:
     from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
-    folder = Path(__file__).parent / "templates"
     templates = Environment(
-        loader=FileSystemLoader(folder),
+        loader=FileSystemLoader([folder, TEMPLATES]),
         autoescape=True,
         undefined=StrictUndefined,
         trim_blocks=True,

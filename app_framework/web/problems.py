@@ -353,13 +353,13 @@ class _Page:
         await self._send(message)
 
     async def _send_page(self, start: Message) -> None:
-        from app_framework.web.pages import path_prefix, render
+        from app_framework.web.pages import TEMPLATES, HtmlPage, path_prefix
 
         if b'"urn:app-framework:problem:' not in self._body:  # a problem of the application, or a compressed one
             await self._send(start)
             await self._send({"type": "http.response.body", "body": self._body})
             return
-        page = render("problem.html", problem=loads(self._body))
+        page = HtmlPage(TEMPLATES / "problem.html", {"problem": loads(self._body)})
         # A mount, such as that of the assets, has appended its own path to `root_path`.
         root = self._mounted_at or self._scope.get("app_root_path")
         body = page.render_below(path_prefix(self._scope) if root is None else root)

@@ -29,12 +29,12 @@ from starlette.requests import ClientDisconnect, HTTPConnection, Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
+from app_framework._internal.trace import with_traceparent
 from app_framework.boot import ApplicationContext, RequestScope
 from app_framework.boot.deferred_calls import CURRENT_WORK
 from app_framework.boot.failure import raised_at
 from app_framework.boot.management.log_context import request_log_context, reset_request_log_context
 from app_framework.errors import FrameworkError, NoSuchNameError, ServiceUnavailableError, UserError
-from app_framework.messaging.trace import with_traceparent
 from app_framework.security import (
     ANYONE,
     AccessRules,

@@ -14,15 +14,14 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     ROOTS,
     ("boot", "client"),
     ("security",),
-    ("messaging",),
+    ("messaging", "web"),
     ("database",),
     ("cluster", "olap"),
     ("feeds", "inference", "storage"),
     ("documents", "distribution", "sql"),
     ("engines", "tables", "verify"),
     ("backup",),
-    ("web",),
-    ("login", "mcp", "sql_endpoint"),
+    ("login", "mcp", "sql_endpoint", "studio"),
     ("cli", "testing"),
 )
 """The packages, the lowest layer first. A package imports only the packages that MAY_IMPORT lists for it."""
@@ -48,17 +47,37 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
     "verify": ("database", "distribution", "olap"),
     "backup": ("cluster", "database", "distribution", "documents", "storage", "tables"),
     "client": (),
-    "web": (*DOMAIN, "backup", "inference", "security", "verify"),
+    "web": ("security",),
+    "studio": ("database", "documents", "inference", "olap", "security", "web"),
     "login": ("cluster", "security", "web"),
     "mcp": ("database", "olap", "security", "web"),
     "sql_endpoint": ("database", "olap", "security", "web"),
     # what works without a node: `recover`, `files`, `backup check`
-    "cli": ("backup", "client", "cluster", "database", "engines", "inference", "mcp", "security", "sql", "web"),
+    "cli": (
+        "backup",
+        "client",
+        "cluster",
+        "database",
+        "engines",
+        "inference",
+        "mcp",
+        "olap",
+        "security",
+        "sql",
+        "studio",
+        "web",
+    ),
     "testing": (*DOMAIN, "client", "sql", "verify", "web"),
 }
 """The imports that each package may have, beside ROOTS. CONNECTING_FILES and BUILT_ON_BOOT may also import `boot`."""
 
-BUILT_ON_BOOT = ("sql", "web", "login", "mcp", "sql_endpoint", "cli", "testing")
+HTTP_MAY_IMPORT = ("boot", "security", "web")
+"""The further imports of a package's sub-package `http`, which has its routes and pages."""
+
+UPWARD = {"database.http": "olap"}
+"""The routes that change tables read rows and filters as cubes do."""
+
+BUILT_ON_BOOT = ("sql", "web", "login", "mcp", "sql_endpoint", "studio", "cli", "testing")
 """Packages of which every module may import `boot`."""
 
 ALONE = ("client",)
@@ -71,15 +90,15 @@ ALONE_MAY_IMPORT = (
 """The modules that they may import."""
 
 SUB_PACKAGES: dict[str, tuple[str, ...]] = {
-    "cluster": ("state", "store", "backends", "membership"),
+    "cluster": ("state", "store", "backends", "membership", "http"),
     "database": (
         *("bounds", "model", "expressions", "engine", "versions"),
-        *("files", "parsing", "reading", "commits", "loading", "feeding"),
+        *("files", "parsing", "reading", "commits", "loading", "feeding", "http"),
     ),
-    "documents": ("model", "storage", "search", "placement", "replication", "transactions", "tasks"),
+    "documents": ("model", "storage", "search", "placement", "replication", "transactions", "tasks", "http"),
     "olap": (
         *("model", "calendars", "planner", "optimizer", "execution"),
-        *("builder", "access", "aggregates", "continuous", "partial"),
+        *("builder", "access", "aggregates", "continuous", "partial", "http"),
     ),
     "sql_endpoint": ("syntax", "typing", "limits", "catalogue", "translation", "protocol"),
     "testing": ("simulation", "clusters"),
@@ -98,13 +117,13 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "click": ("cli",),
     "dependency_injector": ("boot.container",),
     "duckdb": ("database.engine.duckdb", "sql_endpoint"),
-    "fastapi": ("web", "login", "mcp", "sql_endpoint"),
+    "fastapi": ("web", "*.http", "login", "mcp", "sql_endpoint", "studio"),
     "httpx": (
         "testing",
         "client",
         "cluster.membership.peers",
         "login.provider",
-        "web.database_forwarder",
+        "cluster.http.forwarder",
         "documents.tasks.outgoing_http",
     ),
     "joserfc": ("login.provider", "login.tokens"),
@@ -124,12 +143,24 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "engines",
     ),
     "sqlalchemy": ("sql", "cli.commands.migrate", "testing.sql"),
-    "pydantic": ("boot", "web", "distribution", "*.properties", "client.documents.models"),
+    "pydantic": ("boot", "web", "*.http", "studio", "distribution", "*.properties", "client.documents.models"),
     "pydantic_core": ("boot", "web"),
     "pytest": ("testing.pytest_plugin", "testing.pytest_shrinking"),
     "sqlglot": ("engines",),
-    "starlette": ("web", "login", "mcp", "sql_endpoint"),
-    "typing_extensions": ("backup", "cluster", "documents", "login", "security", "sql", "tables", "testing", "web"),
+    "starlette": ("web", "*.http", "login", "mcp", "sql_endpoint", "studio"),
+    "typing_extensions": (
+        "studio",
+        "*.http",
+        "backup",
+        "cluster",
+        "documents",
+        "login",
+        "security",
+        "sql",
+        "tables",
+        "testing",
+        "web",
+    ),
     "yaml": ("boot.config.yaml_source", "cli.file_settings"),
 }
 """The packages, modules or kinds of modules that may import a library. Any other library has one module that does."""
@@ -169,6 +200,9 @@ def may_import(module: Module, target: str, when: When = "at once") -> bool:
         return target in ALONE_MAY_IMPORT
     if target in ROOTS:
         return module.package not in ROOTS
+    http = f"{module.package}.http"
+    if module.local_name.startswith(f"{http}.") and target in (*HTTP_MAY_IMPORT, UPWARD.get(http)):
+        return True
     if target == "boot":
         return module.package in BUILT_ON_BOOT or module.connects_to_boot
     return target in MAY_IMPORT[module.package]
@@ -231,6 +265,9 @@ def page() -> str:
         "",
         "Only three modules of a package connect it to `boot`: `properties.py`, `health.py` and `autoconfigure.py`. In",
         f"{', '.join(BUILT_ON_BOOT)}, every module may import `boot`.",
+        "",
+        "The routes and pages of a package are in its sub-package `http`, which may also import `boot`, `security` and",
+        "`web`. Only `database.http` imports a higher layer: it reads rows and filters with `olap`.",
         "",
         "| layer | package | imports | the modules that connect it to `boot` also import |",
         "| ---: | --- | --- | --- |",

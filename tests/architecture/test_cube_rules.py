@@ -6,17 +6,18 @@ import ast
 
 from tests.architecture.source_tree import ROOT
 
-KNOWN = {"cube_streams", "cubes_section", "_table_finder", "names"}
+KNOWN = {"cube_streams", "cubes_section", "cube_lineage", "list_tables"}
 """The functions that take the manager from the context.
 
 The first two ask it for the cubes of each user, the others read only the names of tables.
 """
 
 
-def test_the_web_package_takes_the_manager_from_the_request() -> None:
+def test_routes_take_the_manager_from_the_request() -> None:
     """`Autowired[Manager]` gives a handler the cubes that the sender of a request may read."""
     found = set()
-    for file in (ROOT / "app_framework" / "web").rglob("*.py"):
+    source = ROOT / "app_framework"
+    for file in (*source.glob("*/http/*.py"), *source.glob("studio/*.py")):
         for function in ast.walk(ast.parse(file.read_text(encoding="utf-8"))):
             if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef):
                 found |= {function.name for node in ast.walk(function) if _takes_manager(node)}

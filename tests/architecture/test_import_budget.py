@@ -53,8 +53,9 @@ A_START_MAY_NOT_LOAD = {
         for name in ("backup.node", "documents.database", "documents.databases", "tables.keyed_tables")
     ),
     *(f"{PACKAGE}.database.{name}" for name in ("reading.file_table", "parsing.prepared_file", "parsing.spreadsheet")),
-    *(f"{PACKAGE}.web.{name}" for name in ("openapi", "pages", "studio.cubes", "http_headers")),
-    *(f"{PACKAGE}.web.routes.{name}" for name in ("analytic_database", "cluster", "cubes")),
+    *(f"{PACKAGE}.web.{name}" for name in ("openapi", "pages", "http_headers")),
+    *(f"{PACKAGE}.{name}.http.routes" for name in ("cluster", "database", "olap")),
+    f"{PACKAGE}.studio.pages",
 }
 """The modules that only queries, documents, commits, pages and other files than Parquet need, when one comes."""
 

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from app_framework._internal.trace import current_traceparent, with_traceparent
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database import Database, Insert, Table
 from app_framework.distribution import DataCube, QueryCube
@@ -19,7 +20,6 @@ from app_framework.distribution.errors import DataNodeUnavailableError
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging import MemoryNetwork, Messenger
-from app_framework.messaging.trace import current_traceparent, with_traceparent
 from app_framework.olap import Catalog, Cube, CubeDefinition, CubeQuery, Drillthrough, Manager
 from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage
 from app_framework.olap.errors import UnknownLevelError, UnknownMeasureError

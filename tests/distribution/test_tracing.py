@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager
 import pytest
 from opentelemetry import trace
 
-from app_framework.messaging.trace import new_traceparent, with_traceparent
+from app_framework._internal.trace import new_traceparent, with_traceparent
 from app_framework.olap import CubeQuery
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 from tests.messaging.recorded_spans import RecordedSpan, RecordedSpans, recorded_spans

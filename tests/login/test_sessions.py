@@ -28,11 +28,11 @@ from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.security import login_watch
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.security.password import QUICK, PasswordHash
+from app_framework.studio.autoconfigure import StudioAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web import principal_of
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from app_framework.web.studio.autoconfigure import StudioAutoConfiguration
 
 AUTO = [
     WebAutoConfiguration,

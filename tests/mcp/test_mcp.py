@@ -17,9 +17,9 @@ from app_framework.mcp.autoconfigure import McpAutoConfiguration
 from app_framework.mcp.protocol import CAPABILITIES_KEY, NEWEST, VERSION_KEY
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
+from app_framework.studio.autoconfigure import StudioAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from app_framework.web.studio.autoconfigure import StudioAutoConfiguration
 
 AUTO = [
     WebAutoConfiguration,

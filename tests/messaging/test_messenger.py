@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Mapping
 
 import pytest
 
+from app_framework._internal.trace import current_traceparent, new_traceparent, with_traceparent
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.bus import Message
 from app_framework.messaging.errors import (
@@ -17,7 +18,6 @@ from app_framework.messaging.errors import (
     RemoteError,
 )
 from app_framework.messaging.messenger import Call, Messenger
-from app_framework.messaging.trace import current_traceparent, new_traceparent, with_traceparent
 from app_framework.testing.virtual_time import until
 from tests.messaging.conftest import Wire
 from tests.messaging.handlers import Held, echo

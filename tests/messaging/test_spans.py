@@ -7,13 +7,13 @@ import sys
 import pytest
 from opentelemetry import trace
 
-from app_framework.messaging.spans import LIBRARY, REASON_CHARACTERS_MAX, Spans
-from app_framework.messaging.trace import (
+from app_framework._internal.trace import (
     current_traceparent,
     is_traceparent,
     new_traceparent,
     with_traceparent,
 )
+from app_framework.messaging.spans import LIBRARY, REASON_CHARACTERS_MAX, Spans
 from tests.messaging.recorded_spans import RecordedSpan, RecordedSpans, recorded_spans
 
 SPANS = Spans("shop")

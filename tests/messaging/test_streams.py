@@ -9,6 +9,7 @@ from contextlib import aclosing, suppress
 
 import pytest
 
+from app_framework._internal.trace import current_traceparent, current_tracestate, new_traceparent, with_traceparent
 from app_framework.errors import UserError
 from app_framework.messaging.direct import MAGIC, BadTicketError, DirectStreams, TooManyTicketsError
 from app_framework.messaging.errors import (
@@ -21,7 +22,6 @@ from app_framework.messaging.memory import MemoryNetwork
 from app_framework.messaging.messenger import Call, Messenger, MessengerLimits
 from app_framework.messaging.rpc import TooManyRequestsError
 from app_framework.messaging.stream import FRAME_OVERHEAD_BYTES
-from app_framework.messaging.trace import current_traceparent, current_tracestate, new_traceparent, with_traceparent
 from app_framework.testing.virtual_time import until
 from tests.messaging.conftest import Wire
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
+from app_framework.studio.autoconfigure import StudioAutoConfiguration
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from app_framework.web.studio.autoconfigure import StudioAutoConfiguration
 
 AUTO = [
     WebAutoConfiguration,

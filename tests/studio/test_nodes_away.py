@@ -13,8 +13,8 @@ from playwright.async_api import async_playwright, expect
 from app_framework.boot import ApplicationContext
 from app_framework.database import Database
 from app_framework.messaging.memory import MemoryNetwork
+from app_framework.studio.autoconfigure import StudioAutoConfiguration
 from app_framework.testing import ContextRunner
-from app_framework.web.studio.autoconfigure import StudioAutoConfiguration
 from tests.chromium import FLAGS, PATH, needs_chromium
 from tests.web.test_distribution_routes import AUTO
 from tests.web.test_partial_answers import DATA_NODE, QUERY_NODE

@@ -9,8 +9,8 @@ import httpx
 import pytest
 
 from app_framework.olap.model import cube_model
+from app_framework.studio.overview import describe_span
 from app_framework.testing import ContextRunner
-from app_framework.web.studio.overview import describe_span
 from tests.studio.shop import AUTO
 
 MODEL = """

@@ -12,10 +12,10 @@ import pytest
 from app_framework.boot import ApplicationContext
 from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
 from app_framework.documents.databases import DocumentDatabases
+from app_framework.studio.autoconfigure import StudioAutoConfiguration
+from app_framework.studio.views import SharedViews
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.pages import CONTENT_SECURITY_POLICY
-from app_framework.web.studio.autoconfigure import StudioAutoConfiguration
-from app_framework.web.studio.views import SharedViews
 from tests.studio.shop import AUTO, MODEL, ROWS
 from tests.web.test_database_access import ROLES, USERS
 

@@ -9,7 +9,7 @@ import pytest
 
 from app_framework.database import Database, Table
 from app_framework.olap import Cube, CubeDefinition
-from app_framework.web.studio.perspective_layout import LayoutError, read_queries
+from app_framework.studio.perspective_layout import LayoutError, read_queries
 
 COLUMNS = {"item": "text", "size": "int", "day": "date", "at": "timestamp", "zoned": "timestamptz"}
 

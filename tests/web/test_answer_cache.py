@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, strategies as st
 from starlette.responses import Response
 
+from app_framework.olap.http.answer_cache import AnswerCache, EncodedAnswer
 from app_framework.testing.virtual_time import run_virtually
-from app_framework.web.answer_cache import AnswerCache, EncodedAnswer
 from app_framework.web.http_headers import tag_headers
 
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from app_framework.backup.http import routes as backups
 from app_framework.cluster.state.view import NodeDocument
-from app_framework.web.routes import backups
 from tests.web.document_nodes import DocumentCluster, document_nodes
 
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from app_framework.cluster.http.verdict import verdict
 from app_framework.testing import Client, ContextRunner
-from app_framework.web.cluster_verdict import verdict
 from app_framework.web.pages import CONTENT_SECURITY_POLICY
 from tests.web.fake_cluster import FakeCluster
 from tests.web.nodes_in_process import URLS, Node, running

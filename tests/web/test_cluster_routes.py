@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from app_framework.cluster.http.routes import PEER_BYTES_MAX
 from app_framework.testing import Client, ContextRunner
-from app_framework.web.routes.cluster import PEER_BYTES_MAX
 from tests.web.fake_cluster import FakeCluster
 from tests.web.nodes_in_process import URLS, Node, running
 

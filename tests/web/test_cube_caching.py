@@ -15,10 +15,10 @@ from app_framework.database import Database, Insert
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap import CellSet, CubeQuery, Manager
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
+from app_framework.olap.http.answer_cache import AnswerCache
+from app_framework.olap.http.workbook import XLSX
 from app_framework.testing import AsyncClient, Client, ContextRunner
-from app_framework.web.answer_cache import AnswerCache
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from app_framework.web.workbook import XLSX
 from tests.examples import examples
 
 MODEL = """

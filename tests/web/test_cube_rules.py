@@ -30,11 +30,11 @@ from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.security import AccessRule, AccessRules, Role
 from app_framework.security.access_rules import WEBSOCKET
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
+from app_framework.studio.autoconfigure import StudioAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web import WebApp
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from app_framework.web.studio.autoconfigure import StudioAutoConfiguration
 
 AUTO = [
     DistributionAutoConfiguration,

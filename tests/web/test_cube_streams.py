@@ -22,6 +22,7 @@ from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap import Manager
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.olap.continuous.service import AnswerMessage, FollowLimits
+from app_framework.olap.http.streams import CubeStreams, StreamSettings
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
@@ -29,7 +30,6 @@ from app_framework.web import WebApp
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.request_middleware import RequestContext
-from app_framework.web.streams import CubeStreams, StreamSettings
 
 WATCHED_AFTER_S = 30.0
 AUTO = [WebAutoConfiguration, OlapAutoConfiguration, DatabaseAutoConfiguration, SecurityAutoConfiguration]

@@ -14,13 +14,14 @@ from pathlib import Path
 import pytest
 
 from app_framework.cluster.errors import NoQuorumError
+from app_framework.cluster.http import forwarder as database_forwarder
 from app_framework.cluster.store.sqlite import LocalConsensusStore
+from app_framework.documents.http import databases as document_databases
 from app_framework.documents.placement.registry import READY_TIMEOUT_S
 from app_framework.documents.replication import local_replicas
 from app_framework.documents.subjects import subject_of
 from app_framework.testing import ContextRunner
-from app_framework.web import WebApp, database_forwarder
-from app_framework.web.routes import document_databases
+from app_framework.web import WebApp
 from tests.certificates import Certificates
 from tests.web.document_nodes import DEADLINE_S, DocumentCluster, document_nodes, until
 

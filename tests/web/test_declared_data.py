@@ -21,7 +21,7 @@ from app_framework import Application
 from app_framework.boot import ApplicationContext, EndpointRegistry
 from app_framework.mcp.tools import TOOL_DATA, TOOLS
 from app_framework.security.access_rules import WEBSOCKET
-from app_framework.security.data_use import ENDPOINTS, HEALTH_COMPONENTS, ROUTES, DataUse
+from app_framework.security.data_use import ENDPOINTS, HEALTH_COMPONENTS, DataUse
 from app_framework.sql_endpoint.protocol.commands import _READERS, STATEMENT_DATA
 from app_framework.sql_endpoint.protocol.session_commands import SESSION_COMMANDS
 from app_framework.testing import Client, ContextRunner
@@ -141,6 +141,10 @@ def assert_no_secret(asked: object, answer: str) -> None:
     assert not [each for each in found if each not in str(asked)], (asked, answer)
 
 
+def declared_routes(node: ApplicationContext) -> dict[tuple[str, str], DataUse]:
+    return node[WebApp].settings.access_rules.protected.declarations.routes
+
+
 def text_of(answer: httpx.Response) -> str:
     if answer.headers.get("content-type") != "application/zip":
         return answer.text
@@ -149,7 +153,7 @@ def text_of(answer: httpx.Response) -> str:
 
 
 def test_everything_has_a_declaration(node: ApplicationContext) -> None:
-    """Declare a new route in `security/data_use.py`, a statement in `STATEMENT_DATA`, and a tool in `TOOL_DATA`."""
+    """Declare a new route in its `Routes`, a statement in `STATEMENT_DATA`, and a tool in `TOOL_DATA`."""
 
     def plain(path: str) -> str:
         return re.sub(r"{[^}]*}", "{}", path)
@@ -160,7 +164,7 @@ def test_everything_has_a_declaration(node: ApplicationContext) -> None:
         for method in route.methods or ("GET",)
         if method != "HEAD" and not route.pattern.startswith("/actuator/")
     }
-    assert served == {(method, plain(path)) for method, path in ROUTES}
+    assert served == {(method, plain(path)) for method, path in declared_routes(node)}
     assert node[EndpointRegistry].endpoints.keys() <= ENDPOINTS.keys()
     with as_user(node, "root") as root:
         assert root.get("/actuator/health").json()["components"].keys() <= HEALTH_COMPONENTS.keys()
@@ -174,7 +178,7 @@ def test_no_route_gets_a_restricted_user_past_a_rule(node: ApplicationContext) -
     endpoints = {("GET", f"/actuator/{name}"): ENDPOINTS[name] for name in closed}
     answered = set()
     with as_user(node, "ana") as ana:
-        for (method, template), use in {**ROUTES, **endpoints}.items():
+        for (method, template), use in {**declared_routes(node), **endpoints}.items():
             if method == WEBSOCKET or template in ("/logout", "/api/cluster/stop"):
                 continue
             for path in paths_of(template, use):
@@ -209,7 +213,7 @@ def paths_of(template: str, use: DataUse) -> Iterator[str]:
 
 @pytest.mark.parametrize("cube", ["sales", "world"])
 def test_no_stream_does(node: ApplicationContext, cube: str) -> None:
-    (template,) = (path for method, path in ROUTES if method == WEBSOCKET)
+    (template,) = (path for method, path in declared_routes(node) if method == WEBSOCKET)
     url = node.addresses["http"].replace("http", "ws") + template.format(cube=cube)
     with connect(url, additional_headers={"authorization": "Bearer ana-0123456789abcdef"}) as socket:
         socket.send(json.dumps({"type": "register", "id": "a", "query": QUERY}))

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.messaging.trace import new_traceparent
+from app_framework._internal.trace import new_traceparent
 from app_framework.testing import Client, ContextRunner
 from tests.messaging.recorded_spans import RecordedSpans, recorded_spans
 from tests.web.test_distribution_routes import AUTO, MODEL

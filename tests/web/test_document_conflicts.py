@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
+from app_framework.documents.http import conflicts as document_conflicts
 from app_framework.web import WebApp
-from app_framework.web.routes import document_conflicts
 from tests.web.document_nodes import DocumentCluster, document_nodes, until
 
 

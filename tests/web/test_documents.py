@@ -13,11 +13,11 @@ from urllib.parse import quote
 import httpx
 import pytest
 
+from app_framework.documents.http import changes as document_changes
 from app_framework.documents.limits import DocumentLimits
 from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.documents.storage.database_file import Page, new_log_id
 from app_framework.web import ServerProperties
-from app_framework.web.routes import document_changes
 from tests.web.document_nodes import DocumentCluster, document_nodes
 
 DOCS = "/databases/Spade/docs"

@@ -17,9 +17,9 @@ from app_framework.boot import ApplicationContext, Metrics
 from app_framework.database import Database
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
+from app_framework.olap.http.answer_cache import AnswerCache
 from app_framework.testing import Client, ContextRunner
 from app_framework.web import WebApp
-from app_framework.web.answer_cache import AnswerCache
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.routing import FastPath
 from tests.web.test_cubes import ARROW, MODEL, QUERY, ROWS

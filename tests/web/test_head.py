@@ -15,10 +15,10 @@ from starlette.responses import FileResponse, Response, StreamingResponse
 from app_framework.boot import ApplicationContext
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
+from app_framework.studio.autoconfigure import StudioAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.web import WebApp
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from app_framework.web.studio.autoconfigure import StudioAutoConfiguration
 from tests.web.test_cubes import MODEL, ROWS
 
 PROPERTIES = {"server.port": 0, "management.endpoint.health.probes.add-additional-paths": True}

@@ -8,7 +8,7 @@ import pytest
 
 from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
-from app_framework.web.answer_cache import BODY_BYTES_MAX, QUERIES_MAX, ParsedQuery, QueryCache
+from app_framework.olap.http.answer_cache import BODY_BYTES_MAX, QUERIES_MAX, ParsedQuery, QueryCache
 
 QUERY = CubeQuery(measures=["lines"])
 JSON, CSV = "application/json", "text/csv"

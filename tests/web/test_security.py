@@ -107,7 +107,7 @@ def audit(caplog: pytest.LogCaptureFixture) -> Iterator[list[str]]:
     logger.removeHandler(handler)
 
 
-@pytest.mark.parametrize("path", ["/cubes", "/studio", "/", "/docs", "/openapi.json", "/assets/studio.css", "/nothing"])
+@pytest.mark.parametrize("path", ["/cubes", "/studio", "/", "/docs", "/openapi.json", "/assets/docs.css", "/nothing"])
 def test_every_door_asks_who_is_there(node: ApplicationContext, path: str) -> None:
     """Also the one that does not exist: a stranger does not learn what does."""
     with Client(node) as client:
@@ -120,7 +120,7 @@ def test_every_door_asks_who_is_there(node: ApplicationContext, path: str) -> No
 
 
 def test_no_route_of_the_whole_node_is_forgotten(node: ApplicationContext) -> None:
-    """Every route that is there answers a stranger with 401, but for health, the probes and the nodes' own door."""
+    """Every route that is there answers a stranger with 401, except health, probes, the login and calls of nodes."""
     found: dict[int, set[str]] = {}
     with Client(node) as client:
         for route in node[WebApp].mappings:
@@ -136,6 +136,8 @@ def test_no_route_of_the_whole_node_is_forgotten(node: ApplicationContext) -> No
         "GET /livez",
         "GET /readyz",
         "POST /api/cluster/peer/{operation}",
+        *("GET /login", "GET /login/callback", "GET /login/company"),
+        *("POST /login", "POST /login/ended", "POST /logout"),
     }
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from app_framework.web import database_forwarder
+from app_framework.cluster.http import forwarder as database_forwarder
 from tests.web.document_nodes import DocumentCluster, document_nodes
 
 TIMEOUT_S = 2.5

@@ -16,11 +16,11 @@ from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap import CellSet
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.olap.cellset import CellColumn
+from app_framework.olap.http import workbook
+from app_framework.olap.http.workbook import XLSX, workbook_of
 from app_framework.testing import Client, ContextRunner
-from app_framework.web import workbook
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.errors import NotInWorkbookError
-from app_framework.web.workbook import XLSX, workbook_of
 
 MODEL = """
 database:

@@ -146,8 +146,8 @@ def _announce_when_ready(
     from app_framework.cli.opened_files import summary
     from app_framework.inference.application import InferredApplication
     from app_framework.inference.saved_application import save_application
-    from app_framework.web.studio.properties import StudioProperties
-    from app_framework.web.studio.section import overview_url
+    from app_framework.olap.http.section import overview_url
+    from app_framework.studio.properties import StudioProperties
 
     def announce(_: Ready) -> None:
         application = context[InferredApplication]

@@ -10,11 +10,11 @@ from typing import Any
 import pyarrow as pa
 
 from app_framework.olap.execution.arrow import arrow_type
+from app_framework.olap.model.level_names import named_levels
 from app_framework.sql_endpoint.tables import CubeColumn, CubeTable
 from app_framework.sql_endpoint.typing.scopes import RowMeasure
 from app_framework.sql_endpoint.typing.sources import StoredTable
 from app_framework.sql_endpoint.typing.sql_types import type_of_arrow
-from app_framework.web.studio.perspective_layout import named_levels
 
 
 @dataclass(frozen=True)

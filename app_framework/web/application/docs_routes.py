@@ -10,7 +10,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from app_framework.web.application.paths import ON_MANAGEMENT_PORT
-from app_framework.web.studio.routes import describe_node
+from app_framework.web.studio.frame import describe_node
 
 if TYPE_CHECKING:
     from app_framework.boot import ApplicationContext
@@ -61,6 +61,6 @@ def _answer(request: Request, schema: Schema) -> Response:
 
 
 def _render_docs(**values: object) -> Response:
-    from app_framework.web.pages import render  # a start does not load the pages
+    from app_framework.web.pages import TEMPLATES, render_page  # a start does not load the pages
 
-    return render("docs.html", **values)
+    return render_page(TEMPLATES / "docs.html", **values)

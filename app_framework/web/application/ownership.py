@@ -17,7 +17,7 @@ import logging
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from functools import cache, cached_property
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -30,6 +30,7 @@ from app_framework.security.access_rules import AccessRule
 from app_framework.security.rule_owners import Reach
 from app_framework.web.application.paths import ON_MANAGEMENT_PORT, covers
 from app_framework.web.application.sources import WebSources
+from app_framework.web.studio.asset_files import CHART_LIBRARY, SWAGGER_UI, find_assets
 
 if TYPE_CHECKING:
     from starlette.types import Scope
@@ -41,11 +42,6 @@ if TYPE_CHECKING:
 
 _logger = logging.getLogger(__name__)
 
-STATIC = Path(__file__).parent.parent / "static"
-SWAGGER_UI = ("swagger-ui.css", "swagger-ui-bundle.js")
-"""The assets that come from the package `fastapi_offline`."""
-CHART_LIBRARY = "plotly.min.js"
-"""The asset that comes from the package `plotly`."""
 ASSETS = "/assets"
 DOCS = ("/docs", "/openapi.json")
 STUDIO_DOCS = ("/studio/docs", "/studio/openapi.json", "/studio/application")
@@ -76,6 +72,7 @@ class Owners:
         docs: whether the node serves its API description.
         has_management_port: whether the routes of the node are served on a port of their own.
         login: the rules with the paths of the login page, which users of the application need on the main port.
+        asset_folders: the folders of starters whose files are served below `/assets`.
 
     Attributes:
         node_routes: the routes of the node; empty until the API is built.
@@ -89,7 +86,9 @@ class Owners:
         docs: bool = True,
         has_management_port: bool = False,
         login: Sequence[AccessRule] = (),
+        asset_folders: tuple[Path, ...] = (),
     ) -> None:
+        self.asset_folders = asset_folders
         self.node_routes: list[BaseRoute] = []
         self.has_management_port = has_management_port
         self._context = context
@@ -98,6 +97,11 @@ class Owners:
         known = {*prefixes, ASSETS, *self._docs, *(STUDIO_DOCS if docs else ())}
         self._prefixes: tuple[str, ...] = tuple(sorted(known, key=len))
         self._folders = tuple(f"{each}/" for each in self._prefixes)
+
+    @cached_property
+    def _assets(self) -> frozenset[str]:
+        """The paths of the node's scripts, styles and pictures."""
+        return frozenset(f"{ASSETS}/{name}" for name in (*find_assets(self.asset_folders), *SWAGGER_UI, CHART_LIBRARY))
 
     @cached_property
     def _probes(self) -> list[str]:
@@ -205,7 +209,7 @@ class Owners:
             return False
         found = self.tree.find(scope)
         if prefix == ASSETS:
-            return path in _node_assets() and not (found is not None and _has_file(found, path))
+            return path in self._assets and not (found is not None and _has_file(found, path))
         # Of several applications, none can describe all routes.
         if found is not None and found.spells_out(prefix) and (found.is_of_router or path not in self._docs):
             return False
@@ -224,7 +228,7 @@ class Owners:
         return match is Match.PARTIAL or self._node_match({**scope, "path": scope["path"].rstrip("/")}) is Match.FULL
 
     def _is_on_both_ports(self, path: str) -> bool:
-        is_page = path in self._docs or path in _node_assets() or any(rule.leads("GET", path) for rule in self._login)
+        is_page = path in self._docs or path in self._assets or any(rule.leads("GET", path) for rule in self._login)
         return is_page or path in self._probes
 
     def _prefix_of(self, path: str) -> str | None:
@@ -267,9 +271,3 @@ def _has_file(own: OwnRoute, path: str) -> bool:
     if isinstance(own.app, StaticFiles):
         return own.app.lookup_path(path.removeprefix(own.path).lstrip("/"))[1] is not None
     return own.path == path
-
-
-@cache
-def _node_assets() -> frozenset[str]:
-    own = (file.relative_to(STATIC).as_posix() for file in STATIC.rglob("*") if file.is_file())
-    return frozenset(f"{ASSETS}/{name}" for name in (*own, *SWAGGER_UI, CHART_LIBRARY))

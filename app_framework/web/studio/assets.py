@@ -17,7 +17,7 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import Scope
 from typing_extensions import override
 
-from app_framework.web.application.ownership import CHART_LIBRARY, STATIC
+from app_framework.web.studio.asset_files import CHART_LIBRARY, STATIC, find_assets
 
 HEADERS = {"Cache-Control": "private, max-age=86400", "Vary": "Accept-Encoding"}
 MEDIA_TYPE = "text/javascript"
@@ -29,8 +29,9 @@ _IMPORT = re.compile(r'^import .* from "(\.[^"]+)";', re.MULTILINE)
 class Assets(StaticFiles):
     """Serves the scripts, styles and pictures of the pages."""
 
-    def __init__(self) -> None:
+    def __init__(self, folders: tuple[Path, ...]) -> None:
         super().__init__(directory=STATIC, packages=[("fastapi_offline", "static")])
+        self.all_directories += folders
 
     @override
     async def get_response(self, path: str, scope: Scope) -> Response:
@@ -40,11 +41,11 @@ class Assets(StaticFiles):
 
 
 @cache
-def list_modules(script: str) -> list[str]:
+def list_modules(folder: Path, script: str) -> list[str]:
     """Return the scripts that a script imports, directly or not. A page asks for all at once, not layer by layer."""
     scripts = [script]
     for each in scripts:
-        names = _IMPORT.findall((STATIC / each).read_text("utf-8"))
+        names = _IMPORT.findall(find_assets((folder,))[each].read_text("utf-8"))
         imported = dict.fromkeys(posixpath.normpath(posixpath.join(posixpath.dirname(each), name)) for name in names)
         scripts.extend([name for name in imported if name not in scripts])
     return scripts[1:]

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import platform
 from collections.abc import Mapping, Sequence
-from importlib.metadata import version
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Query
@@ -13,12 +11,12 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from app_framework.boot import ApplicationContext, Status
-from app_framework.boot.management.availability import ReadinessState
 from app_framework.boot.management.health_service import HealthService
 from app_framework.security.sessions import Sessions
 from app_framework.web.access import AccessCheck, access_of, principal_of
-from app_framework.web.pages import json_page, redirect, render
-from app_framework.web.studio.section import StudioPage, StudioSection
+from app_framework.web.pages import TEMPLATES, json_page, redirect, render_page
+from app_framework.web.studio.frame import describe_node
+from app_framework.web.studio.section import StudioSection
 
 Format = Annotated[str, Query(alias="format", max_length=10)]
 """`json` asks for the content of a page as JSON."""
@@ -49,8 +47,8 @@ def studio_router(context: ApplicationContext, sections: Sequence[StudioSection]
         items = await asyncio.gather(*(section.items(base_url) for section in seen))
         opened = [[item for item in each if access.opens(item.url)] for each in items]
         shown_sections = list(zip(ordered, opened, strict=True))
-        return render(
-            "start.html",
+        return render_page(
+            TEMPLATES / "start.html",
             node=describe_node(context),
             main=[each for each in shown_sections if each[0].order < SIDE_ORDER],
             side=[each for each in shown_sections if each[0].order >= SIDE_ORDER],
@@ -78,26 +76,3 @@ def _accessible(section: Mapping[str, Any], access: AccessCheck) -> Mapping[str,
     if not isinstance(items, list):
         return section
     return {**section, "items": [item for item in items if access.opens(str(item.get("url", "")))]}
-
-
-def _pages(context: ApplicationContext) -> list[StudioPage]:
-    role: type[Any] = StudioSection
-    sections: list[StudioSection] = context.all(role)
-    return [page for section in sorted(sections, key=lambda section: section.order) for page in section.pages]
-
-
-def describe_node(context: ApplicationContext) -> dict[str, object]:
-    """Return the data for the head of every page: the node's name and whether it is ready."""
-    readiness = context.availability.readiness
-    return {
-        "application": context.application_name,
-        "node": context.node_name,
-        "ready": readiness.state is ReadinessState.ACCEPTING_TRAFFIC,
-        "reasons": list(readiness.reasons.values()),
-        "pages": [{"name": page.name, "url": page.url} for page in _pages(context)],
-        "versions": {
-            "application": str(context.environment.get("app.version") or ""),
-            "app-framework": version("app-framework"),
-            "Python": platform.python_version(),
-        },
-    }

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from app_framework.cluster.http.verdict import verdict
 from app_framework.cluster.membership.recovery import recover
 from app_framework.testing.virtual_time import run_virtually
-from app_framework.web.cluster_verdict import verdict
 from tests.cluster.nodes import World, refused, world
 from tests.examples import sample
 

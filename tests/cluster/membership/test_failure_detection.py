@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from app_framework.cluster.http.verdict import verdict
 from app_framework.cluster.membership.heartbeat import Heartbeat
 from app_framework.cluster.state.view import ClusterView
 from app_framework.testing.virtual_time import run_virtually
-from app_framework.web.cluster_verdict import verdict
 from tests.cluster.nodes import World, world
 
 SOON_S = 5.0

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from app_framework.cluster.http.verdict import verdict
 from app_framework.testing.virtual_time import run_virtually
-from app_framework.web.cluster_verdict import verdict
 from tests.cluster.nodes import world
 from tests.examples import sample
 

@@ -1,0 +1,1 @@
+"""The HTTP interface of backups. Start reading at `autoconfigure.py`."""

@@ -1,0 +1,280 @@
+"""Routes that send backups to `af backup`, and receive them from `af restore`. No request names a file of the node.
+
+An answer begins with empty lines while the node works. Then a line of JSON has the result or the problem, and the file
+of a backup follows.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import AsyncIterator, Coroutine
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Annotated, Any, Literal
+
+from fastapi import APIRouter, Query
+from pydantic import ConfigDict, Field
+from starlette.requests import Request
+from starlette.responses import Response, StreamingResponse
+
+from app_framework.backup.errors import NodeWithoutBackupsError, NothingToBackUpError
+from app_framework.backup.node import NodeBackups
+from app_framework.backup.repository import FILES, BackupContent, Kind, hash_of
+from app_framework.cluster.http.forwarder import FORWARDED_BY, DatabaseForwarder
+from app_framework.documents.errors import DatabaseExistsError
+from app_framework.documents.http.attachments import parts_of
+from app_framework.documents.http.replica_routes import ReplicaRoute, find_forwarder
+from app_framework.documents.http.requests import Name, Object, json_response
+from app_framework.errors import FrameworkError, UserError
+from app_framework.web.autowired import Autowired
+from app_framework.web.encoding import dumps
+from app_framework.web.errors import InvalidBodyError
+from app_framework.web.openapi import BINARY as FILE, answers
+from app_framework.web.problems import problem_of
+from app_framework.web.request_body import BodyReader, JsonBody, RequestBody
+
+PIECE_BYTES = 1 << 20
+HEAD_BYTES_MAX = 16 << 20
+"""The largest position of a backup, and the largest first line of a restore, which lists all files."""
+SIGN_OF_LIFE_S = 5.0
+
+BINARY = "application/octet-stream"
+Restorable = Literal["databases", "tables", "cluster"]
+Backups = Autowired[NodeBackups]
+
+router = APIRouter(tags=["backups"])
+databases = APIRouter(tags=["backups"], route_class=ReplicaRoute)
+
+
+class BackupRequest(RequestBody):
+    """The backup to make."""
+
+    bytes_max = HEAD_BYTES_MAX
+
+    position: Object | None = Field(None, description="The position of the backup before, for an incremental one.")
+
+
+class BackupFile(RequestBody):
+    """A file of a backup that follows."""
+
+    model_config = ConfigDict(extra="ignore")
+
+    size: int = Field(ge=0)
+    sha256: str
+
+
+class BackupHead(RequestBody):
+    """The first line of a restore."""
+
+    facts: Object = Field(description="As the backup has it.")
+    files: list[BackupFile] = Field(min_length=1)
+
+
+def backups_router() -> APIRouter:
+    """Return all routes of `/backups`."""
+    every = APIRouter()
+    for part in (databases, router):
+        every.routes.extend(part.routes)
+    return every
+
+
+@router.get("/backups", operation_id="listBackupContents")
+@answers({"contents": [{"kind": str, "name": str}], "to": str}, "NO_QUORUM")
+async def list_contents(
+    request: Request,
+    backups: Backups,
+    consistency: Annotated[
+        Literal["stale"] | None, Query(description="`stale` permits an outdated list while there is no majority.")
+    ] = None,
+) -> Response:
+    """List what can be backed up: the kind and the name of everything in the cluster that has backups.
+
+    A node in the list may have no analytic database. `to` is the address of the scheduled backups, or empty.
+    """
+    if consistency is None:
+        await backups.check_majority()
+    forwarder: DatabaseForwarder = await find_forwarder(request)
+    nodes = [name for name, node in forwarder.nodes().items() if node.type != "witness"]
+    contents = [*await backups.contents(), *(("nodes", name) for name in nodes or [backups.node])]
+    return json_response({"contents": [{"kind": kind, "name": name} for kind, name in contents], "to": backups.address})
+
+
+@databases.post("/backups/databases/{database}")
+@answers(None, "UNAVAILABLE", formats={BINARY: FILE})
+async def back_up_database(database: Name, body: JsonBody[BackupRequest], backups: Backups) -> Response:
+    """Back up a document database. With the position of the backup before, the file has only what has changed since."""
+    return await _back_up(backups, "databases", database, body)
+
+
+@router.post("/backups/nodes/{node}")
+@answers(None, "UNAVAILABLE", takes=BackupRequest, formats={BINARY: FILE})
+async def back_up_node(node: str, request: Request, backups: Backups) -> Response:
+    """Back up the analytic database of a node.
+
+    The answer is a DuckDB file with all tables, versions and branches, which any node fetches from that node.
+    """
+    if node == backups.node or FORWARDED_BY in request.headers:
+        return await _back_up(backups, "nodes", node, await _read_request(request))
+    forwarder: DatabaseForwarder = await find_forwarder(request)
+    found = forwarder.nodes().get(node)
+    if found is None or found.url is None:
+        await backups.check_joined()
+        raise NothingToBackUpError(f"there is no node {node!r}")
+    if forwarder.lacks_documents(node):
+        raise NodeWithoutBackupsError(node)
+    return await forwarder.send(await forwarder.read(request), found.url, is_last=True)
+
+
+@router.get("/backups/{kind}/{name}", operation_id="readRestoreTarget")
+@answers({"kind": str, "name": str, "free": bool}, "UNAVAILABLE")
+async def read_target(kind: Restorable, name: str, backups: Backups) -> Response:
+    """Read whether something can be restored under a name."""
+    return json_response({"kind": kind, "name": name, "free": await backups.is_free(kind, name)})
+
+
+@router.post("/backups/{kind}/{name}")
+@answers(None, "UNKNOWN_TABLE", "UNAVAILABLE", formats={BINARY: FILE})
+async def back_up(
+    kind: Literal["tables", "cluster"], name: str, body: JsonBody[BackupRequest], backups: Backups
+) -> Response:
+    """Back up a keyed table, or the decisions on distributed cubes, which are `cluster/cubes`.
+
+    The answer is a file; see `backUpDatabase`.
+    """
+    await backups.check_joined()
+    return await _back_up(backups, kind, name, body)
+
+
+@router.put("/backups/{kind}/{name}", operation_id="restoreBackup")
+@answers(
+    None, "ALREADY_EXISTS", "CONFLICT", "NO_QUORUM", "UNAVAILABLE", body_formats={BINARY: FILE}, formats={BINARY: FILE}
+)
+async def restore(kind: Restorable, name: str, request: Request, backups: Backups) -> Response:
+    """Restore a document database, a keyed table, or the decisions on distributed cubes.
+
+    The body is a full backup and the incremental ones after it. An existing database or table has to be empty. `notes`
+    in the answer say what differs from the backup.
+    """
+    if not await backups.is_free(kind, name):  # before everything is sent in vain
+        raise DatabaseExistsError(name)
+    body = _BackupBody(request)
+    head = BackupHead.read(await body.line())
+    with ExitStack() as stack:
+        folder = stack.enter_context(backups.spool(2 * sum(each.size for each in head.files)))
+        files = [folder / str(number) for number in range(len(head.files))]
+        for path, file in zip(files, head.files, strict=True):
+            await body.save(path, file.size, file.sha256)
+
+        async def work() -> dict[str, Any]:
+            return {"kind": kind, "name": name, "notes": await backups.restore(kind, name, files, head.facts)}
+
+        return await _respond(work(), stack)
+
+
+_read_request = BodyReader(BackupRequest)
+
+
+async def _back_up(backups: NodeBackups, kind: Kind, name: str, body: BackupRequest) -> Response:
+    size = await asyncio.to_thread(backups.size, kind, name)
+    with ExitStack() as stack:
+        path = stack.enter_context(backups.spool(size)) / FILES[kind]
+
+        async def work() -> dict[str, Any]:
+            content = await backups.write(kind, name, body.position, path)
+            return await asyncio.to_thread(_described, content, path)
+
+        return await _respond(work(), stack, path)
+
+
+def _described(content: BackupContent, path: Path) -> dict[str, Any]:
+    path.touch()  # there is no file if nothing has changed
+    return {
+        "position": content.position,
+        "facts": content.facts,
+        "isIncremental": content.is_incremental,
+        "isEmpty": content.is_empty,
+        "size": path.stat().st_size,
+        "sha256": hash_of(path),
+    }
+
+
+async def _respond(work: Coroutine[Any, Any, dict[str, Any]], stack: ExitStack, path: Path | None = None) -> Response:
+    """Begin some work, and return an answer that ends after it.
+
+    If the work fails soon, its error is raised, so that the answer has the right status.
+
+    Args:
+        work: returns the result.
+        stack: has what the work needs. It is closed after the answer.
+        path: a file that follows the result.
+    """
+    task = asyncio.create_task(work)
+    done, _ = await asyncio.wait({task}, timeout=SIGN_OF_LIFE_S)
+    if done:
+        task.result()
+    return StreamingResponse(_answer(task, path, stack.pop_all()), media_type=BINARY)
+
+
+async def _answer(task: asyncio.Task[dict[str, Any]], path: Path | None, stack: ExitStack) -> AsyncIterator[bytes]:
+    """Yield the answer to a long request: signs of life, the result, and the file that it describes."""
+    try:
+        while not task.done():
+            yield b"\n"
+            await asyncio.wait({task}, timeout=SIGN_OF_LIFE_S)
+        try:
+            yield dumps(task.result()) + b"\n"
+        except (UserError, FrameworkError) as error:
+            yield dumps({"error": problem_of(error).as_json()}) + b"\n"
+            return
+        if path is not None:
+            with path.open("rb") as file:
+                while piece := await asyncio.to_thread(file.read, PIECE_BYTES):
+                    yield piece
+    finally:
+        if not task.done():  # the client has left
+            task.cancel()
+            await asyncio.wait({task})
+        await asyncio.to_thread(stack.close)
+
+
+class _BackupBody:
+    """The body of a request: a line of JSON, and then files."""
+
+    def __init__(self, request: Request) -> None:
+        self._parts = parts_of(request)
+        self._rest = b""
+
+    async def line(self) -> bytes:
+        """Return the first line."""
+        while b"\n" not in self._rest:
+            if len(self._rest) > HEAD_BYTES_MAX:
+                raise InvalidBodyError(f"the first line has more than {HEAD_BYTES_MAX:,} bytes")
+            if not (part := await self._next()):
+                raise InvalidBodyError("the first line is missing, which describes the files of the backup")
+            self._rest += part
+        line, _, self._rest = self._rest.partition(b"\n")
+        return line
+
+    async def save(self, path: Path, size: int, sha256: str) -> None:
+        """Write the next bytes into a file."""
+        read = hashlib.sha256()
+        with path.open("wb") as file:
+            left = size
+            while left:
+                part = self._rest or await self._next()
+                if not part:
+                    raise InvalidBodyError(f"{left:,} bytes of the backup are missing")
+                part, self._rest = part[:left], part[left:]
+                read.update(part)
+                await asyncio.to_thread(file.write, part)
+                left -= len(part)
+        if read.hexdigest() != sha256:
+            raise InvalidBodyError("the bytes of the backup have changed on their way")
+
+    async def _next(self) -> bytes:
+        """Return the next part; nothing at the end."""
+        async for part in self._parts:
+            if part:
+                return part
+        return b""

@@ -1,0 +1,1 @@
+"""The HTTP interface of the cluster. Start reading at `autoconfigure.py`."""

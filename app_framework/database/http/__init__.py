@@ -1,0 +1,1 @@
+"""The HTTP interface of the analytic database. Start reading at `autoconfigure.py`."""

@@ -1,0 +1,270 @@
+"""Routes of `/database` to insert and delete rows, in master or in a branch, and to manage branches."""
+
+from __future__ import annotations
+
+import asyncio
+import pathlib
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from pkgutil import resolve_name
+from tempfile import SpooledTemporaryFile, TemporaryDirectory
+from typing import IO, Annotated, Any, Literal, NotRequired
+
+from fastapi import APIRouter, Path, Query
+from pydantic import Field
+from starlette.requests import Request
+from starlette.responses import Response
+from typing_extensions import TypedDict
+
+from app_framework.database import Branch, Database, TableSchema, UnknownTableError
+from app_framework.database.files.compression import UnpackedTooLargeError, compression_of, unpacked
+from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.files.formats import FORMATS
+from app_framework.database.files.settings import FileSettings
+from app_framework.database.http.body_formats import body_error, charset, read_format
+from app_framework.database.versions.branches import MASTER
+from app_framework.errors import near_matches
+from app_framework.olap import delete_where
+from app_framework.olap.execution.row_formats import RowFormatError, is_row_format, read_rows
+from app_framework.olap.execution.unpacked_size import UnpackedLimit
+from app_framework.web.access import access_of, note_write
+from app_framework.web.autowired import Autowired
+from app_framework.web.disconnect import while_connected
+from app_framework.web.encoding import dumps, loads_exact
+from app_framework.web.errors import BodyTooLargeError, InvalidBodyError
+from app_framework.web.http_headers import JSON
+from app_framework.web.openapi import BINARY, TEXT, about, answers
+from app_framework.web.properties import ServerProperties
+from app_framework.web.request_body import JsonBody, RequestBody
+
+_ROWS = {
+    "type": "array",
+    "items": {"type": "object", "description": "Values by column; a column that is left out is null."},
+    "examples": [[{"id": 7, "price": 2.50, "day": "2025-01-01"}]],
+}
+_BODY_FORMATS = {
+    traits.media_types[0]: TEXT if traits.is_text else BINARY
+    for traits in FORMATS.values()
+    if traits.media_types and JSON not in traits.media_types
+}
+TEXT_CHARS_MAX = 1_000
+UNPACKED_TIMES_MAX = 16
+"""The largest unpacked body as a multiple of the largest body, if `server.max-unpacked-size` is not set."""
+
+router = APIRouter(tags=["database"])
+_ROW_CODES = ("INVALID_ROWS", "UNKNOWN_BRANCH", "UNKNOWN_TABLE", "UNSUPPORTED_MEDIA_TYPE")
+
+TableName = Annotated[str, Path(description="The name of a table.")]
+OnErrorChoice = Annotated[
+    Literal["refuse", "reject"],
+    Query(
+        alias="on-error", description="Whether a bad row refuses all, or is left out and kept in a file of the node."
+    ),
+]
+BranchChoice = Annotated[str, Query(description="The branch that is changed.")]
+BranchName = Annotated[str, Path(description="The name of a branch.")]
+
+
+class Delete(RequestBody):
+    """The rows to delete."""
+
+    parse = staticmethod(loads_exact)
+
+    where: dict[str, Any] = Field(
+        description="Filters by column, as in a query.",
+        examples=[{"day": {"from": "2025-01-01"}, "item": ["tea", None]}],
+    )
+
+
+class NewBranch(RequestBody):
+    """A branch to create."""
+
+    name: str = Field(max_length=TEXT_CHARS_MAX, examples=["what-if"])
+    version: int | None = Field(None, description="The version of master on which it is based; by default the newest.")
+
+
+class FastForward(RequestBody):
+    """The expected state of a branch."""
+
+    version: int | None = Field(None, description="The expected version of the branch.")
+
+
+class Commit(TypedDict):
+    """A change of a table."""
+
+    table: str
+    rows: Annotated[int, about("Number of changed rows.")]
+    version: Annotated[int, about("The data version with the change.")]
+
+
+class Insert(Commit):
+    """A commit of new rows."""
+
+    rejected: NotRequired[Annotated[int, about("With `on-error=reject`: number of rows that were left out.")]]
+    rejects: NotRequired[Annotated[str | None, about("The file of the node that has them.")]]
+
+
+class DataBranch(TypedDict):
+    """A branch of the data."""
+
+    name: str
+    version: Annotated[int, about("Its newest data version.")]
+    base: Annotated[int | None, about("The version of master on which it is based.")]
+
+
+@router.post("/database/tables/{table}/rows")
+@answers(Insert, *_ROW_CODES, takes=_ROWS, body_formats=_BODY_FORMATS)
+async def insert_rows(
+    table: TableName,
+    request: Request,
+    database: Autowired[Database],
+    properties: Autowired[ServerProperties],
+    on_error: OnErrorChoice = "refuse",
+    branch: BranchChoice = MASTER,
+) -> Response:
+    """Insert rows into a table in one commit. A row replaces an existing row with the same key."""
+    schema = _schema(database, table)
+    access_of(request).check_branch(branch, "POST")
+    headers = request.headers
+    row_format = read_format(headers.get("content-type", ""), headers.get("content-encoding", ""))
+    unpacked_max = properties.max_unpacked_size or UNPACKED_TIMES_MAX * properties.max_body_size
+    limit = UnpackedLimit(unpacked_max, "server.max-unpacked-size")
+    async with AsyncExitStack() as stack:
+        try:
+            if not is_row_format(row_format, schema.settings):
+                file = await stack.enter_async_context(body_file(request, properties.max_body_size))
+                if row_format == "csv" and not file.stat().st_size:
+                    raise InvalidBodyError("the body has no header; the first line of CSV names the columns")
+                size_of = FORMATS[row_format].unpacked_size
+                if size_of and await asyncio.to_thread(resolve_name(size_of), file, unpacked_max) > unpacked_max:
+                    raise BodyTooLargeError(unpacked_max, "server.max-unpacked-size")
+                settings = FileSettings(encoding=charset(headers.get("content-type", "")))
+                reading = database.read_file(file, row_format, table, settings)
+                insert = await asyncio.to_thread(stack.enter_context, reading)
+            else:
+                if headers.get("content-encoding", "identity").lower() == "identity":
+                    body = await stack.enter_async_context(spooled_body(request))
+                else:
+                    file = await stack.enter_async_context(body_file(request, properties.max_body_size))
+                    body = stack.enter_context(file.open("rb"))
+                insert = await asyncio.to_thread(read_rows, body, row_format, schema, limit)
+            commit = await while_connected(
+                request, database.submit_commit([insert], branch=branch, on_error=on_error).wait()
+            )
+        except RowFormatError as error:
+            raise body_error(error) from None
+    note_write(request, branch=branch, rows=commit.rows[0], version=commit.version)
+    answer: dict[str, object] = {"table": table, "rows": commit.rows[0], "version": commit.version}
+    if on_error == "reject":
+        answer |= {"rejected": commit.rejected, "rejects": str(commit.rejects) if commit.rejects else None}
+    return _json(answer)
+
+
+@router.post("/database/tables/{table}/delete")
+@answers(Commit, "INVALID_QUERY", "UNKNOWN_BRANCH", "UNKNOWN_TABLE")
+async def delete_rows(
+    table: TableName,
+    body: JsonBody[Delete],
+    request: Request,
+    database: Autowired[Database],
+    branch: BranchChoice = MASTER,
+) -> Response:
+    """Delete the rows that match all filters, in one commit. Older versions keep them."""
+    access_of(request).check_branch(branch, "POST")
+    change = delete_where(_schema(database, table), body.where)
+    commit = await while_connected(request, database.submit_commit([change], branch=branch).wait())
+    note_write(request, branch=branch, rows=commit.rows[0], version=commit.version)
+    answer = {"table": table, "rows": commit.rows[0], "version": commit.version}
+    return _json(answer)
+
+
+@router.get("/database/branches")
+@answers({"branches": list[DataBranch]})
+async def list_branches(database: Autowired[Database]) -> Response:
+    """List master and the branches, each with its newest version and the version of master that it is based on."""
+    master = {"name": MASTER, "version": database.version, "base": None}
+    return _json({"branches": [master, *(_described(branch) for branch in database.branches.values())]})
+
+
+@router.post("/database/branches")
+@answers(DataBranch, "CONFLICT", "ALREADY_EXISTS", "UNKNOWN_VERSION")
+async def create_branch(body: JsonBody[NewBranch], request: Request, database: Autowired[Database]) -> Response:
+    """Create a branch of the newest version of master, or of an older one that still exists. It copies no rows."""
+    note_write(request, branch=body.name)
+    return _json(_described(await database.create_branch(body.name, body.version).wait()))
+
+
+@router.delete("/database/branches/{name}")
+@answers(DataBranch, "UNKNOWN_BRANCH")
+async def delete_branch(name: BranchName, database: Autowired[Database]) -> Response:
+    """Delete a branch with its changes. Master does not change."""
+    return _json(_described(await database.delete_branch(name).wait()))
+
+
+@router.post("/database/branches/{name}/fast-forward")
+@answers(DataBranch, "UNKNOWN_BRANCH", "CONFLICT")
+async def fast_forward_branch(name: BranchName, body: JsonBody[FastForward], database: Autowired[Database]) -> Response:
+    """Apply a branch to master in one commit.
+
+    This is refused if master has changed since the branch was created, or if the branch does not have the given
+    version.
+    """
+    return _json(_described(await database.fast_forward(name, body.version).wait()))
+
+
+def _json(answer: object) -> Response:
+    return Response(dumps(answer), media_type="application/json")
+
+
+def _described(branch: Branch) -> dict[str, object]:
+    return {"name": branch.name, "version": branch.version, "base": branch.base}
+
+
+def _schema(database: Database, table: str) -> TableSchema:
+    schema = database.tables.get(table)
+    if schema is None:
+        raise UnknownTableError(table, near_matches(table, database.tables))
+    return schema
+
+
+MEMORY_BYTES_MAX = 1024 * 1024
+"""The largest body in memory. A larger one is written to an unnamed file, which is deleted after the request."""
+
+
+@asynccontextmanager
+async def body_file(request: Request, bytes_max: int) -> AsyncIterator[pathlib.Path]:
+    """Yield the path of a file with the unpacked body. It is deleted after the request.
+
+    Args:
+        request: the request.
+        bytes_max: the largest unpacked body.
+
+    Raises:
+        BodyTooLargeError: if the body is larger.
+        InvalidBodyError: if the body is damaged.
+    """
+    with TemporaryDirectory(prefix="app-framework-") as folder:
+        path = pathlib.Path(folder) / "body"
+        with path.open("wb") as file:
+            async for piece in request.stream():
+                file.write(piece)
+        try:
+            for layer in ("encoding", "file"):  # a client may compress a file that is compressed already
+                path = await asyncio.to_thread(unpacked, path, pathlib.Path(folder, layer), bytes_max=bytes_max)
+        except UnpackedTooLargeError:
+            raise BodyTooLargeError(bytes_max) from None
+        except FileRefusedError as error:
+            raise InvalidBodyError(f"the body cannot be unpacked: {error}") from None
+        if compression_of(path):  # readers of files would unpack it without this limit
+            raise InvalidBodyError("the body is compressed more than twice")
+        yield path
+
+
+@asynccontextmanager
+async def spooled_body(request: Request) -> AsyncIterator[IO[bytes]]:
+    """Yield the body as an open file, in memory if it is small. The request middleware has limited its size."""
+    with SpooledTemporaryFile(MEMORY_BYTES_MAX) as spool:
+        async for piece in request.stream():
+            spool.write(piece)
+        spool.seek(0)
+        yield spool

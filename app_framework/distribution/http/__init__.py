@@ -1,0 +1,1 @@
+"""The HTTP interface of distributed cubes. Start reading at `autoconfigure.py`."""

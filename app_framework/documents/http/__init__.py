@@ -1,0 +1,1 @@
+"""The HTTP interface of document databases. Start reading at `autoconfigure.py`."""

@@ -1,0 +1,155 @@
+"""Routes for the attachments of documents. Content is stored and sent part by part.
+
+    curl -T photo.jpg -H 'Content-Type: image/jpeg' 'localhost:8080/databases/Spade/attachments/photo.jpg?id=users/1'
+
+The id of the document is a parameter, because ids may contain slashes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import AsyncIterator
+from typing import Annotated
+from urllib.parse import quote
+
+from fastapi import APIRouter, Path, Query
+from starlette.requests import Request
+from starlette.responses import Response
+
+from app_framework.documents.database import DocumentDatabase
+from app_framework.documents.errors import DatabaseUnavailableError, UnknownAttachmentError
+from app_framework.documents.http.replica_routes import ReplicaRoute
+from app_framework.documents.http.requests import (
+    WRITE_HEADERS,
+    Databases,
+    Name,
+    Written,
+    entity_tag,
+    expected_vector,
+    json_response,
+    wait_time_s,
+    wanted_replicas,
+)
+from app_framework.documents.search.results import QUERY_THREADS
+from app_framework.documents.storage.attachments import Attachment, attachments_of, check_name
+from app_framework.documents.storage.database_file import Change
+from app_framework.errors import near_matches
+from app_framework.web.autowired import REQUEST_CONTEXT
+from app_framework.web.disconnect import PulledResponse
+from app_framework.web.http_headers import client_has
+from app_framework.web.openapi import BINARY as FILE, answers
+from app_framework.web.request_middleware import RequestContext
+
+BINARY = "application/octet-stream"
+
+router = APIRouter(tags=["databases"], route_class=ReplicaRoute)
+
+AttachmentName = Annotated[str, Path(description="The name of an attachment.")]
+DocumentId = Annotated[str, Query(alias="id", description="The id of the document.")]
+
+_CONTENT_TYPE = re.compile(r"[\w.+-]{1,100}/[\w.+-]{1,100}(?:\s*;\s*[\w-]{1,50}=[\w.\"-]{1,100})*\Z", re.ASCII)
+_RANGE = re.compile(r"bytes=(\d{0,18})-(\d{0,18})\Z")
+
+
+@router.put("/databases/{database}/attachments/{name:path}")
+@answers(Written, "CONCURRENCY", "CONFLICT", body_formats={BINARY: FILE}, parameters=WRITE_HEADERS)
+async def write_attachment(
+    database: Name, name: AttachmentName, id_: DocumentId, request: Request, databases: Databases
+) -> Response:
+    """Add or replace an attachment of a document, which gets a new version. `Content-Type` is kept."""
+    found = databases[database]
+    expected = expected_vector(request, found, id_)
+    replicas, timeout_s = wanted_replicas(request), wait_time_s(request)
+    check_name(name)
+    is_new = name not in attachments_of(found.load(id_).metadata)
+    content_type = request.headers.get("content-type", BINARY).strip()
+    digest, size = await found.store_content(parts_of(request), size_max=found.limits.attachment_bytes_max)
+    attachment = Attachment(name, digest, content_type if _CONTENT_TYPE.match(content_type) else BINARY, size)
+    found.load(id_)  # it may have got a conflict meanwhile
+    change = Change(id_, None, expected=expected, attachment=(name, attachment))
+    (vector,) = await found.write([change], replicas=replicas, timeout_s=timeout_s)
+    answer = {"@id": id_, "@change-vector": str(vector), "name": name, "hash": digest, "size": size}
+    return json_response(answer, 201 if is_new else 200, {"ETag": entity_tag(vector)})
+
+
+@router.delete("/databases/{database}/attachments/{name:path}")
+@answers(Written, "CONCURRENCY", "CONFLICT", parameters=WRITE_HEADERS)
+async def delete_attachment(
+    database: Name, name: AttachmentName, id_: DocumentId, request: Request, databases: Databases
+) -> Response:
+    """Remove an attachment from a document, which gets a new version."""
+    found = databases[database]
+    _attachment(found, id_, name)
+    change = Change(id_, None, expected=expected_vector(request, found, id_), attachment=(name, None))
+    (vector,) = await found.write([change], replicas=wanted_replicas(request), timeout_s=wait_time_s(request))
+    return json_response({"@id": id_, "@change-vector": str(vector)}, 200, {"ETag": entity_tag(vector)})
+
+
+@router.get("/databases/{database}/attachments/{name:path}")
+@answers(
+    None,
+    "CONFLICT",
+    "UNAVAILABLE",
+    formats={BINARY: FILE},
+    others={206: "The bytes of `Range`.", 416: "The attachment does not have the bytes of `Range`."},
+)
+async def read_attachment(
+    database: Name, name: AttachmentName, id_: DocumentId, request: Request, databases: Databases
+) -> Response:
+    """Read the content of an attachment as a download, or the bytes that `Range` names."""
+    found = databases[database]
+    attachment = _attachment(found, id_, name)
+    tag = f'"{attachment.hash}"'
+    headers = {
+        "ETag": tag,
+        "Accept-Ranges": "bytes",
+        "Cache-Control": "no-cache",
+        "Content-Disposition": f"attachment; filename*=UTF-8''{quote(name, safe='')}",
+        "Content-Type": attachment.contentType,
+        "Content-Security-Policy": "sandbox",
+    }
+    if client_has(request, tag):
+        return Response(status_code=304, headers=headers)
+    first, end, status = 0, attachment.size, 200
+    if request.headers.get("if-range", tag) == tag and (wanted := _range(request, attachment.size)) is not None:
+        (first, end), status = wanted, 206
+        if first >= end:
+            return Response(status_code=416, headers={"Content-Range": f"bytes */{attachment.size}"})
+        headers["Content-Range"] = f"bytes {first}-{end - 1}/{attachment.size}"
+    reader = await asyncio.get_running_loop().run_in_executor(QUERY_THREADS, found.read_content, attachment.hash)
+    if not reader.exists:
+        await asyncio.to_thread(reader.close)
+        raise DatabaseUnavailableError(found.name, f"the content of {name!r} has not arrived on this node yet")
+    headers["Content-Length"] = str(end - first)
+    answer = PulledResponse(
+        reader.parts(first, end), reader.close, media_type=BINARY, headers=headers, threads=QUERY_THREADS
+    )
+    answer.status_code = status
+    return answer
+
+
+def _attachment(database: DocumentDatabase, id_: str, name: str) -> Attachment:
+    attachments = attachments_of(database.load(id_).metadata)
+    if name not in attachments:
+        check_name(name)
+        raise UnknownAttachmentError(id_, name, near_matches(name, attachments))
+    return attachments[name]
+
+
+async def parts_of(request: Request) -> AsyncIterator[bytes]:
+    """Yield the body while it arrives. Each part gives the request more time."""
+    context: RequestContext = request.scope[REQUEST_CONTEXT]
+    async for part in request.stream():
+        context.extend()
+        yield part
+
+
+def _range(request: Request, size: int) -> tuple[int, int] | None:
+    """Return the first byte and the end that `Range` names; None for the whole content."""
+    found = _RANGE.match(request.headers.get("range", "").strip())
+    if found is None or not (found[1] or found[2]):
+        return None  # servers may ignore what they do not understand, such as several ranges
+    if not found[1]:
+        return max(0, size - int(found[2])), size if int(found[2]) else 0
+    return int(found[1]), min(size, int(found[2]) + 1) if found[2] else size

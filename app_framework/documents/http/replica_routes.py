@@ -1,0 +1,164 @@
+"""Routes below `/databases/{database}`. Every node answers for every database of the cluster.
+
+    router = APIRouter(tags=["databases"], route_class=ReplicaRoute)
+
+    @router.get("/databases/{database}/docs/{id:path}")
+    async def read_document(database: str, id: str, databases: Autowired[DocumentDatabases]) -> Response:
+        version = databases[database].load(id)  # this node has the database
+
+A node that has no complete copy, or whose copy is not a member yet, forwards the request to one that has it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import TYPE_CHECKING, Any
+
+from fastapi.routing import APIRoute
+from starlette.requests import Request
+from starlette.responses import Response
+
+from app_framework.cluster.http.forwarder import FORWARDED_BY, DatabaseForwarder, NodeUnavailableError, may_forward
+from app_framework.documents.databases import DocumentDatabases
+from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
+from app_framework.web.autowired import REQUEST_CONTEXT, Resolver
+from app_framework.web.errors import InvalidBodyError, NoReplicaAnswersError, WrongNodeError
+from app_framework.web.openapi import answers, header
+
+if TYPE_CHECKING:
+    from app_framework.web.request_middleware import RequestContext
+
+REVISION = "X-Database-Revision"
+"""The header with the revision of the record of a database, from which clients see that their topology is old."""
+
+_STATES = ("member", "rehab", "promotable")
+"""The states of replicas in the order in which requests are sent to them."""
+_CONSISTENCY = {
+    "name": "consistency",
+    "in": "query",
+    "schema": {"type": "string", "enum": ["stale"]},
+    "description": "`stale` permits an answer from a copy that still catches up.",
+}
+_NO_FORWARD = header("X-No-Forward", "`1`: answer 421 WRONG_NODE with the URLs, instead of forwarding.", "1")
+
+Handler = Callable[[Request], Coroutine[Any, Any, Response]]
+_find_databases = Resolver(DocumentDatabases)
+find_forwarder = Resolver(DatabaseForwarder)
+
+
+class DatabaseRoute(APIRoute):
+    """A route that every node answers from the record of the database, without its documents.
+
+    Every answer has the revision of the record as a header.
+    """
+
+    def get_route_handler(self) -> Handler:
+        """Return the handler of the route."""
+        return with_revision(self.handler(super().get_route_handler()))
+
+    def handler(self, handle: Handler) -> Handler:
+        """Return what answers a request, given the function of the route."""
+        return handle
+
+
+@answers(None, "WRONG_NODE", "UNAVAILABLE", parameters=[_CONSISTENCY, _NO_FORWARD])
+class ReplicaRoute(DatabaseRoute):
+    """A route that needs the documents of the database. Other nodes forward it to one that has them."""
+
+    def handler(self, handle: Handler) -> Handler:
+        """Return what answers a request: the function of the route, or another node."""
+        return on_replica(handle)
+
+
+def with_revision(handle: Handler) -> Handler:
+    """Return a handler whose answers have the revision of the record."""
+
+    async def answer(request: Request) -> Response:
+        databases: DocumentDatabases = await _find_databases(request)
+        name = request.path_params["database"]
+        await databases.registry.look_up(name)
+        if (record := databases.records.get(name)) is not None:
+            context: RequestContext = request.scope[REQUEST_CONTEXT]
+            context.add_header(REVISION, str(record.revision))
+        return await handle(request)
+
+    return answer
+
+
+def on_replica(handle: Handler) -> Handler:
+    """Return a handler that calls another one where the documents are."""
+
+    async def answer(request: Request) -> Response:
+        databases: DocumentDatabases = await _find_databases(request)
+        name = request.path_params["database"]
+        if databases.local.is_opening(name):  # another node may have told the client that it was created
+            await databases.registry.until(lambda: not databases.local.is_opening(name))
+        record = databases.record(name)
+        member = record.member(databases.node)
+        takes_any_copy = _takes_any_copy(request)
+        if record.name in databases and (takes_any_copy or (member is not None and member.state == "member")):
+            return await handle(request)
+        return await _answer_elsewhere(request, databases, record, handle)
+
+    return answer
+
+
+async def _answer_elsewhere(
+    request: Request,
+    databases: DocumentDatabases,
+    record: DatabaseRecord,
+    handle: Callable[[Request], Awaitable[Response]],
+) -> Response:
+    """Send a request to the nodes that have a database, one after the other, until one answers.
+
+    Raises:
+        WrongNodeError: the request may not be forwarded, or was forwarded already.
+        NoReplicaAnswersError: none of them answers.
+    """
+    forwarder: DatabaseForwarder = await find_forwarder(request)
+    nodes = forwarder.nodes()
+    if FORWARDED_BY in request.headers or not may_forward(request):
+        urls = {each.node: nodes[each.node].url for each in record.members if each.node in nodes}
+        raise WrongNodeError(record.name, {node: url for node, url in urls.items() if node != databases.node})
+
+    def preference(member: DatabaseReplica) -> tuple[bool, int]:
+        known = nodes.get(member.node)
+        return known is None or known.status != "ACTIVE", _STATES.index(member.state)
+
+    candidates = sorted(record.members, key=preference)
+    reasons: dict[str, dict[str, str | None]] = {}
+    outgoing = await forwarder.read(request)
+    for number, member in enumerate(candidates, start=1):
+        url = nodes[member.node].url if member.node in nodes else None
+        if member.node == databases.node:
+            if record.name in databases:
+                return await handle(outgoing.replay())
+            reason = "its copy is not complete yet"
+        elif url is None:
+            reason = "it is no longer a node of the cluster"
+        elif forwarder.lacks_documents(member.node):
+            reason = "it cannot have databases: upgrade it, or install the starter `documents` there"
+        else:
+            try:
+                return await forwarder.send(outgoing, url, is_last=number == len(candidates))
+            except NodeUnavailableError as error:
+                reason = str(error)
+                if not error.may_try_another:
+                    reasons[member.node] = {"url": url, "reason": reason}
+                    break
+        reasons[member.node] = {"url": url, "reason": reason}
+    raise NoReplicaAnswersError(record.name, reasons)
+
+
+def _takes_any_copy(request: Request) -> bool:
+    """Return whether a copy that still catches up may answer: on request, or because another node has tried members.
+
+    Raises:
+        InvalidBodyError: `consistency` has an unknown value.
+    """
+    consistency = request.query_params.get("consistency")
+    if consistency not in (None, "stale"):
+        raise InvalidBodyError(
+            f"consistency is {consistency!r}; write stale, or leave it out", field="consistency", near=("stale",)
+        )
+    return consistency == "stale" or FORWARDED_BY in request.headers

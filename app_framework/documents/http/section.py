@@ -1,0 +1,45 @@
+"""The document databases on the Studio's start page."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
+
+from app_framework.errors import ServiceUnavailableError
+from app_framework.web.studio.section import StudioItem, StudioPage, StudioSection
+
+if TYPE_CHECKING:
+    from app_framework.documents.databases import DocumentDatabases
+
+
+class DatabasesSection(StudioSection):
+    """The section about document databases on the start page."""
+
+    title = "Document databases"
+    order = 102
+    pages = (StudioPage("Databases", "/studio/databases"), StudioPage("Tables", "/studio/tables"))
+
+    def __init__(self, databases: Callable[[], DocumentDatabases | None]) -> None:
+        self._databases = databases
+
+    async def items(self, base_url: str) -> Sequence[StudioItem]:
+        """Return the links to the pages, each with a summary."""
+        known = self._databases()
+        try:
+            records, without = await known.registry.list_records() if known is not None else [], "Create the first"
+        except ServiceUnavailableError:
+            records, without = [], "Unknown until this node has joined its cluster"
+        count = len(records)
+        here = sum(record.name in known for record in records) if known is not None else 0
+        conflicts = sum(len(each.file.conflicted(limit=1, is_open=True)) for each in known.values()) if known else 0
+        links = known.local.links.values() if known else ()
+        troubles = [link for each in links for link in each.values() if link.state.trouble]
+        databases = f"{count} database{'' if count == 1 else 's'}, {here} on this node" if count else without
+        return [
+            StudioItem("Databases", "/studio/databases", databases),
+            StudioItem(
+                "Conflicts", "/studio/conflicts", "Some need to be resolved" if conflicts else "None on this node"
+            ),
+            StudioItem("Replication", "/studio/replication", "Has trouble" if troubles else "Between the nodes"),
+            StudioItem("Keyed tables", "/studio/tables", "Which node has which entries"),
+        ]

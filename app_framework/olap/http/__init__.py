@@ -1,0 +1,1 @@
+"""The HTTP interface of cubes. Start reading at `autoconfigure.py`."""

@@ -1,0 +1,171 @@
+"""Connects cubes to the web server."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from typing import TYPE_CHECKING, Any
+
+from app_framework._internal.lazy_exports import lazy_exports
+from app_framework.boot import (
+    ApplicationContext,
+    Environment,
+    Metrics,
+    auto_configuration,
+    bean,
+    on_component,
+)
+from app_framework.olap.http.answer_cache import AnswerCache
+from app_framework.olap.http.section import CubePages, CubesSection
+from app_framework.olap.http.streams import CubeStreams, StreamSettings
+from app_framework.security import (
+    AccessRule,
+    DataUse,
+    Role,
+)
+from app_framework.security.access_rules import WEBSOCKET
+from app_framework.security.lineage import Lineage
+from app_framework.web.app import (
+    Direct,
+    Routes,
+    WebApp,
+    import_later,
+)
+from app_framework.web.properties import ServerProperties
+from app_framework.web.studio import StudioSection
+
+if TYPE_CHECKING:
+    from starlette.requests import Request
+    from starlette.responses import Response
+
+    from app_framework.olap.continuous.service import FollowLimits
+
+__getattr__, __dir__ = lazy_exports(globals())
+
+ABOUT_CUBES = (
+    "Discovery of cubes, and queries. A WebSocket at `/cubes/{cube}/stream` follows queries: send "
+    '`{"type": "register", "id": "a", "query": {…}}`, get a `view` and then its `changes`.'
+)
+ACCESS_RULES = (
+    AccessRule("/cubes/query", Role.READER, frozenset({"POST"})),
+    AccessRule("/cubes/explain", Role.READER, frozenset({"POST"})),
+    AccessRule("/cubes/*/query", Role.READER, frozenset({"POST"})),
+    AccessRule("/cubes/*/explain", Role.READER, frozenset({"POST"})),
+    AccessRule("/cubes/*/explain-change", Role.READER, frozenset({"POST"})),
+    AccessRule("/cubes/*/drillthrough", Role.READER, frozenset({"POST"})),
+    AccessRule("/cubes/*/stream", Role.READER, frozenset({WEBSOCKET})),
+    AccessRule("/cubes/*/rules", Role.ADMIN),
+)
+DATA_USE = {
+    DataUse.READS_CUBES: [
+        "GET /cubes",
+        "POST /cubes/explain",
+        "POST /cubes/query",
+        "GET /cubes/{cube}",
+        "POST /cubes/{cube}/drillthrough",
+        "POST /cubes/{cube}/explain",
+        "POST /cubes/{cube}/explain-change",
+        "GET /cubes/{cube}/members",
+        "GET,POST /cubes/{cube}/query",
+        "WEBSOCKET /cubes/{cube}/stream",
+    ],
+    DataUse.READS_EVERYTHING: ["GET /cubes/{cube}/rules"],
+}
+
+
+@auto_configuration(
+    on_component(WebApp),
+    on_component("app_framework.olap:Manager"),
+    after=["olap", "studio", "web"],
+    order=1,
+    includes=[
+        "app_framework.distribution.http.autoconfigure:DistributionHttpAutoConfiguration",
+        "app_framework.verify.http.autoconfigure:VerifyHttpAutoConfiguration",
+    ],
+)
+class OlapHttpAutoConfiguration:
+    """Serves cubes over HTTP."""
+
+    @bean(order=-4)
+    def cube_routes(self) -> Routes:
+        """Routes of `/cubes`."""
+        return Routes(
+            import_later("app_framework.olap.http.routes:router", ("/cubes",)),
+            ("cubes", ABOUT_CUBES),
+            (Direct("POST", "/cubes/{cube}/query", _cube_query),),
+            access_rules=ACCESS_RULES,
+            data_use=DATA_USE,
+        )
+
+    @bean
+    def cube_streams(self, context: ApplicationContext, metrics: Metrics | None) -> CubeStreams:
+        """The continuous queries of all clients."""
+        bounds = context.environment.bind(ServerProperties).streams
+        settings = StreamSettings(
+            connections_max=bounds.max_connections,
+            queries_max=bounds.max_queries,
+            message_bytes_max=bounds.max_message_size,
+            patience_s=bounds.patience.total_seconds(),
+        )
+        streams = CubeStreams(lambda: context[_manager_type()], settings, lambda: _follow_limits(context.environment))
+        if metrics is not None:
+            streams.show(metrics)
+        return streams
+
+    @bean
+    def answer_cache(self, environment: Environment, metrics: Metrics | None) -> AnswerCache:
+        """The cache of encoded answers to queries."""
+        return measured(AnswerCache(environment.bind(ServerProperties).answer_cache), metrics)
+
+    @bean
+    def cubes_section(self, context: ApplicationContext, pages: CubePages | None) -> StudioSection:
+        """The cubes on the Studio's start page."""
+        return CubesSection(lambda: context[_manager_type()], pages)
+
+    @bean
+    def cube_lineage(self, context: ApplicationContext) -> Lineage:
+        """The analytic tables of this node behind each cube."""
+
+        def list_tables(cube: str) -> Iterable[str]:
+            tables: Iterable[str] = context[_manager_type()]._tables_behind(cube)
+            return tables
+
+        return Lineage("cube", "table", list_tables)
+
+
+def _cube_query() -> Callable[[Request, str], Awaitable[Response]]:
+    from app_framework.olap.http.routes import query_directly
+
+    return query_directly
+
+
+def _manager_type() -> type[Any]:
+    from app_framework.olap import Manager
+
+    return Manager
+
+
+def _follow_limits(environment: Environment) -> FollowLimits:
+    from app_framework.olap.continuous.service import FollowLimits
+    from app_framework.olap.properties import OlapProperties
+
+    bounds = environment.bind(OlapProperties).olap.follow
+    return FollowLimits(bounds.max_rows, bounds.pace.total_seconds())
+
+
+def measured(cache: AnswerCache, metrics: Metrics | None) -> AnswerCache:
+    """Register the metrics of a cache and return it."""
+    if metrics is None:
+        return cache
+    meters: dict[str, tuple[str, Callable[[], float]]] = {
+        "cube.answers.hits": (
+            "Answers that were in the cache, or being computed for another request.",
+            lambda: cache.hits,
+        ),
+        "cube.answers.misses": ("Answers that had to be computed.", lambda: cache.misses),
+        "cube.answers.evictions": ("Answers that were removed to make room.", lambda: cache.evictions),
+        "cube.answers.size": ("Size of the cached answers in bytes.", lambda: cache.size_bytes),
+    }
+    for name, (description, value) in meters.items():
+        metrics.gauge(name, value, description)
+    metrics.only_grow("cube.answers.hits", "cube.answers.misses", "cube.answers.evictions")
+    return cache

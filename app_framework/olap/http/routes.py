@@ -1,0 +1,626 @@
+"""Routes of `/cubes` to list, describe and query cubes. Answers are JSON, Arrow or CSV."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from functools import partial
+from typing import Annotated, Any, TypeVar
+from urllib.parse import quote
+
+from fastapi import APIRouter, Path, Query
+from pydantic import Field
+from starlette.requests import Request
+from starlette.responses import Response, StreamingResponse
+from starlette.websockets import WebSocket
+
+from app_framework.database.versions.branches import MASTER
+from app_framework.errors import ServiceUnavailableError, UserError, near_matches
+from app_framework.olap import CellSet, CellStream, CubeQuery, Manager, QueryError, RowSet
+from app_framework.olap.change_explanation import ChangeQuestion, explain_change
+from app_framework.olap.errors import INVALID_REQUEST, QueryProblem, TooManyQuestionsError
+from app_framework.olap.execution import arrow
+from app_framework.olap.http import query_address
+from app_framework.olap.http.answer_cache import AnswerCache, EncodedAnswer, ParsedQuery, QueryCache
+from app_framework.olap.http.streams import CubeStreams
+from app_framework.olap.http.workbook import XLSX, workbook_of, workbook_of_rows
+from app_framework.olap.long_queries import LONG_BYTES, read_ahead, run_aside
+from app_framework.olap.relative_dates import pin_periods
+from app_framework.security import Principal, Role
+from app_framework.security.audit import AuditedRead
+from app_framework.web.access import AccessCheck, access_of
+from app_framework.web.autowired import Autowired, Resolver
+from app_framework.web.disconnect import PulledResponse, while_client_stays, while_connected
+from app_framework.web.encoding import (
+    CELLS_AT_ONCE,
+    dump_answer,
+    dumps,
+    read_json,
+    row_pieces,
+    rows_at_once,
+    stream_answer,
+)
+from app_framework.web.errors import InvalidBodyError
+from app_framework.web.http_headers import (
+    ARROW,
+    CSV,
+    client_has,
+    negotiate,
+    not_modified,
+    tag_headers,
+    tag_of,
+    values_of,
+)
+from app_framework.web.openapi import BINARY, ETAG, JSON, TEXT, about, answers
+from app_framework.web.problems import Problem, problem_of
+from app_framework.web.request_body import JsonBody, RequestBody
+
+_logger = logging.getLogger("app_framework.web.routes.cubes")  # the name that `logging.level` knows
+
+T = TypeVar("T")
+
+JSON_TEXTS = "application/json; numbers=text"
+"""The media type of JSON in which numbers are texts if a browser would round them."""
+SPREADSHEET_CSV = "text/csv; formulas=text"
+"""The media type of CSV in which text that a spreadsheet would run as a formula begins with an apostrophe."""
+FORMS = (JSON, ARROW, CSV, JSON_TEXTS, XLSX, SPREADSHEET_CSV)
+FORMATS = {"json": JSON, "csv": CSV, "arrow": ARROW, "xlsx": XLSX, "spreadsheet-csv": SPREADSHEET_CSV}
+"""The media types by the names that an address has for them."""
+MEMBERS_MAX = 10_000
+MISSING_CHARS_MAX = 4_000
+"""The most characters for missing nodes in a header. Without `partial`, the problem of the query names all of them."""
+
+SCHEMAS = "app_framework.olap.http.schemas"
+
+router = APIRouter(tags=["cubes"])
+QUERY_CODES = ("INVALID_QUERY", "UNKNOWN_MEASURE", "UNKNOWN_LEVEL", "UNKNOWN_BRANCH", "UNKNOWN_CUBE", "UNKNOWN_VERSION")
+_ROWS_CODES = tuple(code for code in QUERY_CODES if code != "UNKNOWN_MEASURE")
+
+
+_FORMATS = {ARROW: BINARY, CSV: TEXT, XLSX: BINARY}
+_ROW_HEADERS = {
+    "X-Cube": "The cube, percent-encoded (all but JSON).",
+    "X-Versions": "The data version of each node that was read, as JSON (all but JSON).",
+    "X-Count": "Number of rows that the cell counts (all but JSON).",
+}
+_CELL_HEADERS = {
+    **{name: _ROW_HEADERS[name] for name in ("X-Cube", "X-Versions")},
+    "X-Partial": "Whether nodes are missing (all but JSON).",
+    "X-Left-Out": "`leftOut`, if documents are in conflict (all but JSON).",
+    "X-Periods": "`periods`, if a filter is a relative period (all but JSON).",
+    **ETAG,
+    "X-Missing": "Of a partial answer: the missing nodes and their members, as JSON (all but JSON).",
+}
+CubeName = Annotated[str, Path(description="The name of a cube.")]
+
+
+@router.get("/cubes")
+@answers(f"{SCHEMAS}:Catalogs", headers=ETAG)
+async def list_cubes(request: Request, manager: Autowired[Manager]) -> Response:
+    """List the cubes of every catalog with their dimensions, hierarchies, levels and measures."""
+    return _description_response(request, _visible(manager.discovery(), access_of(request)))
+
+
+@router.get("/cubes/{cube}")
+@answers(f"{SCHEMAS}:CubeDescription", "UNKNOWN_CUBE", headers=ETAG)
+async def describe_cube(cube: CubeName, request: Request, manager: Autowired[Manager]) -> Response:
+    """Describe the dimensions, hierarchies, levels and measures of a cube."""
+    return _description_response(request, manager.describe(cube))
+
+
+@router.get("/cubes/{cube}/rules")
+@answers({"type": "object"}, "UNKNOWN_CUBE")
+async def explain_rules(
+    cube: CubeName,
+    manager: Autowired[Manager],
+    groups: Annotated[list[str], Query(description="Groups of the user.")] = [],  # noqa: B006 - never changed
+    attributes: Annotated[list[str], Query(description="Values of the user as `NAME=VALUE`.")] = [],  # noqa: B006
+) -> Response:
+    """Explain what a user of some groups sees of a cube, and the meaning of each rule."""
+    values: dict[str, list[str]] = {}
+    for each in attributes:
+        name, _, value = each.partition("=")
+        values.setdefault(name, []).append(value)
+    return _json(manager.explain_rules(cube, Principal.of("", [Role.READER], groups, values)))
+
+
+@router.get("/cubes/{cube}/members")
+@answers(
+    f"{SCHEMAS}:Members",
+    "UNKNOWN_CUBE",
+    "INVALID_QUERY",
+    "UNKNOWN_LEVEL",
+    "UNKNOWN_BRANCH",
+    "UNKNOWN_VERSION",
+    headers=ETAG,
+)
+async def list_members(
+    cube: CubeName,
+    request: Request,
+    manager: Autowired[Manager],
+    level: Annotated[str, Query(description="A level, as in a query.")],
+    prefix: Annotated[str | None, Query(description="How the members must begin.")] = None,
+    limit: Annotated[int, Query(ge=1, le=MEMBERS_MAX, description="The most members to answer with.")] = 100,
+    branch: Annotated[str, Query(description="The branch to read.")] = MASTER,
+    version: Annotated[int | None, Query(description="The data version to read; the newest unless given.")] = None,
+) -> Response:
+    """List the members of a level in their order."""
+    target = manager.cube(cube)
+    read = access_of(request).check_members(cube, level, CubeQuery(measures=("-",), branch=branch))
+    state = None if branch == MASTER and version is None else CubeQuery(measures=("-",), branch=branch, version=version)
+    try:
+        tag = tag_of(target.fingerprint, target.versions(state), level, prefix, limit, branch)
+    except (ServiceUnavailableError, UserError):  # the data of other nodes is unavailable, their members may be known
+        tag = ""
+    # A request for a removed version is refused, even if the client still has its members.
+    if tag and version is None and client_has(request, tag):
+        read.note(0)
+        return not_modified(tag)
+    reading = target.members(level, prefix=prefix, limit=limit, branch=branch, version=version)
+    members = await while_connected(request, reading)
+    read.note(len(members))
+    return _json({"cube": cube, "level": level, "members": members}, tag_headers(tag) if tag else None)
+
+
+@router.post("/cubes/query")
+@answers(f"{SCHEMAS}:BatchAnswers", takes=f"{SCHEMAS}:BatchQueries")
+async def query_cubes(request: Request, manager: Autowired[Manager]) -> Response:
+    """Run several queries at once, to one or more cubes. A failed query has a problem in the place of its answer."""
+    # The answer is always JSON, whatever the client accepts.
+    as_texts = any("numbers=text" in accept.lower() for accept in values_of(request, b"accept"))
+    document = await read_document(request, lambda document: document)
+    is_large = len(await request.body()) > LONG_BYTES
+    answering = answer_batch(manager, document, access_of(request), as_texts=as_texts, is_large=is_large)
+    return await while_connected(request, answering)
+
+
+@router.post("/cubes/explain")
+@answers({"type": "array", "items": {"type": "object"}}, takes=f"{SCHEMAS}:BatchQueries")
+async def explain_queries(request: Request, manager: Autowired[Manager]) -> Response:
+    """Explain how the queries of a batch are answered, and which of them read the rows together."""
+    document = await read_document(request, lambda document: document)
+    is_large = len(await request.body()) > LONG_BYTES
+    questions = await _read_batch(manager, document, access_of(request), "explain", is_large=is_large)
+    for _, read in questions:
+        if read is not None:
+            read.note(0)  # an explanation has no rows
+    explained = await while_connected(request, manager.explain_all([question for question, _ in questions]))
+    return _json([_problem(each).as_json() if isinstance(each, Exception) else each for each in explained])
+
+
+@router.post("/cubes/{cube}/query")
+@answers(
+    f"{SCHEMAS}:CellSet",
+    *QUERY_CODES,
+    "NOT_ACCEPTABLE",
+    takes=f"{SCHEMAS}:CubeQuery",
+    formats=_FORMATS,
+    headers=_CELL_HEADERS,
+)
+async def query_cube(
+    cube: CubeName, request: Request, manager: Autowired[Manager], cache: Autowired[AnswerCache]
+) -> Response:
+    """Query a cube.
+
+    The answer has its measures by levels, as JSON, Arrow stream, CSV or workbook according to `Accept`. With
+    `text/csv; formulas=text`, no text runs as a formula in a spreadsheet.
+    """
+    return await _answer_query(cube, request, manager, cache)
+
+
+@router.get("/cubes/{cube}/query", operation_id="queryCubeByAddress")
+@answers(
+    f"{SCHEMAS}:CellSet",
+    *QUERY_CODES,
+    "NOT_ACCEPTABLE",
+    parameters=f"{SCHEMAS}:CUBE_PARAMETERS",
+    formats=_FORMATS,
+    headers=_CELL_HEADERS,
+)
+async def query_by_address(
+    cube: CubeName, request: Request, manager: Autowired[Manager], cache: Autowired[AnswerCache]
+) -> Response:
+    """Query a cube by an address. The answer is that of a POST. Repeat `where.NAME=VALUE` for several members."""
+    return await _answer_query(cube, request, manager, cache)
+
+
+async def query_directly(request: Request, cube: str) -> Response:
+    """Answer like `query_cube`, but without FastAPI's routing and dependencies."""
+    return await _answer_query(cube, request, await _MANAGER(request), await _CACHE(request))
+
+
+_MANAGER, _CACHE = Resolver(Manager), Resolver(AnswerCache)
+
+
+@router.websocket("/cubes/{cube}/stream")
+async def follow_cube(websocket: WebSocket, cube: str, streams: Autowired[CubeStreams]) -> None:
+    """Answer continuous queries: first a complete view of each, then its changes. `stream_socket` has the messages."""
+    await streams.serve(websocket, cube)
+
+
+@router.post("/cubes/{cube}/explain")
+@answers({"type": "object"}, *QUERY_CODES, takes=f"{SCHEMAS}:CubeQuery")
+async def explain_query(cube: CubeName, request: Request, manager: Autowired[Manager]) -> Response:
+    """Explain how a query is answered: plan, SQL, nodes, bytes and milliseconds."""
+    query = await _read_query(cube, request, manager)
+    return _json(await while_connected(request, manager.explain(cube, query)))
+
+
+class ChangeBody(RequestBody):
+    """A measure and two periods."""
+
+    measure: str = Field(description="The measure that changed.")
+    before: dict[str, Any] = Field(
+        description="The filters of the first period.", examples=[{"month": 1}], alias="from"
+    )
+    after: dict[str, Any] = Field(description="Filters of the second period.", examples=[{"month": 7}], alias="to")
+    where: dict[str, Any] = Field({}, description="Filters for both, as in a query.")
+    levels: list[str] = Field([], max_length=50, description="The levels to explain it with; by default all others.")
+    limit: int = Field(5, ge=1, le=20, description="The most members for each level.")
+    alternatives: list[dict[str, Any]] = Field([], description="Alternatives for both, as in a query.", alias="any")
+    define: dict[str, Any] = Field({}, description="Measures and levels, as in a query.")
+    time_zone: str | None = Field(None, description="The time zone, as in a query.", alias="time-zone")
+    branch: str = Field(MASTER, description="The branch to read.")
+    version: int | dict[str, int] | None = Field(None, description="The data version to read, as in a query.")
+
+
+EFFECT = Annotated[float, about("How much smaller the change is if this member stays as before.")]
+LEVEL_OF_CHANGE = {
+    "level": str,
+    "members": [{"member": object, "before": float | None, "after": float | None, "effect": EFFECT}],
+    "rest": Annotated[dict[str, float], about("The number of other members, and the change if those above stay.")],
+}
+CHANGE = {
+    "cube": str,
+    "measure": str,
+    "before": float | None,
+    "after": float | None,
+    "change": float,
+    "levels": [LEVEL_OF_CHANGE],
+    "left_out": Annotated[list[str], about("Levels with too many members. `levels` can name one with up to 200.")],
+    "versions": dict[str, int],
+}
+
+
+@router.post("/cubes/{cube}/explain-change")
+@answers(CHANGE, *QUERY_CODES)
+async def explain_change_of_measure(
+    cube: CubeName, body: JsonBody[ChangeBody], request: Request, manager: Autowired[Manager]
+) -> Response:
+    """Explain why a measure changed between two periods: the members that moved it, by level, largest first."""
+    scope = body.model_dump(include={"alternatives", "define", "time_zone", "branch", "version"}, by_alias=True)
+    question = ChangeQuestion(body.measure, body.before, body.after, body.where, body.levels, body.limit, scope)
+    query = manager.read(cube, question.query_of({**body.before, **body.after}))
+    read = access_of(request).check_query(cube, query)
+    answer = await while_connected(request, explain_change(manager, cube, question))
+    read.note(sum(len(level["members"]) for level in answer["levels"]))
+    return Response(dump_answer(answer), media_type=JSON)
+
+
+@router.post("/cubes/{cube}/drillthrough")
+@answers(
+    f"{SCHEMAS}:RowSet",
+    *_ROWS_CODES,
+    "NOT_ACCEPTABLE",
+    takes=f"{SCHEMAS}:Drillthrough",
+    formats=_FORMATS,
+    headers=_ROW_HEADERS,
+)
+async def drill_through(cube: CubeName, request: Request, manager: Autowired[Manager]) -> Response:
+    """List the rows that a cell counts, in the form that `Accept` names.
+
+    Except in a workbook, they are sent while read.
+    """
+    media_type = negotiate(", ".join(request.headers.getlist("accept")), FORMS)
+    manager.cube(cube)
+    drillthrough = await read_document(request, partial(manager.read_drillthrough, cube))
+    read = access_of(request).check_drillthrough(cube, drillthrough)
+    rows = await while_connected(request, manager.drillthrough(cube, drillthrough))
+    read.note(rows.count if drillthrough.limit is None else min(rows.count, drillthrough.limit))
+    return await rows_response(rows, media_type, f"{cube} rows")
+
+
+async def _answer_query(cube: str, request: Request, manager: Manager, cache: AnswerCache) -> Response:
+    parsed = await _parse_cached(cube, request, manager, cache.queries)
+    target, query = parsed.cube, parsed.query
+    read = access_of(request).check_query(cube, query)
+    if parsed.has_periods:
+        # With their dates in the query, tag and cached answer belong to one day.
+        query = await while_connected(request, pin_periods(target, query))
+        parsed = ParsedQuery(target, query, parsed.media_type)
+    await read_ahead(lambda: target.check(query), if_long=parsed.is_long)
+    try:
+        tag = parsed.tag()
+    except ServiceUnavailableError:
+        if query.unavailable == "fail":
+            raise
+        return await _answer_partially(parsed, request, read)
+    # A query for a removed version is refused, even if its answer is still in the cache.
+    answer = cache.peek(tag) if query.version is None or await _is_valid(parsed) else None
+    if client_has(request, tag) and (answer is not None or await _is_valid(parsed)):
+        read.note(0)
+        return not_modified(tag)
+    if answer is None and parsed.media_type == ARROW:
+        return await _answer_as_arrow(parsed, request, cache, read)
+    if answer is None:
+        compute = partial(_compute, parsed)
+        answer = await cache.get(_shared_key(tag, query), compute, partial(while_client_stays, request))
+    read.note(answer.rows)
+    return _response_of(answer)
+
+
+async def _is_valid(parsed: ParsedQuery) -> bool:
+    return not await run_aside(lambda: parsed.cube.check(parsed.query), if_long=parsed.is_long)
+
+
+async def read_document(request: Request, read: Callable[[Any], T]) -> T:
+    """Return the result of `read` for the JSON body of a request. A long body is read outside the event loop."""
+    body = await request.body()
+    return await run_aside(lambda: read(read_json(body)), if_long=len(body) > LONG_BYTES)
+
+
+async def _answer_partially(parsed: ParsedQuery, request: Request, read: AuditedRead) -> Response:
+    """Return the answer of the available nodes. It is not cached."""
+    if parsed.media_type == ARROW:
+        stream = await while_connected(request, parsed.cube.query_stream(parsed.query))
+        read.note(lambda: stream.rows_read)
+        return await _arrow_response(stream)
+    answer = await while_connected(request, _compute(parsed))
+    read.note(answer.rows)
+    return _response_of(answer)
+
+
+async def _parse_cached(cube: str, request: Request, manager: Manager, cache: QueryCache) -> ParsedQuery:
+    """Return the parsed query of a request. Equal bytes are parsed only once."""
+    is_address = request.method != "POST"
+    accepted = ", ".join(values_of(request, b"accept"))
+    media_type = _format_of(request, accepted) if is_address else negotiate(accepted, FORMS)
+    target = manager.cube(cube)
+    # A body with JSON never begins with a question mark.
+    source = b"?" + request.url.query.encode() if is_address else await request.body()
+    parsed = cache.get(target, media_type, source)
+    if parsed is None:
+
+        def parse() -> ParsedQuery:
+            document = _read_address(cube, request, manager) if is_address else read_json(source)
+            return ParsedQuery(target, manager.read(cube, document), media_type)
+
+        parsed = await run_aside(parse, if_long=len(source) > LONG_BYTES)
+        cache.keep(source, parsed)
+    return parsed
+
+
+def _format_of(request: Request, accepted: str) -> str:
+    """Return the media type that `format` names, or that the client accepts."""
+    name = request.query_params.get(query_address.FORMAT)
+    if name is None:
+        return negotiate(accepted, FORMS)
+    if name not in FORMATS:
+        near = near_matches(name, FORMATS)
+        raise InvalidBodyError(f"format is {name!r}; write {', '.join(FORMATS)}", field="format", near=near)
+    return FORMATS[name]
+
+
+def _read_address(cube: str, request: Request, manager: Manager) -> object:
+    description = manager.describe(cube)
+    type_of = partial(query_address.type_in, description)
+    return query_address.document_of(request.query_params.multi_items(), type_of)
+
+
+async def _answer_as_arrow(parsed: ParsedQuery, request: Request, cache: AnswerCache, read: AuditedRead) -> Response:
+    model = parsed.cube.fingerprint
+    stream = await while_connected(request, parsed.cube.query_stream(parsed.query))
+    read.note(lambda: stream.rows_read)
+    response = await _arrow_response(stream)
+    if stream.partial or parsed.cube.fingerprint != model:
+        return response
+    tag = parsed.tag_at(stream.versions)
+    response.headers.update(tag_headers(tag))
+    if type(response) is Response:
+        cache.keep(tag, EncodedAnswer(bytes(response.body), ARROW, key=tag, response=response, rows=stream.rows_read))
+    return response
+
+
+async def _read_query(cube: str, request: Request, manager: Manager) -> CubeQuery:
+    """Return the parsed query. An unknown cube is reported before mistakes in the body."""
+    manager.cube(cube)
+    query = await read_document(request, partial(manager.read, cube))
+    access_of(request).check_query(cube, query).note(0)  # an explanation has no rows
+    return query
+
+
+async def _arrow_response(cells: CellStream) -> Response:
+    """Send a complete answer in one piece, and any other while its rows are read."""
+    pieces = arrow.cell_pieces(cells)
+    if not cells.complete:
+        return PulledResponse(pieces, cells.close, media_type=ARROW, headers=_headers(cells))
+    return Response(await asyncio.to_thread(b"".join, pieces), headers=_headers(cells), media_type=ARROW)
+
+
+async def rows_response(rows: RowSet, media_type: str, name: str) -> Response:
+    """Return rows in one of the forms `FORMS`. A workbook is saved under the name."""
+    if media_type == XLSX:
+        headers = {**_row_headers(rows), **_file_name(f"{name}.xlsx")}
+        return Response(await asyncio.to_thread(workbook_of_rows, rows), headers=headers, media_type=XLSX)
+    if media_type in (JSON, JSON_TEXTS):
+        written = row_pieces(rows.head(), rows.pieces(), as_texts=media_type == JSON_TEXTS)
+        return PulledResponse(written, rows.close, media_type=media_type)
+    for_spreadsheet = media_type == SPREADSHEET_CSV
+    pieces = arrow.row_pieces(rows) if media_type == ARROW else rows.csv_pieces(for_spreadsheet=for_spreadsheet)
+    return PulledResponse(pieces, rows.close, media_type=media_type, headers=_row_headers(rows))
+
+
+def _row_headers(rows: RowSet) -> dict[str, str]:
+    return {"X-Cube": quote(rows.cube), "X-Versions": json.dumps(rows.versions), "X-Count": str(rows.count)}
+
+
+def _file_name(name: str) -> dict[str, str]:
+    """Return the header with the name under which a browser saves an answer."""
+    return {"Content-Disposition": f"attachment; filename*=UTF-8''{quote(name, safe='')}"}
+
+
+async def _compute(parsed: ParsedQuery) -> EncodedAnswer:
+    """Compute an answer.
+
+    Its tag belongs to the data that was read, which may have changed after the request arrived.
+    """
+    model = parsed.cube.fingerprint
+    cells = await parsed.cube.query(parsed.query)
+    # If the data cubes of a query cube changed during the query, the answer belongs to no known state.
+    tag = None if cells.partial or parsed.cube.fingerprint != model else parsed.tag_at(cells.versions)
+    media_type = parsed.media_type
+    headers = {
+        **(_headers(cells) if media_type in (CSV, SPREADSHEET_CSV, XLSX) else {}),
+        **(tag_headers(tag) if tag else {}),
+    }
+    if media_type == XLSX:
+        headers |= _file_name(f"{cells.cube}.xlsx")
+        body = await asyncio.to_thread(workbook_of, cells)
+        response = Response(body, headers=headers, media_type=XLSX)
+        return EncodedAnswer(body, media_type, key=tag, response=response, is_reusable=tag is not None, rows=len(cells))
+    if len(cells) > rows_at_once(len(cells.columns)) or cells.partial:
+        return EncodedAnswer(b"", media_type, headers, tag, cells, rows=len(cells))
+    if media_type in (CSV, SPREADSHEET_CSV):
+        pieces = cells.csv_pieces(for_spreadsheet=media_type == SPREADSHEET_CSV)
+        body = (await asyncio.to_thread("".join, pieces)).encode()
+    else:
+        body = dump_answer(cells.to_dict(), as_texts=media_type == JSON_TEXTS)
+    response = Response(body, headers=headers, media_type=media_type)
+    return EncodedAnswer(body, media_type, key=tag, response=response, is_reusable=tag is not None, rows=len(cells))
+
+
+def _shared_key(tag: str, query: CubeQuery) -> str:
+    """Return the key that equal queries share if they also have the same time limit."""
+    return f"{tag} within {query.timeout_s}"
+
+
+def _response_of(answer: EncodedAnswer) -> Response:
+    if answer.response is not None:
+        return answer.response
+    assert answer.cells is not None, "an answer is encoded, or there to be encoded"
+    cells = answer.cells
+    rows_each = rows_at_once(len(cells.columns))
+    if answer.media_type in (CSV, SPREADSHEET_CSV):
+        # A synchronous iterator, which runs in a thread.
+        csv = cells.csv_pieces(rows_each, for_spreadsheet=answer.media_type == SPREADSHEET_CSV)
+        return StreamingResponse(csv, headers=answer.headers, media_type=answer.media_type)
+    pieces = stream_answer(cells.to_dict(), rows_each, as_texts=answer.media_type == JSON_TEXTS)
+    return StreamingResponse(pieces, headers=answer.headers, media_type=answer.media_type)
+
+
+def _headers(cells: CellSet | CellStream) -> dict[str, str]:
+    """Return the headers of an answer as Arrow or CSV, which cannot contain more than rows."""
+    headers = {
+        "X-Cube": quote(cells.cube),
+        "X-Versions": json.dumps(cells.versions),
+        "X-Partial": "true" if cells.partial else "false",
+        "X-Elapsed-Ms": f"{cells.elapsed_ms:.3f}",
+    }
+    if cells.periods and len(periods := json.dumps(cells.periods)) <= MISSING_CHARS_MAX:
+        headers["X-Periods"] = periods
+    if cells.left_out:
+        headers["X-Left-Out"] = json.dumps(cells.left_out)
+    missing = json.dumps(cells.missing, default=str) if cells.partial else ""
+    return {**headers, "X-Missing": missing} if 0 < len(missing) <= MISSING_CHARS_MAX else headers
+
+
+def _visible(document: dict[str, Any], access: AccessCheck) -> Mapping[str, object]:
+    """Remove the cubes that the sender of the request may not see."""
+
+    def cubes(catalog: Mapping[str, Any]) -> list[Mapping[str, object]]:
+        return [cube for cube in catalog["cubes"] if access.allows("GET", f"/cubes/{cube['name']}")]
+
+    return {**document, "catalogs": [{**catalog, "cubes": cubes(catalog)} for catalog in document["catalogs"]]}
+
+
+def _description_response(request: Request, document: Mapping[str, object]) -> Response:
+    body = dumps(document)
+    tag = tag_of(body.decode())
+    return not_modified(tag) if client_has(request, tag) else Response(body, media_type=JSON, headers=tag_headers(tag))
+
+
+def _json(body: object, headers: Mapping[str, str] | None = None) -> Response:
+    return Response(dumps(body), media_type=JSON, headers=headers)
+
+
+async def answer_batch(
+    manager: Manager, document: object, access: AccessCheck, *, as_texts: bool = False, is_large: bool = False
+) -> Response:
+    """Return the answers to a list of queries.
+
+    Args:
+        manager: queries the cubes.
+        document: the parsed body of the request.
+        access: checks which cubes the sender may query. For other cubes, the list contains a problem.
+        as_texts: whether to write numbers as texts if a browser would round them.
+        is_large: whether the body is so long that its queries are read outside the event loop.
+
+    Raises:
+        InvalidBodyError: if the body is not a list.
+        TooManyQuestionsError: if the list is too long.
+    """
+    questions = await _read_batch(manager, document, access, "query", is_large=is_large)
+    answers = await manager.query_all([question for question, _ in questions])
+    for answer, (_, read) in zip(answers, questions, strict=True):
+        if read is not None and isinstance(answer, CellSet):
+            read.note(len(answer))
+    results = [answer if isinstance(answer, CellSet) else _problem(answer) for answer in answers]
+    refused = [each for each in results if isinstance(each, Problem) and each.code == "OVERLOADED"]
+    if results and len(refused) == len(results):
+        return refused[0].response()
+    if sum(len(each) * len(each.columns) for each in results if isinstance(each, CellSet)) > CELLS_AT_ONCE:
+        return StreamingResponse(_pieces(results, as_texts), media_type=JSON)
+    return Response(b"".join([piece async for piece in _pieces(results, as_texts)]), media_type=JSON)
+
+
+async def _read_batch(
+    manager: Manager, document: object, access: AccessCheck, route: str, *, is_large: bool
+) -> list[tuple[tuple[str, CubeQuery] | Exception, AuditedRead | None]]:
+    """Return the queries of a batch. The sender needs the right to the same `route` of each cube."""
+    if not isinstance(document, list):
+        raise InvalidBodyError('a batch is a list of queries, each with its cube: [{"cube": …, "measures": […]}, …]')
+    if len(document) > manager.batch_max:
+        raise TooManyQuestionsError(manager.batch_max)
+    questions = []
+    for each in document:
+        questions.append(await run_aside(partial(_read, manager, each, access, route), if_long=is_large))
+        await asyncio.sleep(0)  # serve other requests between two queries
+    return questions
+
+
+def _read(
+    manager: Manager, document: object, access: AccessCheck, route: str
+) -> tuple[tuple[str, CubeQuery] | Exception, AuditedRead | None]:
+    """Return one query with its read for the audit log, or its error."""
+    if not isinstance(document, dict):
+        return QueryError.of([QueryProblem(INVALID_REQUEST, "", "a query is a JSON object.")]), None
+    cube = document.get("cube")
+    if not isinstance(cube, str):
+        text = "`cube` is required: the name of a cube."
+        return QueryError.of([QueryProblem(INVALID_REQUEST, "cube", text)]), None
+    try:
+        access.check("POST", f"/cubes/{cube}/{route}")
+        query = manager.read(cube, {key: value for key, value in document.items() if key != "cube"})
+        return (cube, query), access.check_query(cube, query)
+    except Exception as error:  # becomes the answer to this query
+        return error, None
+
+
+def _problem(error: Exception) -> Problem:
+    problem = problem_of(error)
+    if problem.code == "INTERNAL":
+        _logger.error("a query of a batch failed", exc_info=error)
+    return problem
+
+
+async def _pieces(answers: Sequence[CellSet | Problem], as_texts: bool) -> AsyncIterator[bytes]:
+    for position, answer in enumerate(answers):
+        yield b"," if position else b"["
+        if isinstance(answer, Problem):
+            yield dumps(answer.as_json())
+            continue
+        async for piece in stream_answer(answer.to_dict(), as_texts=as_texts):
+            yield piece
+    yield b"]" if answers else b"[]"

@@ -1,0 +1,102 @@
+"""The components of the pivot pages."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from app_framework._internal.lazy_exports import lazy_exports
+from app_framework.boot import (
+    AddressBound,
+    ApplicationContext,
+    auto_configuration,
+    bean,
+    on_component,
+    on_missing_component,
+    on_module,
+)
+from app_framework.documents.properties import DocumentsProperties
+from app_framework.olap.http.section import CUBES_PAGE, DASHBOARDS_PAGE, VIEWS_PAGE, CubePages, cube_url, overview_url
+from app_framework.security import AccessRule, DataUse, Role
+from app_framework.studio.properties import StudioProperties
+from app_framework.web.app import Later, Routes
+
+if TYPE_CHECKING:
+    from fastapi import APIRouter
+
+    from app_framework.documents.databases import DocumentDatabases
+    from app_framework.studio.views import SharedViews
+
+__getattr__, __dir__ = lazy_exports(globals())
+
+CLUSTER = "app_framework.cluster.service:ClusterService"
+DOCUMENTS = "app_framework.documents.databases:DocumentDatabases"
+MANAGER = "app_framework.olap:Manager"
+ACCESS_RULES = (
+    AccessRule("/studio/cubes/*/queries", Role.READER, frozenset({"POST"})),
+    AccessRule("/studio/cubes/*/export", Role.READER, frozenset({"POST"})),
+    AccessRule("/studio/cubes/*/workbook", Role.READER, frozenset({"POST"})),
+    AccessRule("/studio/cubes/*/application", Role.ADMIN),  # it writes a file on the node
+)
+DATA_USE = {
+    DataUse.NOTHING: ["POST /studio/cubes/{cube}/workbook", "POST /studio/views", "GET,POST /studio/views/file"],
+    DataUse.READS_CUBES: [
+        "GET /studio/cubes",
+        "GET /studio/cubes/{cube}",
+        "POST /studio/cubes/{cube}/export",
+        "GET /studio/cubes/{cube}/overview",
+        "POST /studio/cubes/{cube}/queries",
+        "GET /studio/dashboards",
+        "GET /studio/views",
+    ],
+    DataUse.READS_EVERYTHING: ["POST /studio/cubes/{cube}/application"],
+}
+
+
+@auto_configuration(
+    on_module("fastapi"),
+    on_component(MANAGER),
+    properties=[StudioProperties],
+    after=["olap", "documents", "cluster"],
+    before=["web"],
+)
+class StudioAutoConfiguration:
+    """Serves `/studio/cubes`: a pivot table of every cube."""
+
+    @bean(on_missing_component(CubePages))
+    def cube_pages(self) -> CubePages:
+        """The addresses of overviews, to which the Studio's start page links."""
+        return CubePages(cube_url, overview_url)
+
+    @bean
+    def cubes_pages(self, context: ApplicationContext, properties: StudioProperties) -> Routes:
+        """Routes of `/studio/cubes`. The log of the start shows the address of the Studio."""
+
+        def remember(bound: AddressBound) -> None:
+            if bound.protocol in ("http", "management"):  # the second one comes later
+                context.addresses["studio"] = f"{bound.url}/studio"
+
+        def make() -> APIRouter:
+            from app_framework.studio.pages import cubes_router
+
+            return cubes_router(context, properties)
+
+        context.events.listen(AddressBound, remember)
+        return Routes(
+            Later(make, (CUBES_PAGE, DASHBOARDS_PAGE, VIEWS_PAGE)),
+            access_rules=ACCESS_RULES,
+            data_use=DATA_USE,
+            assets=Path(__file__).parent / "static",
+        )
+
+    @bean(on_component(DOCUMENTS), on_component(CLUSTER))
+    def shared_views(self, context: ApplicationContext, documents: DocumentsProperties) -> SharedViews:
+        """Keeps copies of the shared views on several nodes of the cluster."""
+        from app_framework.studio.views import SharedViews
+
+        def find() -> DocumentDatabases:
+            from app_framework.documents.databases import DocumentDatabases
+
+            return context[DocumentDatabases]
+
+        return SharedViews(find, documents.databases)

@@ -1,0 +1,320 @@
+"""The pages `/studio/cubes`: a pivot table of each cube, which a script draws from answers of the query API."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Annotated, Any
+
+from fastapi import APIRouter, Body
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response, StreamingResponse
+
+from app_framework._internal.recent import RecentValues
+from app_framework.boot import ApplicationContext
+from app_framework.errors import ServiceUnavailableError
+from app_framework.olap import Manager
+from app_framework.olap.http.section import (
+    CUBES_PAGE,
+    DASHBOARDS_PAGE,
+    VIEWS_PAGE,
+    cube_url,
+    overview_url,
+    widest_first,
+)
+from app_framework.olap.http.workbook import XLSX
+from app_framework.olap.model.aggregation import ADDITIVE
+from app_framework.olap.model.level_names import level_names, named_levels
+from app_framework.security.access_rules import VIEWS_DATABASE
+from app_framework.studio.field_traits import FieldTraits, find_traits, list_branches
+from app_framework.studio.overview import choose_fields, find_spans
+from app_framework.studio.perspective_layout import describe_columns, read_queries
+from app_framework.studio.properties import StudioProperties
+from app_framework.studio.saving import ApplicationToSave
+from app_framework.studio.shown_table import ShownTable
+from app_framework.studio.views_file import add_file_routes
+from app_framework.web.access import access_of
+from app_framework.web.autowired import Autowired
+from app_framework.web.disconnect import while_connected
+from app_framework.web.encoding import dumps
+from app_framework.web.pages import json_page, redirect, render_page
+from app_framework.web.request_body import JsonBody
+from app_framework.web.studio.assets import list_modules
+from app_framework.web.studio.frame import describe_node
+from app_framework.web.studio.routes import Format
+
+STATIC = Path(__file__).parent / "static"
+TEMPLATES = Path(__file__).parent / "templates"
+DATABASES: Any = "app_framework.documents.databases:DocumentDatabases"
+INFERRED: Any = "app_framework.inference.application:InferredApplication"
+"""Named, so that the first page does not wait until the modules of components that it lacks are imported."""
+
+NODES_FIRST_MAX = 500
+MEASURES_FIRST = 4
+"""The number of measures in the first layout."""
+
+MEMBERS_FIRST_MAX = 200
+"""The most members of the level that groups the rows in the first layout."""
+
+LAYOUTS_MAX = 1_000
+"""The number of first layouts that are kept, one for each model that some user sees."""
+
+TIMEOUT_DEFAULT_S = 30.0
+"""The time limit of a query that names none."""
+
+
+def cubes_router(context: ApplicationContext, properties: StudioProperties) -> APIRouter:
+    """Return the routes of the pages and their JSON forms."""
+    router = APIRouter(include_in_schema=False)
+    add_file_routes(router, properties.views_file)
+    first = RecentValues[object, dict[str, object]](LAYOUTS_MAX)  # by the fingerprint of the model
+
+    async def first_layout(manager: Manager, cube: str, described: Mapping[str, Any]) -> dict[str, object]:
+        model = cube, described["model"]
+        known = first.get(model)
+        return known if known is not None else first.keep(model, await _first_layout(manager, cube, described))
+
+    @router.get(CUBES_PAGE)
+    async def show_cubes(request: Request, manager: Autowired[Manager], form: Format = "html") -> Response:
+        """Return the page of the first cube, or a list of all cubes as JSON."""
+        names = widest_first(manager, access_of(request))
+        if form == "json":
+            return json_page({**describe_node(context), "cubes": [_link(manager, name) for name in names]})
+        if names:
+            return redirect(request, overview_url(names[0]), 307)
+        return render_page(TEMPLATES / "no_cubes.html", node=describe_node(context))
+
+    @router.get(CUBES_PAGE + "/{cube}")
+    async def show_cube(cube: str, request: Request, manager: Autowired[Manager], form: Format = "html") -> Response:
+        """Return the pivot table of a cube, or its fields as JSON."""
+        described = manager.describe(cube)
+        document = {
+            **describe_fields(described, find_traits(manager, cube)),
+            **_settings(context, properties),
+            "first": await first_layout(manager, cube, described),
+            "branches": list_branches(manager, cube, access_of(request)),
+        }
+        if form == "json":
+            url = cube_url(cube)
+            routes = {"cube": cube, "queries": f"{url}/queries", "export": f"{url}/export"}
+            columns = describe_columns(described, document["first"])
+            return json_page({**describe_node(context), **document, **routes, **columns})
+        if not document["measures"]:
+            return render_page(
+                TEMPLATES / "no_columns.html", node=describe_node(context), cube=document, why=_why_empty(manager, cube)
+            )
+        return render_page(
+            TEMPLATES / "pivot.html",
+            node=describe_node(context),
+            cube=document,
+            cubes=[_link(manager, name) for name in widest_first(manager, access_of(request))],
+            document=dumps(document).decode(),
+        )
+
+    @router.get(CUBES_PAGE + "/{cube}/overview")
+    async def show_overview(
+        cube: str, request: Request, manager: Autowired[Manager], form: Format = "html"
+    ) -> Response:
+        """Return the overview of a cube, or as JSON its fields with the days on which it has data."""
+        access = access_of(request)
+        fields = describe_fields(manager.describe(cube), find_traits(manager, cube)) | _settings(context, properties)
+        chosen = choose_fields(manager, fields)
+        if form != "json" and not chosen["measures"]:
+            return redirect(request, cube_url(cube), 307)
+        spans = await while_connected(request, find_spans(manager, fields, access))
+        document = {**fields, "overview": chosen, "spans": spans}
+        if form == "json":
+            return json_page({**describe_node(context), **document})
+        return render_page(
+            TEMPLATES / "overview.html",
+            node=describe_node(context),
+            cube=document,
+            cubes=[_link(manager, name) for name in widest_first(manager, access)],
+            document=dumps(document).decode(),
+            modules=list_modules(STATIC, "overview/page.js"),
+        )
+
+    @router.get(DASHBOARDS_PAGE)
+    @router.get(VIEWS_PAGE)
+    async def show_dashboards(request: Request, manager: Autowired[Manager], form: Format = "html") -> Response:
+        """Return the page of the dashboards."""
+        document = {**_settings(context, properties), "cubes": widest_first(manager, access_of(request))}
+        if form == "json":
+            return json_page({**describe_node(context), **document})
+        page = {"document": dumps(document).decode(), "modules": list_modules(STATIC, "dashboards/page.js")}
+        return render_page(TEMPLATES / "dashboards.html", node=describe_node(context), **page)
+
+    @router.post(VIEWS_PAGE)
+    async def keep_views(request: Request) -> Response:
+        """Create the database of the shared views, for everyone who may write to it."""
+        access_of(request).check("PUT", f"/databases/{VIEWS_DATABASE}/docs/views")
+        await context.begin(DATABASES)
+        if not (databases := context.all(DATABASES)):
+            raise HTTPException(404, "This node has no document databases.")
+        from app_framework.studio.views import create_views
+
+        await create_views(databases[0])
+        return json_page({"database": VIEWS_DATABASE})
+
+    @router.post(CUBES_PAGE + "/{cube}/queries")
+    async def list_queries(
+        cube: str, layout: Annotated[dict[str, Any], Body()], manager: Autowired[Manager]
+    ) -> Response:
+        """Return the queries of a layout of Perspective in the form of ``POST /cubes/{cube}/query``."""
+        queries = read_queries(manager.describe(cube), layout)
+        return json_page({"cube": cube, "queries": [query.to_dict() for query in queries]})
+
+    @router.post(CUBES_PAGE + "/{cube}/export")
+    async def export(
+        cube: str, layout: Annotated[dict[str, Any], Body()], request: Request, manager: Autowired[Manager]
+    ) -> Response:
+        """Return the cells of a layout of Perspective as CSV for spreadsheets. Text never becomes a formula."""
+        query = read_queries(manager.describe(cube), layout)[0]
+        read = access_of(request).check_query(cube, query)
+        cells = await while_connected(request, manager.query(cube, query))
+        read.note(len(cells))
+        return StreamingResponse(cells.csv_pieces(for_spreadsheet=True), media_type="text/csv")
+
+    @router.post(CUBES_PAGE + "/{cube}/workbook")
+    async def write_workbook(cube: str, table: JsonBody[ShownTable]) -> Response:
+        """Return the table that a page shows as a workbook."""
+        return Response(await asyncio.to_thread(table.to_workbook), media_type=XLSX)
+
+    @router.post(CUBES_PAGE + "/{cube}/application")
+    async def save(cube: str, wanted: JsonBody[ApplicationToSave], manager: Autowired[Manager]) -> Response:
+        """Save the cube of opened files as an application in a folder, and return the file."""
+        application = next((each for each in context.all(INFERRED) if each.cube.name == cube), None)
+        if application is None:
+            raise HTTPException(404, f"Cube {cube!r} is not that of opened files.")
+        from app_framework.inference.saved_application import folder_below, save_application
+
+        folder = folder_below(context.environment.directory, wanted.folder)
+        file = await asyncio.to_thread(
+            lambda: save_application(
+                wanted.extend(application, manager), folder, overwrite=wanted.overwrite, views=properties.views_file
+            )
+        )
+        return json_page({"file": str(file), "folder": str(file.parent)})
+
+    return router
+
+
+def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, Any]:
+    """Return the fields and dates of a cube for its page, each level with the shortest name that only it has.
+
+    Args:
+        cube: the description of the cube, as ``GET /cubes/{cube}`` returns it.
+        traits: further keys of its fields.
+    """
+    levels = (level for each in cube["dimensions"] for part in each["hierarchies"] for level in part["levels"])
+    names = dict(zip((level["full_name"] for level in levels), level_names(cube), strict=True))
+    shown = ("name", "caption", "description", "format", "visible", "type")
+
+    def describe_level(level: Mapping[str, Any]) -> dict[str, object]:
+        own = traits.levels.get(level["full_name"], {})
+        date = {"date": names[str(own["date"])]} if "date" in own else {}
+        return {**{key: level[key] for key in shown}, "name": names[level["full_name"]], **own, **date}
+
+    def name_tree(dimension: Mapping[str, Any], hierarchy: Mapping[str, Any]) -> dict[str, object]:
+        """Return the name by which a tree is filtered, or nothing for other hierarchies."""
+        others = [part for each in cube["dimensions"] for part in each["hierarchies"] if part is not hierarchy]
+        taken = {*names.values(), *(each["name"] for each in (*others, *cube["measures"]))}
+        name = f"{dimension['name']}.{hierarchy['name']}" if hierarchy["name"] in taken else hierarchy["name"]
+        return {"tree": name} if hierarchy.get("tree") else {}
+
+    def describe_measure(measure: Mapping[str, Any]) -> dict[str, object]:
+        own = {key: measure[key] for key in (*shown, "folder", "kind")} | {"additive": measure["kind"] in ADDITIVE}
+        formula = {"formula": measure["expression"]} if measure["kind"] == "formula" else {}
+        return {**own, **formula, **traits.measures.get(measure["name"], {})}
+
+    return {
+        "name": cube["name"],
+        "caption": cube["caption"],
+        "description": cube["description"],
+        "dimensions": [
+            {
+                "caption": dimension["caption"],
+                "description": dimension["description"],
+                "hierarchies": [
+                    {
+                        "id": f"{dimension['name']}.{hierarchy['name']}",
+                        "caption": hierarchy["caption"],
+                        "visible": hierarchy["visible"],
+                        "slicing": hierarchy["slicing"],
+                        "levels": [describe_level(level) | tree for level in hierarchy["levels"]],
+                        **tree,
+                    }
+                    for hierarchy in dimension["hierarchies"]
+                    for tree in [name_tree(dimension, hierarchy)]
+                ],
+            }
+            for dimension in cube["dimensions"]
+        ],
+        "measures": [describe_measure(measure) for measure in cube["measures"]],
+        "dates": [
+            {"name": names[date.level], "names": date.names, "unit": date.unit, "day": date.day}
+            for date in traits.dates
+        ],
+    }
+
+
+def _settings(context: ApplicationContext, properties: StudioProperties) -> dict[str, object]:
+    """Return what the scripts of the pages need to know about the node."""
+    timeout_s = properties.query_timeout.total_seconds()
+    is_late = context.is_late(DATABASES)
+    databases = [] if is_late else context.all(DATABASES)
+    records = [each.records[VIEWS_DATABASE] for each in databases if VIEWS_DATABASE in each.records]
+    return {
+        "application": context.application_name,
+        "has_views_file": properties.views_file is not None,
+        "keeps_views": is_late or bool(databases),
+        "has_views": any(not record.is_deleted for record in records),
+        "cells_max": properties.max_cells,
+        "columns_max": properties.max_columns,
+        "inferred": [each.cube.name for each in context.all(INFERRED)],  # cubes that can be saved
+        "limits": {} if timeout_s == TIMEOUT_DEFAULT_S else {"timeout": timeout_s},
+    }
+
+
+def _link(manager: Manager, name: str) -> dict[str, object]:
+    return {"name": name, "caption": manager._heading(name)["caption"], "url": cube_url(name)}
+
+
+def _why_empty(manager: Manager, cube: str) -> str:
+    """Return why a cube has no measures. A query cube gets them from its data cubes."""
+    try:
+        manager.cube(cube).versions()
+    except ServiceUnavailableError as error:
+        return str(error)
+    return "No data cube of its applications has joined yet, or all of them have left."
+
+
+async def _first_layout(manager: Manager, cube: str, described: Mapping[str, Any]) -> dict[str, object]:
+    """Return the layout before the user chooses one: a few measures, grouped by a level with few members."""
+    measures = [measure["name"] for measure in described["measures"] if measure["visible"]]
+    rows = await _first_rows(manager, cube, list(level_names(described)))
+    return {"rows": await _with_whole_tree(manager, cube, described, rows), "values": measures[:MEASURES_FIRST]}
+
+
+async def _with_whole_tree(manager: Manager, cube: str, described: Mapping[str, Any], rows: list[str]) -> list[str]:
+    """Return all levels of a tree in the place of one of them, unless it has too many nodes for a first look."""
+    named = [(name, hierarchy) for name, hierarchy, _ in named_levels(described) if hierarchy.get("tree")]
+    levels = [name for name, each in named if any(each is own for first, own in named if first in rows)]
+    with suppress(ServiceUnavailableError):  # other nodes do not answer; the page reports that with its first query
+        if levels and len(await manager.members(cube, levels[-1], limit=NODES_FIRST_MAX + 1)) <= NODES_FIRST_MAX:
+            return levels
+    return rows
+
+
+async def _first_rows(manager: Manager, cube: str, levels: Sequence[str]) -> list[str]:
+    for level in levels:
+        try:
+            members = await manager.members(cube, level, limit=MEMBERS_FIRST_MAX + 1)
+        except ServiceUnavailableError:  # other nodes do not answer; the page reports that with its first query
+            break
+        if 1 < len(members) <= MEMBERS_FIRST_MAX:
+            return [level]
+    return list(levels[:1])

@@ -1,0 +1,106 @@
+"""Saved views in a JSON file, for nodes whose databases do not outlive them and for views that ship with a model."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import threading
+from pathlib import Path
+
+from fastapi import APIRouter
+from pydantic import BaseModel, Field, TypeAdapter, ValidationError
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+
+from app_framework._internal.disk import replace_file
+from app_framework.olap.http.section import VIEWS_PAGE
+from app_framework.security.access_rules import VIEWS_DATABASE
+from app_framework.web.access import access_of
+from app_framework.web.pages import json_page
+from app_framework.web.request_body import JsonBody, RequestBody
+
+VIEWS_MAX = 500
+LAYOUT_CHARS_MAX = 200_000
+_DOCUMENTS = f"/databases/{VIEWS_DATABASE}/docs/views"
+"""The address of views in a database. Its access rules also hold for the file."""
+
+
+class SavedView(BaseModel):
+    """A view in the file."""
+
+    cube: str
+    name: str
+    layout: str  # the part of its address that begins with ``#``
+
+
+class ViewChange(RequestBody):
+    """A view to save or to delete."""
+
+    cube: str = Field(min_length=1, max_length=1_000)
+    name: str = Field(min_length=1, max_length=200)
+    layout: str | None = Field(max_length=LAYOUT_CHARS_MAX, description="The new layout; null deletes the view.")
+    before: str | None = Field(None, description="The layout that it replaces; null if the view is new.")
+    overwrite: bool = Field(default=False, description="Whether it replaces any view of this name.")
+
+
+class ViewsFile:
+    """The views in a file. It is read for each request, so that people and other processes can change it."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._changing = threading.Lock()
+
+    def read(self) -> list[SavedView]:
+        """Return the views. A file that does not exist has none."""
+        try:
+            return TypeAdapter(list[SavedView]).validate_json(self._path.read_bytes())
+        except FileNotFoundError:
+            return []
+        except (OSError, ValidationError) as error:
+            reason = error.errors()[0]["msg"] if isinstance(error, ValidationError) else error.strerror
+            raise HTTPException(
+                500, f"The views in {self._path} (studio.views-file) cannot be read: {reason}"
+            ) from None
+
+    def change(self, change: ViewChange) -> None:
+        """Save or delete a view, durably."""
+        with self._changing:
+            views = {(each.cube, each.name): each for each in self.read()}
+            known = views.pop((change.cube, change.name), None)
+            if not change.overwrite and (known.layout if known else None) != change.before:
+                raise HTTPException(409, f"The view {change.name!r} has been saved by somebody else.")
+            if change.layout is not None:
+                if len(views) >= VIEWS_MAX:
+                    raise HTTPException(413, f"A file has at most {VIEWS_MAX} views. Delete one first.")
+                views[change.cube, change.name] = SavedView(cube=change.cube, name=change.name, layout=change.layout)
+            text = json.dumps([views[key].model_dump() for key in sorted(views)], indent=2, ensure_ascii=False)
+            try:
+                self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+                replace_file(self._path, f"{text}\n".encode())
+            except OSError as error:
+                raise HTTPException(
+                    500, f"{self._path} (studio.views-file) cannot be written: {error.strerror}"
+                ) from None
+
+
+def add_file_routes(router: APIRouter, path: Path | None) -> None:
+    """Add the routes that read and change the views in a file."""
+    known = None if path is None else ViewsFile(path)
+
+    def open_file(request: Request, method: str) -> ViewsFile:
+        access_of(request).check(method, _DOCUMENTS)
+        if known is None:
+            raise HTTPException(404, "This node keeps no views in a file. Set studio.views-file.")
+        return known
+
+    @router.get(f"{VIEWS_PAGE}/file")
+    async def list_views(request: Request) -> Response:
+        """Return the views in the file."""
+        return json_page([each.model_dump() for each in await asyncio.to_thread(open_file(request, "GET").read)])
+
+    @router.post(f"{VIEWS_PAGE}/file")
+    async def change_view(change: JsonBody[ViewChange], request: Request) -> Response:
+        """Save or delete a view in the file."""
+        await asyncio.to_thread(open_file(request, "PUT").change, change)
+        return json_page({"name": change.name})

@@ -1,0 +1,1 @@
+"""The HTTP interface of keyed tables. Start reading at `autoconfigure.py`."""

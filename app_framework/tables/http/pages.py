@@ -1,0 +1,73 @@
+"""The page of the Studio about keyed tables and their partitions."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import get_args
+
+from fastapi import APIRouter
+from starlette.requests import Request
+from starlette.responses import Response
+
+from app_framework.boot import ApplicationContext
+from app_framework.tables.keyed_tables import DEFAULT, KeyedTables
+from app_framework.tables.streams import Stream
+from app_framework.tables.summary import summary_of
+from app_framework.web.access import access_of
+from app_framework.web.autowired import Autowired
+from app_framework.web.pages import json_page, render_page
+from app_framework.web.studio.frame import describe_node
+from app_framework.web.studio.routes import Format
+
+TEMPLATES = Path(__file__).parent / "templates"
+COLOURS = 8
+"""The number of colours for nodes. Further nodes share them, and the letters still tell them apart."""
+
+
+def tables_page_router(context: ApplicationContext) -> APIRouter:
+    """Return the route of the page."""
+    router = APIRouter(include_in_schema=False)
+
+    @router.get("/studio/tables")
+    async def show_tables(request: Request, tables: Autowired[KeyedTables], form: Format = "html") -> Response:
+        """Return the page, or its content as JSON."""
+        access = access_of(request)
+        shown = [each.name for each in await tables.list_records() if access.allows("GET", f"/tables/{each.name}")]
+        listed = [await summary_of(tables, name) for name in shown]
+        if form == "json":
+            return json_page({**describe_node(context), "tables": listed})
+        names = sorted({node for table in listed for node in table["nodes"]})
+        colours = {name: place % COLOURS for place, name in enumerate(names)}
+        return render_page(
+            TEMPLATES / "tables.html",
+            node=describe_node(context),
+            here=tables.node,
+            tables=listed,
+            colours=colours,
+            names=sorted({DEFAULT, *shown}),
+            streams=get_args(Stream),
+            may_send=access.may("POST", f"/tables/{DEFAULT}/streams/UpdateStream"),
+            counted=_counted,
+            sized=_sized,
+        )
+
+    return router
+
+
+def _counted(number: int, noun: str) -> str:
+    """Return a number with its noun.
+
+    >>> _counted(1, "partition"), _counted(2_000, "entry")
+    ('1 partition', '2,000 entries')
+    """
+    many = f"{noun[:-1]}ies" if noun.endswith("y") else f"{noun}s"
+    return f"{number:,} {noun if number == 1 else many}"
+
+
+def _sized(number: int) -> str:
+    """Return a number of bytes in megabytes.
+
+    >>> _sized(1_260_000)
+    '1.3 MB'
+    """
+    return f"{number / 1e6:,.1f} MB"

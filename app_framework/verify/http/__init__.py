@@ -1,0 +1,1 @@
+"""The HTTP interface of verifications and proofs. Start reading at `autoconfigure.py`."""
