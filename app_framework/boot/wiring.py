@@ -263,7 +263,8 @@ class _Matcher:
 def _would_provide(entry: ReportEntry, wanted: Any) -> bool:
     provided = entry.provides
     if provided is object and isinstance(entry.target, types.FunctionType):  # its class is not loaded yet
-        with contextlib.suppress(UnresolvableHintError):
+        # A bean that is off may need a library that is not installed.
+        with contextlib.suppress(UnresolvableHintError, ImportError):
             provided = provided_type(read_hints(entry.target, ["return"]).get("return"), kind_of(entry.target))
     return provided is not None and bool(compare(provided, wanted))
 

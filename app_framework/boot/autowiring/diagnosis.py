@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import typing
 from collections.abc import Iterator
+from functools import partialmethod, singledispatchmethod
 from typing import Any, NewType, TypeVar, get_args, get_origin
 
 from app_framework.boot.autowiring.annotations import read_annotations
@@ -144,10 +145,16 @@ def _has_members(cls: type, protocol: type) -> bool:
         and value.__module__ not in ("typing", "typing_extensions")
     ]
     if methods:
-        return all(any(name in vars(base) for base in cls.__mro__) for name in methods)
+        return all(_has_method(cls, name) for name in methods)
     names = {name for name, value in members.items() if isinstance(value, property)} | _attributes(bases)
     assigned = getattr(getattr(vars(cls).get("__init__"), "__code__", None), "co_names", ())
     return bool(names) and names <= {*dir(cls), *_attributes(list(cls.__mro__)), *assigned}
+
+
+def _has_method(cls: type, name: str) -> bool:
+    """Return whether a class has a method of this name, rather than a value or a property of any kind."""
+    member = next((vars(base)[name] for base in cls.__mro__ if name in vars(base)), None)
+    return callable(member) or isinstance(member, classmethod | partialmethod | singledispatchmethod)
 
 
 def _attributes(classes: list[type]) -> set[str]:
