@@ -13,7 +13,7 @@ ENV := .make/python$(call VERSION_OF,$(PYTHON))
 endif
 endif
 BIN := $(ENV)/bin
-USUAL := not acceptance and not soak
+USUAL := not acceptance and not soak and not installed
 PROCESSES := (browser or processes)
 # Their tables are too small for the rewrites of the planner, so `make acceptance` runs them again with all of these.
 ORACLES := oracle or measure_pairs or calendars or trees or readable_part or test_versions or split_equals_whole
@@ -31,7 +31,7 @@ READY := $(ENV)/.ready-$(shell cat requirements.lock pyproject.toml starters/*/p
 NOT_FOR_PEERS := faker markdown-it-py mdurl polyfactory rich rich-click
 
 .DEFAULT_GOAL := help
-.PHONY: help demo run test test-slow test-processes check acceptance soak peers bench docs lock release clean
+.PHONY: help demo run test test-slow test-processes test-installed check acceptance soak peers bench docs lock release clean
 
 help: ## show this list
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' Makefile | awk -F '\t' '{ printf "  make %-15s %s\n", $$1, $$2 }'
@@ -50,6 +50,9 @@ test-slow: $(READY) ## run the tests that take seconds each, such as comparisons
 
 test-processes: $(READY) ## run the tests that need a browser, or nodes in processes of their own
 	@$(BIN)/python -m pytest -m "$(USUAL) and $(PROCESSES)" -n 3 --dist loadfile $(ARGS)
+
+test-installed: $(READY) .make/uv/bin/uv ## test each starter alone, installed from wheels; needs a package index
+	@$(BIN)/python -m pytest -m "installed and not acceptance" tests/starters $(ARGS)
 
 check: $(READY) ## check style, types, import layers and import budgets
 	@$(BIN)/ruff check .
