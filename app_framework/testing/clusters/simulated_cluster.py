@@ -70,6 +70,7 @@ class SimulatedCluster(ApplicationCluster):
             logging.root.addHandler(self.timeline)
             exits.callback(logging.root.removeHandler, self.timeline)
             self.machine = machine = SimulatedMachine(exits, loop, seed, self.code, self._note_outside)
+            machine.connections.watch_drivers(exits, has_sql=any(settings.has(each, "sql") for each in settings.names))
             self.processes = {name: SimulatedProcess(self, name) for name in settings.names}
             self.urls = {name: each.url for name, each in self.processes.items()}
             hosts = {each.host: each for each in self.processes.values()}
@@ -83,8 +84,6 @@ class SimulatedCluster(ApplicationCluster):
             self.modules = ModuleState(exits, self.code, settings.app.sources, shared, machine.replaced)
             self._exits = exits.pop_all()
         network._latency, network._on_message = Faults(LATENCY_S), self._record
-        if any(settings.has(name, "sql") for name in settings.names):
-            machine.note_outside("relational database (section sql)")
 
     @override
     def start(self, names: Sequence[str]) -> None:

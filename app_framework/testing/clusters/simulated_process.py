@@ -101,7 +101,7 @@ class SimulatedProcess:
             loses_sent: whether the messages that it has just sent are lost with it.
         """
         life, self.alive = self.life, False
-        self._loop.freeze(life.owner)
+        self._cluster.machine.kill(life.owner)
         self._cluster.network._cut_off(self.name, loses_sent=loses_sent)
         life.backend.kill()
         if not life.started.done():

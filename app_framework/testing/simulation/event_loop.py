@@ -183,6 +183,10 @@ class ProcessLoop(SimulationLoop):
         if events := self._selector.select(seconds):
             self.expect_outside(ANSWER_S)
             self._process_events(events)  # type: ignore[attr-defined]
+            for key, _ in events:
+                if any(each and each._context.get(OWNER) in self._frozen for each in key.data):
+                    with suppress(KeyError):  # nobody reads this socket, so it would stay ready and stop the clock
+                        self._selector.unregister(key.fd)
 
     @override
     def _write_to_self(self) -> None:

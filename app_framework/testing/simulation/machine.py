@@ -28,9 +28,11 @@ import time_machine
 from app_framework.errors import FrameworkError
 from app_framework.testing.simulation.application_code import ApplicationCode
 from app_framework.testing.simulation.chance import replace_chance
+from app_framework.testing.simulation.connections import RealConnections
 from app_framework.testing.simulation.event_loop import ProcessLoop
+from app_framework.testing.simulation.sqlite import SimulatedSqlite
 from app_framework.testing.simulation.thread_pools import ThreadPools
-from app_framework.testing.simulation.threads import Signal, SimulatedThreads
+from app_framework.testing.simulation.threads import WAIT_MIN_S, Signal, SimulatedThreads
 from app_framework.testing.virtual_time import EPOCH, OWNER
 
 T = TypeVar("T")
@@ -57,6 +59,8 @@ class SimulatedMachine:
         skipped_s: the time by which the date was set forward.
         outside: the names of the real threads, sockets and programs.
         replaced: the replacement of each function of a module.
+        connections: the real connections of the processes.
+        idle_starters: the modules whose threads get no work from processes.
     """
 
     _current: ClassVar[SimulatedMachine | None] = None
@@ -71,12 +75,15 @@ class SimulatedMachine:
         self.skipped_s = 0.0
         self.outside: list[str] = []
         self.replaced: dict[object, object] = {}
+        self.connections = RealConnections(self)
+        self.idle_starters: set[str] = set()
+        self._killed: set[str] = set()
         self._exits = exits
         self._code = code
         self._on_outside = on_outside
         self._pools = ThreadPools(loop, self.threads)
-        self._replace(SimulatedMachine, "_current", self)
-        self._replace(loop, "on_outside", self._note_in_loop)
+        self.replace(SimulatedMachine, "_current", self)
+        self.replace(loop, "on_outside", self._note_in_loop)
         exits.callback(gc.set_threshold, *gc.get_threshold())
         gc.set_threshold(max(gc.get_threshold()[0], GARBAGE_OBJECTS))
         real_bytes = os.urandom
@@ -85,7 +92,22 @@ class SimulatedMachine:
         self._replace_clocks()
         self._replace_threads()
         self._watch_outside()
-        self._replace(os, "fsync", self._for_processes(os.fsync, lambda _: None))  # there are no power failures
+        self.replace(os, "fsync", self._for_processes(os.fsync, lambda _: None))  # there are no power failures
+        self._sqlite = SimulatedSqlite(self)
+        exits.callback(self._killed.clear)  # a connection may outlive the test
+
+    def kill(self, owner: str) -> None:
+        """Freeze a process, and end its connections and their locks as an operating system does."""
+        self._killed.add(owner)
+        self.loop.freeze(owner)
+        self._sqlite.disconnect(owner)
+        self.connections.disconnect(owner)
+
+    def halt_if_killed(self) -> bool:
+        """Return whether the calling process was killed. A thread that has killed it stops here until the test ends."""
+        if (is_killed := OWNER.get() in self._killed) and self.threads.has_turn:
+            self.threads.wait(Signal(), WAIT_MIN_S)
+        return is_killed
 
     def is_simulated(self) -> bool:
         """Return whether the caller is the test, the event loop or a simulated thread."""
@@ -133,7 +155,8 @@ class SimulatedMachine:
             self.outside.append(name)
             self._on_outside(name)
 
-    def _replace(self, holder: object, name: str, new: object) -> None:
+    def replace(self, holder: object, name: str, new: object) -> None:
+        """Replace an attribute until the end of the test."""
         if isinstance(holder, type(time)):
             self.replaced[getattr(holder, name)] = new
         self._exits.enter_context(mock.patch.object(holder, name, new))
@@ -166,14 +189,14 @@ class SimulatedMachine:
 
         traveller = self._exits.enter_context(time_machine.travel(EPOCH.timestamp(), tick=False))
         traveller.time_ns = lambda: _EPOCH_NS + round((loop._now_s + self.skipped_s) * 1e6) * 1_000  # type: ignore[method-assign]
-        self._replace(time, "monotonic", monotonic)
-        self._replace(time, "monotonic_ns", lambda: int(monotonic() * 1e9))
-        self._replace(time, "sleep", sleep)
-        self._replace(time, "perf_counter", self._for_processes(time.perf_counter, loop.time))
-        self._replace(time, "perf_counter_ns", self._for_processes(time.perf_counter_ns, time.monotonic_ns))
+        self.replace(time, "monotonic", monotonic)
+        self.replace(time, "monotonic_ns", lambda: int(monotonic() * 1e9))
+        self.replace(time, "sleep", sleep)
+        self.replace(time, "perf_counter", self._for_processes(time.perf_counter, loop.time))
+        self.replace(time, "perf_counter_ns", self._for_processes(time.perf_counter_ns, time.monotonic_ns))
         for module, name in ((threading, "_time"), (queue, "time")):  # the clock of their timeouts
             self._exits.enter_context(mock.patch.object(module, name, self._for_processes(real_s, loop.time)))
-        self._replace(asyncio.BaseEventLoop, "time", lambda _: real_s())  # other loops wait in real time
+        self.replace(asyncio.BaseEventLoop, "time", lambda _: real_s())  # other loops wait in real time
 
     def _replace_threads(self) -> None:
         def submit(executor: ThreadPoolExecutor, work: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
@@ -193,8 +216,8 @@ class SimulatedMachine:
             (threading.Thread, "join", join),
         ]
         for kind, name, simulated in replacements:
-            self._replace(kind, name, self._for_processes(getattr(kind, name), simulated))
-        self._replace(self.loop, "run_in_thread", self._pools.run_in_executor)
+            self.replace(kind, name, self._for_processes(getattr(kind, name), simulated))
+        self.replace(self.loop, "run_in_thread", self._pools.run_in_executor)
         self._separate_thread_limits()
 
     def _start_thread(self, thread: threading.Thread) -> None:
@@ -205,7 +228,8 @@ class SimulatedMachine:
         elif type(thread).__module__ == "anyio._backends._asyncio":
             self.threads.start(thread, "")  # it works for any process
         else:
-            self._note_real(f"thread {thread.name!r}", starter)
+            if starter not in self.idle_starters:
+                self._note_real(f"thread {thread.name!r}", starter)
             self.threads.start_really(thread)
 
     def _separate_thread_limits(self) -> None:
@@ -216,7 +240,7 @@ class SimulatedMachine:
         real = AsyncIOBackend.current_default_thread_limiter
         limiter_of = cache(lambda _: anyio.CapacityLimiter(40))
         limiter = self._for_processes(real, lambda: limiter_of(OWNER.get()))
-        self._replace(AsyncIOBackend, "current_default_thread_limiter", staticmethod(limiter))
+        self.replace(AsyncIOBackend, "current_default_thread_limiter", staticmethod(limiter))
 
     def _watch_outside(self) -> None:
         def watch(kind: type, method: str, describe: Callable[[Any], str]) -> None:
@@ -225,9 +249,11 @@ class SimulatedMachine:
             def note_and_call(holder: object, *args: Any, **kwargs: Any) -> Any:
                 target = args[0] if args else kwargs.get("args")
                 self._note_real(describe(target), str(sys._getframe(2).f_globals.get("__name__")))
+                if kind is socket.socket:
+                    self.connections.add(holder)
                 return real(holder, *args, **kwargs)
 
-            self._replace(kind, method, self._for_processes(real, note_and_call))
+            self.replace(kind, method, self._for_processes(real, note_and_call))
 
         watch(socket.socket, "connect", lambda address: f"socket to {_address_text(address)}")
         watch(socket.socket, "connect_ex", lambda address: f"socket to {_address_text(address)}")
