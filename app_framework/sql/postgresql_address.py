@@ -75,6 +75,16 @@ def split_parameters(url: URL, wait_s: int = 10) -> tuple[URL, dict[str, Any]]:
     return url.difference_update_query([name for name in url.query if name not in _OF_SQLALCHEMY]), arguments
 
 
+def convert_for_libpq(url: URL) -> URL:
+    """Return an address for plain SQLAlchemy with psycopg, which serves engines with and without `async`."""
+    if url.get_driver_name() not in ("psycopg", "psycopg_async", "asyncpg") or "dsn" in url.query:
+        return url
+    given = {"dbname" if name == "database" else name: values[-1] for name, values in url.normalized_query.items()}
+    _read_ssl(given)
+    query = {name: url.query.get(name, given[name]) for name in sorted(given.keys() & _libpq_names())}
+    return url.set(drivername="postgresql+psycopg", query=query)
+
+
 def _for_psycopg(given: dict[str, str], wait_s: int) -> dict[str, Any]:
     threshold = given.pop("prepare_threshold", "none")
     _read_ssl(given)

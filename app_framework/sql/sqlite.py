@@ -36,7 +36,7 @@ WRITES_FIRST = "app_framework_writes_first"
 
 _USE = "app_framework.sqlite"
 _COMMENTS = r"(?:\s|--[^\n]*\n|/\*(?s:.*?)\*/)*+"
-_READS = re.compile(
+READS = re.compile(
     rf"{_COMMENTS}(?:select|values|explain|with(?!(?s:.*)\b(?:insert|update|delete|replace)\b))\b", re.IGNORECASE
 )
 _SAVEPOINT = re.compile(rf"{_COMMENTS}(?:savepoint|release|rollback\s+(?:transaction\s+)?to)\b", re.IGNORECASE)
@@ -185,7 +185,7 @@ class SqliteFile:
         if use.aborted_by is not None:  # the statement would be committed by itself
             raise AbortedTransactionError(self._section) from use.aborted_by
         is_savepoint = _SAVEPOINT.match(statement) is not None
-        is_first_write = not use.has_written and not is_savepoint and not _READS.match(statement)
+        is_first_write = not use.has_written and not is_savepoint and not READS.match(statement)
         while True:
             with self._mutex:
                 if not use.has_yielded:
