@@ -244,3 +244,12 @@ def sync(path: Path) -> None:
         os.fsync(opened)
     finally:
         os.close(opened)
+
+
+def measure_with_logs(path: Path) -> int:
+    """Return the bytes of a database file and of the logs beside it."""
+    size = 0
+    for each in path.parent.glob(f"{path.name}*"):
+        with suppress(FileNotFoundError):  # a write-ahead log disappears when the database has taken it over
+            size += each.stat().st_size
+    return size

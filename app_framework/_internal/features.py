@@ -16,6 +16,7 @@ class Feature(StrEnum):
     """A feature of a node. Nodes send the values to each other, so they never change."""
 
     DOCUMENTS = "documents"  # it can have document databases and keyed tables, and makes backups
+    BACKUP_SOURCES = "backup-sources"  # it backs up its own data also without the starter `documents`
     SPREAD_VALUES = "spread-values"  # it finds compare-exchange values that had no space in the part of their key
     # Nodes of 0.2 give the answers of 0.1 while any node lacks one of the following, so all nodes announce them.
     LOOK_BACK = "look-back"  # `cumulative`, `shift` and `date_shift` also read cells that filters along their way hide

@@ -8,34 +8,50 @@ from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.clock import Clock
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.backup.properties import BackupProperties
+from app_framework.backup.source import BackupSource
 from app_framework.boot import (
     ApplicationContext,
+    ConditionContext,
     Environment,
     Lifecycle,
     Metrics,
+    Outcome,
     auto_configuration,
     bean,
     on_component,
+    on_condition,
     on_property,
 )
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.scheduler import TaskClaims
-from app_framework.database.autoconfigure import COPIES
-from app_framework.documents.autoconfigure import UNUSED
 
 if TYPE_CHECKING:
-    from app_framework.backup.cubes import CubeRegistry
     from app_framework.backup.health import BackupHealth
     from app_framework.backup.node import NodeBackups
     from app_framework.backup.schedule import BackupSchedule
-    from app_framework.cluster.node import ClusterNode
-    from app_framework.database.database import Database
-    from app_framework.documents.databases import DocumentDatabases
-    from app_framework.tables.keyed_tables import KeyedTables
 
 __getattr__, __dir__ = lazy_exports(globals())
 
-DOCUMENTS = "app_framework.documents.databases:DocumentDatabases"
+COPIES = "outgoing"
+"""The folder of a node for backups on their way."""
+LAST = 1_000
+"""The order after the auto-configurations of all starters, whose sources the conditions have to see."""
+
+
+def is_unscheduled(context: ConditionContext) -> Outcome:
+    """Match if a start has nothing to do for backups."""
+    environment = context.environment
+    if environment.contains("backup"):
+        return Outcome(False, "found the section backup", environment.origin("backup"))
+    for source in context.find(BackupSource):
+        if not getattr(source.target, "__module__", "").startswith("app_framework."):
+            return Outcome(False, f"found {source.name!r}, which is checked at the start", source.origin)
+    if any((environment.bind(AppProperties).data_dir / COPIES).glob("*")):
+        return Outcome(False, "found the remains of an interrupted backup")
+    return Outcome(True, "found no section backup: it begins when it is first used")
+
+
+UNSCHEDULED = on_condition(is_unscheduled)
 
 
 class BackupService(Lifecycle):
@@ -57,41 +73,24 @@ class BackupService(Lifecycle):
 
 
 @auto_configuration(
+    on_component(BackupSource),
     properties=[BackupProperties],
-    after=["cluster", "database", "documents", "tables"],
-    order=1,
+    order=LAST,
     includes=["app_framework.backup.http.autoconfigure:BackupHttpAutoConfiguration"],
 )
 class BackupAutoConfiguration:
     """Writes and restores backups of what the node stores."""
 
-    @bean(on_component(DOCUMENTS), late=UNUSED)
-    def node_backups(
-        self,
-        databases: DocumentDatabases,
-        tables: KeyedTables | None,
-        database: Database | None,
-        node: ClusterNode | None,
-        environment: Environment,
-        context: ApplicationContext,
-    ) -> NodeBackups:
+    @bean(late=UNSCHEDULED)
+    def node_backups(self, sources: list[BackupSource], context: ApplicationContext) -> NodeBackups:
         """Writes and restores backups of this node."""
         from app_framework.backup.node import NodeBackups
 
+        environment = context.environment
         folder = environment.bind(AppProperties).data_dir / COPIES
+        return NodeBackups(context.node_name, folder, sources, environment.bind(BackupProperties).address)
 
-        def cubes() -> CubeRegistry | None:
-            from app_framework.backup.cubes import CubeRegistry
-            from app_framework.distribution.distribution import Distribution
-
-            found: list[Distribution] = context.all(Distribution)
-            if found:
-                return CubeRegistry(found[0].store, found[0].cluster, has_cubes=True)
-            return CubeRegistry(databases.store, node.view().cluster_id, has_cubes=False) if node is not None else None
-
-        return NodeBackups(folder, databases, tables, database, cubes, environment.bind(BackupProperties).address)
-
-    @bean(on_component(DOCUMENTS), on_property("backup.to"), late=UNUSED)
+    @bean(on_property("backup.to"))
     def backup_schedule(
         self,
         backups: NodeBackups,
@@ -129,12 +128,12 @@ class BackupAutoConfiguration:
             metrics.gauge("backup.overdue", lambda: len(schedule.overdue()), "Items whose backup is overdue.")
         return schedule
 
-    @bean(on_component(DOCUMENTS), on_property("backup.to"), late=UNUSED)
+    @bean(on_property("backup.to"))
     def backup_service(self, schedule: BackupSchedule) -> BackupService:
         """Makes the scheduled backups while the node runs."""
         return BackupService(schedule)
 
-    @bean(on_component(DOCUMENTS), on_property("backup.to"), late=UNUSED)
+    @bean(on_property("backup.to"))
     def backup_health(self, schedule: BackupSchedule) -> BackupHealth:
         """The health of the scheduled backups."""
         from app_framework.backup.health import BackupHealth

@@ -4,6 +4,7 @@ UserError
 ├── BackupAddressError     the folder or bucket cannot be used
 ├── UnknownBackupError     there is no such backup
 ├── NothingToBackUpError   a node does not have what is to be backed up
+├── ItemExistsError        a restore would overwrite data
 ├── RestoreTargetError     the table into which a backup is restored cannot have its entries
 └── DamagedBackupError     a file of a backup is missing, or has other bytes than it had
 
@@ -13,7 +14,11 @@ ServiceUnavailableError
 
 from __future__ import annotations
 
-from app_framework.errors import ServiceUnavailableError, UserError, did_you_mean
+import sqlite3
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, did_you_mean
 
 
 class BackupAddressError(UserError):
@@ -38,6 +43,16 @@ class NothingToBackUpError(UserError):
     """Raised when a node does not have what is to be backed up."""
 
     code = "NOT_FOUND"
+
+
+class ItemExistsError(UserError):
+    """Raised when a restore would overwrite data."""
+
+    code = "ALREADY_EXISTS"
+
+    def __init__(self, kind: str, name: str) -> None:
+        self.name = name
+        super().__init__(f"{kind}/{name} exists already")
 
 
 class RestoreTargetError(UserError):
@@ -75,3 +90,16 @@ class NoSpaceError(ServiceUnavailableError):
 
     def __init__(self, folder: str, needed: int, free: int) -> None:
         super().__init__(f"{folder} needs {needed:,} bytes for the backup on its way, and {free:,} are free")
+
+
+@contextmanager
+def blame_backup(backup: str) -> Iterator[None]:
+    """Turn the errors of reading the files of a backup into a `DamagedBackupError`."""
+    try:
+        yield
+    except ServiceUnavailableError:
+        raise
+    except (sqlite3.DatabaseError, FrameworkError, ValueError) as error:
+        raise DamagedBackupError(backup, str(error)) from None
+    except (KeyError, TypeError) as error:
+        raise DamagedBackupError(backup, f"its description is not complete: {error}") from None

@@ -9,6 +9,8 @@ from app_framework.boot import Health, HealthIndicator
 class BackupHealth(HealthIndicator):
     """DOWN while something has no backup since it was due."""
 
+    reveals_data = True
+
     def __init__(self, schedule: BackupSchedule) -> None:
         self._schedule = schedule
 

@@ -14,39 +14,24 @@ import re
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any
 
 from app_framework.backup.errors import BackupAddressError, DamagedBackupError, UnknownBackupError
+from app_framework.backup.source import KIND, BackupContent
 from app_framework.backup.storage import MANIFEST, Storage
 from app_framework.errors import near_matches, plain_words
 
 FORMAT = 1
-Kind = Literal["databases", "tables", "cluster", "nodes"]
-FILES: Mapping[Kind, str] = {
-    "databases": "documents.db",
-    "tables": "entries.db",
-    "cluster": "cubes.json",
-    "nodes": "database.duckdb",
-}
-"""The kinds of items that have backups, and the name of the file with the content of each."""
+NODES = "nodes"
+"""The kind of the analytic databases, which are restored as files."""
+_FILES = {"databases": "documents.db", "tables": "entries.db", "cluster": "cubes.json", NODES: "database.duckdb"}
+"""The file names that the format has fixed for the first kinds."""
 
 _TIME = "%Y-%m-%dT%H-%M-%S.%f"
 _ID = re.compile(r"(?P<time>\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3})Z-(?:full|incremental)\Z")
-
-
-@dataclass(frozen=True, slots=True)
-class BackupContent:
-    """Description of the content that was written into a file."""
-
-    position: Mapping[str, Any]  # what the next incremental backup needs to know, as JSON
-    # What people and a restore want to know, such as the number of documents, as JSON. Without any, those of the backup
-    # before still hold.
-    facts: Mapping[str, Any] = field(default_factory=dict)
-    is_incremental: bool = False  # whether the file only has what has changed since the backup before
-    is_empty: bool = False  # whether nothing has changed. Then the file is not kept.
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +51,7 @@ class Backup:
         full: the id of the full backup with which a restore begins; empty if nobody has written that down.
     """
 
-    kind: Kind
+    kind: str
     name: str
     id: str
     base: str
@@ -90,14 +75,14 @@ class Backup:
     @property
     def file(self) -> str:
         """The path of the file with the content."""
-        return f"{self.path}/{FILES[self.kind]}"
+        return f"{self.path}/{choose_file_name(self.kind)}"
 
 
 @dataclass(frozen=True, slots=True)
 class NewBackup:
     """A backup that is being written."""
 
-    kind: Kind
+    kind: str
     name: str
     time: datetime
     base: Backup | None  # the backup before; None if a full one was requested, or there is none
@@ -106,7 +91,7 @@ class NewBackup:
     @property
     def file(self) -> Path:
         """The file into which the content has to be written."""
-        return self.folder / FILES[self.kind]
+        return self.folder / choose_file_name(self.kind)
 
 
 class BackupRepository:
@@ -117,11 +102,15 @@ class BackupRepository:
 
     # -- reading -------------------------------------------------------------------------------------------------------
 
-    def names(self) -> list[tuple[Kind, str]]:
+    def names(self) -> list[tuple[str, str]]:
         """Return the kind and the name of everything that has backups."""
-        return [(kind, name) for kind in FILES for name in self.storage.folders(kind)]
+        found = [(kind, name) for kind in _FILES for name in self.storage.folders(kind)]
+        for kind in self.storage.folders(""):
+            if kind not in _FILES and KIND.fullmatch(kind):  # the address may also have folders of other programs
+                found += [(kind, name) for name in self.storage.folders(kind) if self.ids(kind, name)]
+        return found
 
-    def ids(self, kind: Kind, name: str, *, until: datetime | None = None) -> list[str]:
+    def ids(self, kind: str, name: str, *, until: datetime | None = None) -> list[str]:
         """Return the ids of the backups of one item, the oldest first. In a bucket, some may be unfinished.
 
         Args:
@@ -132,7 +121,7 @@ class BackupRepository:
         found = [each for each in self.storage.folders(f"{kind}/{name}") if _ID.match(each)]
         return [each for each in found if until is None or time_of(each) <= until]
 
-    def newest(self, kind: Kind, name: str, *, until: datetime | None = None) -> Backup | None:
+    def newest(self, kind: str, name: str, *, until: datetime | None = None) -> Backup | None:
         """Return the newest complete backup of one item; None without any. See `ids` for the arguments.
 
         Those with a damaged manifest are left out, so that new backups can replace them.
@@ -142,7 +131,7 @@ class BackupRepository:
                 return found
         return None
 
-    def find(self, kind: Kind, name: str, *, until: datetime | None = None) -> Backup:
+    def find(self, kind: str, name: str, *, until: datetime | None = None) -> Backup:
         """Return the newest complete backup of one item. See `ids` for the arguments.
 
         Raises:
@@ -186,12 +175,14 @@ class BackupRepository:
         try:
             with self.storage.local(backup.file, spool) as path:
                 if path.stat().st_size != backup.size or hash_of(path) != backup.sha256:
-                    raise DamagedBackupError(backup.path, f"{FILES[backup.kind]} does not have the bytes that it had")
+                    raise DamagedBackupError(
+                        backup.path, f"{choose_file_name(backup.kind)} does not have the bytes that it had"
+                    )
                 yield path
         except FileNotFoundError:
-            raise DamagedBackupError(backup.path, f"{FILES[backup.kind]} is missing") from None
+            raise DamagedBackupError(backup.path, f"{choose_file_name(backup.kind)} is missing") from None
 
-    def read(self, kind: Kind, name: str, id_: str) -> Backup | None:
+    def read(self, kind: str, name: str, id_: str) -> Backup | None:
         """Return a backup; None if it is not complete."""
         data = self.storage.read(f"{kind}/{name}/{id_}/{MANIFEST}")
         if data is None:
@@ -206,7 +197,7 @@ class BackupRepository:
         except (ValueError, TypeError, KeyError, AttributeError):
             raise DamagedBackupError(f"{kind}/{name}/{id_}", f"{MANIFEST} cannot be read") from None
 
-    def _read_undamaged(self, kind: Kind, name: str, id_: str) -> Backup | None:
+    def _read_undamaged(self, kind: str, name: str, id_: str) -> Backup | None:
         with suppress(DamagedBackupError):
             return self.read(kind, name, id_)
         return None
@@ -214,7 +205,7 @@ class BackupRepository:
     # -- writing -------------------------------------------------------------------------------------------------------
 
     @contextmanager
-    def writing(self, kind: Kind, name: str, *, incremental: bool, now: datetime) -> Iterator[NewBackup]:
+    def writing(self, kind: str, name: str, *, incremental: bool, now: datetime) -> Iterator[NewBackup]:
         """Return a new backup, whose file has to be written, and then given to `finish`. Otherwise nothing remains.
 
         Args:
@@ -273,7 +264,7 @@ class BackupRepository:
         """Return the id of the full backup with which a restore of another one begins."""
         return backup.full or self.chain(backup)[0].id
 
-    def remove_old(self, kind: Kind, name: str, *, before: datetime) -> list[str]:
+    def remove_old(self, kind: str, name: str, *, before: datetime) -> list[str]:
         """Remove backups of one item that are not needed to restore any time after `before`, and return their ids."""
         self.storage.remove_unfinished(f"{kind}/{name}")
         ids = self.ids(kind, name)
@@ -292,6 +283,11 @@ class BackupRepository:
         for each in reversed(outdated):  # so that none is left without the one on which it builds
             self.storage.remove(f"{kind}/{name}/{each}")
         return outdated
+
+
+def choose_file_name(kind: str) -> str:
+    """Return the name of the file with the content of a backup."""
+    return _FILES.get(kind, "content")
 
 
 def time_of(id_: str) -> datetime:

@@ -11,17 +11,14 @@ import asyncio
 import logging
 import random
 import shutil
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack, asynccontextmanager
 from datetime import datetime, timedelta
 from typing import Protocol
 
-from typing_extensions import override
-
 from app_framework._internal.clock import Clock
 from app_framework.backup.node import NodeBackups
-from app_framework.backup.repository import Backup, BackupRepository, Kind
-from app_framework.documents.tasks.ongoing_task import OngoingTask, TaskSource
+from app_framework.backup.repository import Backup, BackupRepository
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 
 _logger = logging.getLogger(__name__)
@@ -35,7 +32,7 @@ AGAIN_MAX_S = 300.0
 SLEEP_MAX_S = 30.0
 """The longest sleep. The clock is read again afterwards, because it may have been changed."""
 
-BackupItem = tuple[Kind, str]
+BackupItem = tuple[str, str]
 CONTENTS: BackupItem = ("cluster", "contents")
 """The item that fails while this node does not know the databases and tables of its cluster."""
 
@@ -64,7 +61,7 @@ class Claims(Protocol):
         """Claim a run that was interrupted on another node."""
 
 
-class BackupSchedule(TaskSource):
+class BackupSchedule:
     """Makes the backups of this node's part at their times.
 
     Args:
@@ -97,14 +94,14 @@ class BackupSchedule(TaskSource):
         self.failures: dict[BackupItem, str] = {}
         """The reason why the last attempt failed."""
         self._backups = backups
-        self._repository = repository
+        self.repository = repository
         self._full = full
         self._incremental = incremental
         self._keep = keep
         self._clock = clock
         self._claims = claims
         self._ended = ended
-        self._running: set[BackupItem] = set()
+        self.running: set[BackupItem] = set()
 
     def next_due(self) -> tuple[datetime, bool] | None:
         """Return the next due time, and whether a full backup is due; None without a schedule."""
@@ -127,8 +124,9 @@ class BackupSchedule(TaskSource):
 
     async def items(self) -> list[BackupItem]:
         """Return what this node backs up, alone or in turn with others."""
-        own: list[BackupItem] = [("nodes", self._backups.node)]
-        return [each for each in [*await self._backups.contents(), *own] if self._backups.has(*each)]
+        backups = self._backups
+        shared = [(kind, name) for kind, name in await backups.contents() if backups.sources[kind].is_available(name)]
+        return [*shared, *backups.own_items]
 
     async def _back_up_all(self, due: datetime, *, incremental: bool) -> None:
         """Take care of everything until it has a backup, or the next ones are due."""
@@ -145,7 +143,7 @@ class BackupSchedule(TaskSource):
         while waiting and (following is None or self._clock.now() + timedelta(seconds=LOOK_S) < following[0]):
             await asyncio.sleep(LOOK_S)
             for each in tuple(waiting):
-                if self._backups.is_deleted(*each):
+                if self._backups.find_source(*each)._is_deleted(each[1]):
                     waiting.remove(each)
                     self._forget(each)
                     continue
@@ -168,8 +166,7 @@ class BackupSchedule(TaskSource):
                 return await self.items()
             except ServiceUnavailableError as error:
                 self.failures[CONTENTS] = str(error)
-            own: BackupItem = ("nodes", self._backups.node)
-            if self._backups.has(*own):
+            for own in self._backups.own_items:
                 await self._attempt(own, due, self._clock.now(), incremental=incremental)
             if following is not None and self._clock.now() + timedelta(seconds=AGAIN_S) >= following:
                 return None
@@ -196,14 +193,14 @@ class BackupSchedule(TaskSource):
                 if not is_ours or (claimed != due and await self._is_done(item, due)):
                     return False
                 began_s = self._clock.monotonic_s()
-                self._running.add(item)
+                self.running.add(item)
                 try:
                     self.newest[item] = await self._back_up(kind, name, incremental=incremental)
                 except BaseException:
                     self._ended(kind, self._clock.monotonic_s() - began_s, False)
                     raise
                 finally:
-                    self._running.discard(item)
+                    self.running.discard(item)
                 self._ended(kind, self._clock.monotonic_s() - began_s, True)
         except Exception as error:
             if self.failures.get(item) != str(error):
@@ -216,7 +213,7 @@ class BackupSchedule(TaskSource):
 
     async def _is_done(self, item: BackupItem, due: datetime) -> bool:
         """Return whether any node has made a backup since the due time."""
-        newest = await asyncio.to_thread(self._repository.newest, *item)
+        newest = await asyncio.to_thread(self.repository.newest, *item)
         if newest is not None:
             self.newest[item] = newest
         is_done = newest is not None and newest.time >= due
@@ -227,7 +224,7 @@ class BackupSchedule(TaskSource):
     @asynccontextmanager
     async def _claimed(self, item: BackupItem, due: datetime, claimed: datetime | None) -> AsyncIterator[bool]:
         """Yield whether this node has to do something now, which no other node does meanwhile."""
-        if self._claims is None or item[0] == "nodes":  # only this node can do it
+        if self._claims is None or item in self._backups.own_items:  # only this node can do it
             yield claimed is not None
             return
         task = f"backup.{'.'.join(item)}"
@@ -244,15 +241,16 @@ class BackupSchedule(TaskSource):
         finally:
             await claim.finish(failed=not is_done)
 
-    async def _back_up(self, kind: Kind, name: str, *, incremental: bool) -> Backup:
+    async def _back_up(self, kind: str, name: str, *, incremental: bool) -> Backup:
         """Write one backup, and remove outdated ones."""
-        repository, now = self._repository, self._clock.now()
+        repository, now = self.repository, self._clock.now()
         with ExitStack() as stack:
             writing = repository.writing(kind, name, incremental=incremental, now=now)
             new = await asyncio.to_thread(stack.enter_context, writing)
             position = new.base.position if new.base is not None else None
-            if kind == "nodes":  # DuckDB can write into this folder only
-                spool = stack.enter_context(self._backups.spool(self._backups.size(kind, name)))
+            source = self._backups.find_source(kind, name)
+            if source.is_per_node:  # DuckDB can write only into the folder of its node
+                spool = stack.enter_context(self._backups.spool(source.estimate_size(name)))
                 path = spool / new.file.name
                 content = await self._backups.write(kind, name, position, path)
                 if not content.is_empty:
@@ -276,21 +274,3 @@ class BackupSchedule(TaskSource):
         """Return the age of the oldest one of the newest backups in seconds; None without backups."""
         times = [backup.time for backup in self.newest.values()]
         return (self._clock.now() - min(times)).total_seconds() if times else None
-
-    @override
-    async def tasks_of(self, database: str) -> Sequence[OngoingTask]:
-        item: BackupItem = ("databases", database)
-        newest = await asyncio.to_thread(self._repository.newest, *item)
-        following = self.next_due()
-        trouble = self.failures.get(item, "")
-        return [
-            OngoingTask(
-                "backup",
-                "backup",
-                "running" if item in self._running else "waiting" if trouble else "idle",
-                reason=trouble,
-                node=newest.by if newest is not None else None,
-                last_run=newest.time if newest is not None else None,
-                next_run=following[0] if following is not None else None,
-            )
-        ]

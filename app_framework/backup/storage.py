@@ -187,7 +187,7 @@ class BucketStorage(Storage):
 
     @override
     def folders(self, path: str) -> list[str]:
-        selector = self._fs.FileSelector(f"{self._root}/{path}", allow_not_found=True)
+        selector = self._fs.FileSelector(f"{self._root}/{path}".rstrip("/"), allow_not_found=True)
         with self._reaching():
             found = self._files.get_file_info(selector)
         return sorted(each.base_name for each in found if each.type == self._fs.FileType.Directory)
@@ -249,7 +249,7 @@ class BucketStorage(Storage):
 
     @override
     def remove_unfinished(self, path: str) -> None:
-        selector = self._fs.FileSelector(f"{self._root}/{path}", allow_not_found=True, recursive=True)
+        selector = self._fs.FileSelector(f"{self._root}/{path}".rstrip("/"), allow_not_found=True, recursive=True)
         files = [each for each in self._files.get_file_info(selector) if each.type == self._fs.FileType.File]
         complete = {each.path.rpartition("/")[0] for each in files if each.base_name == MANIFEST}
         for each in files:

@@ -235,9 +235,10 @@ def assemble(
     for source in _read(sources, auto_configurations, assembly):
         _decide_source(source, assembly, context)
     kept = _without_excluded(auto_configurations, tuple(excluded), assembly.report)
-    for auto in order_auto_configurations(kept):
-        _decide_auto_configuration(auto, assembly, context)
-    for auto in order_auto_configurations(_find_companions(assembly, auto_configurations)):
+    waiting = order_auto_configurations(kept)
+    while any(auto.mark.order <= 0 for auto in waiting):
+        _decide_auto_configuration(waiting.pop(0), assembly, context)
+    for auto in order_auto_configurations([*waiting, *_find_companions(assembly, auto_configurations)]):
         _decide_auto_configuration(auto, assembly, context)
     assembly.requirements = _requirements(assembly.definitions.values(), assembly.requirement_readers, assembly)
     for definition in assembly.definitions.values():

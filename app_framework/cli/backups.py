@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import shutil
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack
 from datetime import UTC, datetime
+from importlib.util import find_spec
 from pathlib import Path
+from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from app_framework.backup.repository import Backup, BackupContent, BackupRepository, Kind, hash_of
+from app_framework.backup.errors import blame_backup
+from app_framework.backup.repository import Backup, BackupRepository, hash_of
+from app_framework.backup.source import BackupContent, BackupSource
 from app_framework.client.errors import problem_error
-from app_framework.errors import ServiceUnavailableError
+from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 
 if TYPE_CHECKING:
     from app_framework.client import Client
@@ -22,6 +26,13 @@ if TYPE_CHECKING:
 PIECE_BYTES = 1 << 20
 TABLE = "table-"
 """The beginning of the name of a database with the entries of a keyed table."""
+_OWN_SOURCES = {
+    "databases": ("app_framework.tables.backup.source:DocumentBackupsWithTables", "sqlite3"),
+    "tables": ("app_framework.tables.backup.source:TableBackups", "sqlite3"),
+    "cluster": ("app_framework.distribution.backup.source:CubeBackups", "sqlite3"),
+    "nodes": ("app_framework.database.backup:DatabaseBackups", "duckdb"),
+}
+"""The sources that no start imports, each with the library that it needs."""
 
 
 class InterruptedTransferError(ServiceUnavailableError):
@@ -41,7 +52,7 @@ class InterruptedRestoreError(InterruptedTransferError):
         )
 
 
-def back_up(client: Client, repository: BackupRepository, kind: Kind, name: str, *, incremental: bool) -> Backup:
+def back_up(client: Client, repository: BackupRepository, kind: str, name: str, *, incremental: bool) -> Backup:
     """Receive the backup of one thing, store it in a repository, and return it.
 
     Args:
@@ -69,7 +80,7 @@ def back_up(client: Client, repository: BackupRepository, kind: Kind, name: str,
         return repository.finish(new, content, by=client.url)
 
 
-def things_of(repository: BackupRepository, until: datetime | None) -> list[tuple[Kind, str]]:
+def things_of(repository: BackupRepository, until: datetime | None) -> list[tuple[str, str]]:
     """Return what has backups up to a time, or everything if nothing has.
 
     The first backup of something may have been interrupted, and a node without an analytic database has none.
@@ -78,7 +89,7 @@ def things_of(repository: BackupRepository, until: datetime | None) -> list[tupl
     return [each for each in names if repository.ids(*each, until=until)] or names
 
 
-def of_name(items: Sequence[tuple[Kind, str]], name: str) -> list[tuple[Kind, str]]:
+def of_name(items: Sequence[tuple[str, str]], name: str) -> list[tuple[str, str]]:
     """Return the items with a name. The entries of a table with ``on-split: available`` are in a database."""
     return [each for each in items if each[1] == name] or [
         each for each in items if each == ("databases", f"{TABLE}{name}")
@@ -104,7 +115,7 @@ def restore(client: Client, repository: BackupRepository, backup: Backup, name: 
     Returns:
         Notes about the result for the user.
     """
-    chain = [each for each in repository.chain(backup) if each.size]
+    chain = [each for each in repository.chain(backup) if each.sha256]
     head = {"facts": backup.facts, "files": [{"size": each.size, "sha256": each.sha256} for each in chain]}
 
     def body() -> Iterator[bytes]:
@@ -123,7 +134,7 @@ def restore(client: Client, repository: BackupRepository, backup: Backup, name: 
     return list(found.get("notes", ()))
 
 
-def is_free(client: Client, kind: Kind, name: str) -> bool:
+def is_free(client: Client, kind: str, name: str) -> bool:
     """Return whether something can be restored under a name without overwriting anything."""
     return bool(client.get_json(_path(kind, name))["free"])
 
@@ -140,17 +151,38 @@ def write_file(repository: BackupRepository, backup: Backup, path: Path) -> None
             new.unlink(missing_ok=True)
 
 
-def check(repository: BackupRepository, backup: Backup) -> list[str]:
-    """Read a backup and those on which it builds, restore them into a temporary folder, and return what is wrong."""
-    from app_framework.backup.checks import check_files
+def find_source_class(kind: str) -> type[BackupSource] | None:
+    """Return the class that can check the backups of a kind; None if no installed starter has it."""
+    from app_framework.boot.starters import discover_starters, with_included
 
-    chain = [each for each in repository.chain(backup) if each.size]
-    with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
-        files: Sequence[Path] = [stack.enter_context(repository.open(each, Path(folder))) for each in chain]
-        return check_files(backup, files, Path(folder))
+    if kind in _OWN_SOURCES:
+        place, library = _OWN_SOURCES[kind]
+        return resolve_name(place) if find_spec(library) else None
+    with_included(discover_starters().auto_configurations)  # which imports their sources
+    classes = BackupSource.__subclasses__()
+    for each in classes:
+        if getattr(each, "kind", None) == kind:
+            return each
+        classes += each.__subclasses__()
+    return None
 
 
-def _path(kind: Kind, name: str) -> str:
+def check(repository: BackupRepository, backup: Backup, source: type[BackupSource] | None) -> list[str]:
+    """Read a backup and those on which it builds, let its source check copies of them, and return what is wrong."""
+    chain = [each for each in repository.chain(backup) if each.sha256]
+    with tempfile.TemporaryDirectory() as folder:
+        files = [Path(folder, f"copy-{number}") for number in range(len(chain))]
+        for each, copy in zip(chain, files, strict=True):
+            with repository.open(each, Path(folder)) as path:
+                shutil.copyfile(path, copy)
+        try:
+            with blame_backup(f"{backup.kind}/{backup.name}"):
+                return list(asyncio.run(source.check(backup.name, files, backup.facts))) if source else []
+        except (FrameworkError, UserError) as error:
+            return [str(error)]
+
+
+def _path(kind: str, name: str) -> str:
     return f"/backups/{kind}/{quote(name, safe='')}"
 
 

@@ -9,6 +9,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from app_framework._internal.clock import Clock
+from app_framework.backup.autoconfigure import COPIES, UNSCHEDULED
+from app_framework.backup.source import BackupSource
 from app_framework.boot import (
     Availability,
     ConditionContext,
@@ -50,8 +52,6 @@ from app_framework.database.properties import DatabaseProperties
 ABOUT_DATA = frozenset({"source-unreadable", "not-unique", "null-key"})
 """Problems that only reading the files can show. The model may be right and the files wrong."""
 
-COPIES = "outgoing"
-"""The folder below the data folder for copies of the database on their way to a backup."""
 
 CORRECT_DATA = "Fix the data or the model and restart."
 
@@ -114,7 +114,11 @@ class TableFeeds(Lifecycle):
     on_module("duckdb"),
     on_condition(has_rows, late=False),
     properties=[DatabaseProperties],
-    includes=["app_framework.database.http.autoconfigure:DatabaseHttpAutoConfiguration"],
+    includes=[
+        "app_framework.database.http.autoconfigure:DatabaseHttpAutoConfiguration",
+        "app_framework.backup.autoconfigure:BackupAutoConfiguration",
+        "app_framework.distribution.backup.autoconfigure:CubeBackupAutoConfiguration",
+    ],
 )
 class DatabaseAutoConfiguration:
     """Opens the analytic database and loads its tables."""
@@ -153,6 +157,13 @@ class DatabaseAutoConfiguration:
             yield database
         finally:
             await asyncio.to_thread(database.close)
+
+    @bean(on_component(Database), late=UNSCHEDULED)
+    def database_backups(self, database: Database) -> BackupSource:
+        """Adds the database to the backups of the node."""
+        from app_framework.database.backup import DatabaseBackups
+
+        return DatabaseBackups(database)
 
     @bean(on_component(Database))
     def loaded_tables(self, database: Database) -> LoadedTables:

@@ -22,6 +22,8 @@ class DistributionHealth(HealthIndicator):
     stopped is listed and does not change the state.
     """
 
+    reveals_data = True
+
     def __init__(self, distribution: Distribution) -> None:
         self._distribution = distribution
 
@@ -50,6 +52,7 @@ class DistributionEndpoint(Endpoint):
     """Shows the data cubes and query cubes of this node, and everything that a query cube knows of each data cube."""
 
     id = "distribution"
+    reveals_data = True
     selectors = "cube"
 
     def __init__(self, distribution: Distribution) -> None:

@@ -222,6 +222,8 @@ class DocumentTables(TableFeeds):
 class DocumentsIndicator(HealthIndicator):
     """Health of the databases and of the storage above them. Without any, it does not begin them."""
 
+    reveals_data = True
+
     context: ApplicationContext  # the running application
 
     def health(self) -> Health:
@@ -241,6 +243,7 @@ class DatabasesEndpoint(Endpoint):
     """The actuator endpoint ``documents``. Without databases, it does not begin them."""
 
     context: ApplicationContext  # the running application
+    reveals_data = True
     id = "documents"
 
     def read(self, request: EndpointRequest) -> EndpointResponse:

@@ -11,6 +11,8 @@ from app_framework.feeds.feed import Feed
 class FeedsHealth(HealthIndicator):
     """Reports UP while no feed has a problem. Refused files and messages are shown, but do not count as one."""
 
+    reveals_data = True
+
     def __init__(self, feeds: Sequence[Feed]) -> None:
         self._feeds = feeds
 

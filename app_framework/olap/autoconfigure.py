@@ -76,6 +76,7 @@ class CubesEndpoint(Endpoint):
     """Shows the models of the cubes. A POST reads `schemas` and `catalogs` again and replaces the cubes."""
 
     id = "cubes"
+    reveals_data = True
     writable = True
 
     def __init__(self, manager: Manager, environment: Environment) -> None:

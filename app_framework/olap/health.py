@@ -22,6 +22,7 @@ class AggregatesEndpoint(Endpoint):
     """Shows the aggregates of each cube: their groups, version and number of reads, and the advice that chose them."""
 
     id = "aggregates"
+    reveals_data = True
     selectors = "cube"
 
     def __init__(self, manager: Manager) -> None:

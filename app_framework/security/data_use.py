@@ -1,8 +1,9 @@
-"""Declarations of the data that each route, actuator endpoint and health component reads or changes.
+"""Declarations of the data that each route reads or changes.
 
 Cube rules protect data, not addresses, so every way to data is declared. `ProtectedData` and the audit log act on the
-declarations. Routes are declared in their `Routes`, SQL statements and MCP tools beside their code. A test sends every
-declared request as a restricted user, and fails for a route of the framework without a declaration.
+declarations. Routes are declared in their `Routes`, actuator endpoints and health indicators with `reveals_data`, SQL
+statements and MCP tools beside their code. A test sends every declared request as a restricted user, and fails for a
+route of the framework without a declaration.
 
 >>> declared = DataDeclarations([{DataUse.CHANGES_TABLE: ["POST /database/tables/{table}/delete"]}])
 >>> declared.find_route("POST", "/database/tables/orders/delete").name
@@ -47,36 +48,6 @@ class DataUse(Enum):
     def changes(self) -> bool:
         """Whether the request changes data."""
         return self.value.startswith("changes")
-
-
-ENDPOINTS: Mapping[str, DataUse] = {
-    **dict.fromkeys(("info", "loggers", "mappings", "scheduledtasks", "startup"), DataUse.NOTHING),
-    "health": DataUse.READS_NAMES,
-    **dict.fromkeys(
-        (
-            *("aggregates", "beans", "conditions", "configprops", "cubes", "distribution", "documents", "env"),
-            *("metrics", "prometheus", "sql", "tasks"),
-        ),
-        DataUse.READS_EVERYTHING,
-    ),
-}
-"""The actuator endpoints of the framework by id, because their paths can be configured."""
-
-HEALTH_COMPONENTS: Mapping[str, DataUse] = {
-    **dict.fromkeys(
-        (
-            *("certificate", "cluster", "database", "diskSpace", "livenessState", "messaging", "nats"),
-            *("nodeCertificate", "ping", "readinessState", "sqlEndpoint"),
-        ),
-        DataUse.NOTHING,
-    ),
-    "cubes": DataUse.READS_CUBES,
-    # Their details have names, row counts, and errors that quote rows.
-    **dict.fromkeys(
-        ("backgroundTasks", "backup", "distribution", "documents", "feeds", "sqlTables"), DataUse.READS_EVERYTHING
-    ),
-}
-"""The details of the framework's health components by name."""
 
 
 class DeclaredRoute(NamedTuple):

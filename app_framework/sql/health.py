@@ -39,6 +39,8 @@ class SqlTablesHealth(HealthIndicator):
     The details have the time at which each table last had exactly the rows of its source.
     """
 
+    reveals_data = True
+
     def __init__(self, feeds: Sequence[TableFeed]) -> None:
         self._feeds = feeds
 
@@ -62,6 +64,7 @@ class SqlTablesEndpoint(Endpoint):
     """Shows the tables that copy queries of relational databases."""
 
     id = "sql"
+    reveals_data = True
 
     def __init__(self, feeds: Sequence[TableFeed]) -> None:
         self._feeds = feeds

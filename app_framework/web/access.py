@@ -15,7 +15,6 @@ from app_framework.security import ANYONE, AccessRules, ForbiddenError, Principa
 from app_framework.security.access_rules import WEBSOCKET, Needs
 from app_framework.security.audit import AuditedRead
 from app_framework.security.credentials import NO_CREDENTIALS
-from app_framework.security.data_use import ENDPOINTS, DataUse
 from app_framework.security.errors import MissingGroupError
 from app_framework.web.autowired import REQUEST_CONTEXT
 
@@ -122,8 +121,7 @@ class AccessCheck:
 
     def check_endpoint(self, method: str, path: str, endpoint: str) -> None:
         """Refuse a request of a restricted user to an actuator endpoint that describes all data."""
-        if ENDPOINTS.get(endpoint) is DataUse.READS_EVERYTHING:
-            self._protected.check_endpoint(self._principal, method, path, endpoint)
+        self._protected.check_endpoint(self._principal, method, path, endpoint)
 
     def limit_suggestions(self, error: NoSuchNameError, method: str, path: str) -> None:
         """Remove the names that the sender may not use from the near matches of a wrong name in the path."""

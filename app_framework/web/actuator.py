@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -12,8 +12,8 @@ from starlette.routing import Route
 
 from app_framework.boot import Endpoint, EndpointRegistry, EndpointRequest, EndpointResponse
 from app_framework.boot.actuator.endpoint import UnknownNameError
+from app_framework.boot.actuator.endpoints import HealthEndpoint
 from app_framework.errors import NoSuchNameError
-from app_framework.security.data_use import HEALTH_COMPONENTS, DataUse
 from app_framework.web.access import AccessCheck, access_of, principal_of
 from app_framework.web.application.paths import routed_path
 from app_framework.web.encoding import dumps, loads, read_json
@@ -23,6 +23,9 @@ if TYPE_CHECKING:
 
 HEALTH = "health"
 """The id of the endpoint that load balancers read."""
+
+_REVEALING_ENDPOINTS = frozenset({"beans", "conditions", "configprops", "env", "metrics", "prometheus", "tasks"})
+"""The endpoints of the core that describe data, also if an application replaces them."""
 
 _NO_STORE = {"Cache-Control": "no-store"}
 
@@ -100,7 +103,7 @@ def _reader(registry: EndpointRegistry, endpoint_id: str, selector: str | None =
             selector=selector or _selector(request), query=_query(request), roles=_roles(request)
         )
         access = access_of(request)
-        access.check_endpoint("GET", routed_path(request.scope), endpoint_id)
+        _check_restricted(request, "GET", registry.endpoints[endpoint_id])
         if (cube := request.path_params.get("cube")) is not None:
             access.check("GET", f"/cubes/{cube}")
             if not access.may_inspect(cube):
@@ -113,7 +116,8 @@ def _reader(registry: EndpointRegistry, endpoint_id: str, selector: str | None =
             raise
         if endpoint_id == HEALTH:
             steps = (endpoint_request.selector or "").split("/")
-            return _response(replace(answer, body=_allowed_health(answer.body, steps, access)))
+            hidden = _list_revealing_components(registry) if access.is_restricted else ()
+            return _response(replace(answer, body=_allowed_health(answer.body, steps, access, hidden)))
         return _response(_allowed(answer, access))
 
     return read
@@ -121,13 +125,19 @@ def _reader(registry: EndpointRegistry, endpoint_id: str, selector: str | None =
 
 def _writer(registry: EndpointRegistry, endpoint_id: str) -> Handler:
     async def write(request: Request) -> Response:
-        access_of(request).check_endpoint("POST", routed_path(request.scope), endpoint_id)
+        _check_restricted(request, "POST", registry.endpoints[endpoint_id])
         body = await request.body()
         document = read_json(body, loads) if body else None
         endpoint_request = EndpointRequest(_selector(request), _query(request), document, _roles(request))
         return _response(await registry.write(endpoint_id, endpoint_request))
 
     return write
+
+
+def _check_restricted(request: Request, method: str, endpoint: Endpoint) -> None:
+    """Refuse a user whom a cube rule restricts at an endpoint that describes data."""
+    if endpoint.reveals_data or endpoint.id in _REVEALING_ENDPOINTS:
+        access_of(request).check_endpoint(method, routed_path(request.scope), endpoint.id)
 
 
 def _selector(request: Request) -> str | None:
@@ -153,18 +163,24 @@ def _allowed(answer: EndpointResponse, access: AccessCheck) -> EndpointResponse:
     return replace(answer, body={**body, "cubes": shown})
 
 
-def _allowed_health(report: Any, steps: Sequence[str], access: AccessCheck) -> Any:
+def _list_revealing_components(registry: EndpointRegistry) -> Collection[str]:
+    """Return the paths of the health components whose details describe data."""
+    endpoint = registry.endpoints[HEALTH]
+    return {"backgroundTasks", *endpoint._service.revealing} if isinstance(endpoint, HealthEndpoint) else {""}
+
+
+def _allowed_health(report: Any, steps: Sequence[str], access: AccessCheck, hidden: Collection[str]) -> Any:
     """Remove the details that cube rules keep from the sender from a report, given the path of its component."""
     if not isinstance(report, dict):
         return report
     shown = dict(report)
     if "components" in shown:
         members = shown["components"].items()
-        shown["components"] = {name: _allowed_health(each, [*steps, name], access) for name, each in members}
-    uses = {HEALTH_COMPONENTS.get(step) for step in steps}
-    if DataUse.READS_EVERYTHING in uses and access.is_restricted:
+        shown["components"] = {name: _allowed_health(each, [*steps, name], access, hidden) for name, each in members}
+    path = f"//{'/'.join(filter(None, steps))}/"  # it may begin with a group; the empty path stands for all
+    if any(f"/{each}/" in path for each in hidden):
         shown.pop("details", None)
-    elif DataUse.READS_CUBES in uses and "cubes" in shown.get("details", ()):
+    elif "cubes" in steps and "cubes" in shown.get("details", ()):
         shown["details"] = {**shown["details"], "cubes": [*filter(access.sees_cube, shown["details"]["cubes"])]}
     return shown
 

@@ -103,6 +103,7 @@ DATA_USE = {
         "app_framework.security.autoconfigure:SecurityAutoConfiguration",
         "app_framework.login.autoconfigure:CompanyLoginAutoConfiguration",
         "app_framework.login.autoconfigure:LoginAutoConfiguration",
+        "app_framework.backup.autoconfigure:BackupAutoConfiguration",
         # Clients ask every node for its cluster, also one that has none.
         "app_framework.cluster.http.autoconfigure:ClusterHttpAutoConfiguration",
     ],

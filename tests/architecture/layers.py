@@ -15,12 +15,12 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     ("boot", "client"),
     ("security",),
     ("messaging", "web"),
+    ("backup",),
     ("database",),
     ("cluster", "olap"),
     ("feeds", "inference", "storage"),
     ("documents", "distribution", "sql"),
     ("engines", "tables", "verify"),
-    ("backup",),
     ("login", "mcp", "sql_endpoint", "studio"),
     ("cli", "testing"),
 )
@@ -33,19 +33,19 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
     "boot": (),
     "security": (),
     "messaging": ("security",),
-    "database": (),
+    "database": ("backup",),
     "cluster": ("messaging", "security"),
     "olap": ("database", "security"),
     "feeds": ("database", "messaging", "olap"),
     "inference": ("database", "olap"),
     "storage": ("cluster",),
-    "documents": ("client", "cluster", "database", "messaging", "security", "storage"),
-    "tables": ("cluster", "database", "documents", "messaging", "storage"),
-    "distribution": ("cluster", "database", "messaging", "olap", "security"),
+    "documents": ("backup", "client", "cluster", "database", "messaging", "security", "storage"),
+    "tables": ("backup", "cluster", "database", "documents", "messaging", "storage"),
+    "distribution": ("backup", "cluster", "database", "messaging", "olap", "security"),
     "sql": ("database",),
     "engines": ("database", "olap"),
     "verify": ("database", "distribution", "olap"),
-    "backup": ("cluster", "database", "distribution", "documents", "storage", "tables"),
+    "backup": (),
     "client": (),
     "web": ("security",),
     "studio": ("database", "documents", "inference", "olap", "security", "web"),
@@ -74,8 +74,8 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
 HTTP_MAY_IMPORT = ("boot", "security", "web")
 """The further imports of a package's sub-package `http`, which has its routes and pages."""
 
-UPWARD = {"database.http": "olap"}
-"""The routes that change tables read rows and filters as cubes do."""
+UPWARD = {"database.http": "olap", "backup.http": "cluster", "backup.storage": "database"}
+"""The only imports of a higher layer: for rows and filters, for requests to other nodes, and for buckets."""
 
 BUILT_ON_BOOT = ("sql", "web", "login", "mcp", "sql_endpoint", "studio", "cli", "testing")
 """Packages of which every module may import `boot`."""
@@ -95,7 +95,7 @@ SUB_PACKAGES: dict[str, tuple[str, ...]] = {
         *("bounds", "model", "expressions", "engine", "versions"),
         *("files", "parsing", "reading", "commits", "loading", "feeding", "http"),
     ),
-    "documents": ("model", "storage", "search", "placement", "replication", "transactions", "tasks", "http"),
+    "documents": ("model", "storage", "search", "placement", "replication", "transactions", "tasks", "backup", "http"),
     "olap": (
         *("model", "calendars", "planner", "optimizer", "execution"),
         *("builder", "access", "aggregates", "continuous", "partial", "http"),
@@ -151,6 +151,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "typing_extensions": (
         "studio",
         "*.http",
+        "*.backup",
         "backup",
         "cluster",
         "documents",
@@ -200,8 +201,8 @@ def may_import(module: Module, target: str, when: When = "at once") -> bool:
         return target in ALONE_MAY_IMPORT
     if target in ROOTS:
         return module.package not in ROOTS
-    http = f"{module.package}.http"
-    if module.local_name.startswith(f"{http}.") and target in (*HTTP_MAY_IMPORT, UPWARD.get(http)):
+    part = ".".join(module.local_name.split(".")[:2])
+    if target == UPWARD.get(part) or (part.endswith(".http") and target in HTTP_MAY_IMPORT):
         return True
     if target == "boot":
         return module.package in BUILT_ON_BOOT or module.connects_to_boot
@@ -267,7 +268,7 @@ def page() -> str:
         f"{', '.join(BUILT_ON_BOOT)}, every module may import `boot`.",
         "",
         "The routes and pages of a package are in its sub-package `http`, which may also import `boot`, `security` and",
-        "`web`. Only `database.http` imports a higher layer: it reads rows and filters with `olap`.",
+        f"`web`. Only these import a higher layer: {', '.join(f'`{a}` (`{b}`)' for a, b in UPWARD.items())}.",
         "",
         "| layer | package | imports | the modules that connect it to `boot` also import |",
         "| ---: | --- | --- | --- |",

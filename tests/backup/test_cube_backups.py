@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.backup.cubes import CubeRegistry
 from app_framework.boot import ApplicationContext
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database import Database, Insert
 from app_framework.distribution import Distribution
+from app_framework.distribution.backup.content import CubeRegistry
 from app_framework.distribution.subjects import token
 from app_framework.olap import CubeQuery
 from app_framework.testing.virtual_time import until

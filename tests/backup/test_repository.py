@@ -15,7 +15,7 @@ import pytest
 
 from app_framework.backup import Backup, BackupRepository, open_storage, storage
 from app_framework.backup.errors import DamagedBackupError, UnknownBackupError
-from app_framework.backup.repository import BackupContent
+from app_framework.backup.source import BackupContent
 from app_framework.backup.storage import UNFINISHED_KEPT_S
 from app_framework.database.files import remote
 from tests.acceptance.trouble import free_port

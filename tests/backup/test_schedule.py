@@ -17,6 +17,7 @@ from app_framework.boot.schedule import Schedule
 from app_framework.cluster.task_claims import ClusterTaskClaims
 from app_framework.documents.storage.document import change_of
 from app_framework.testing.virtual_time import LoopClock
+from tests.backup.hive_backups import backups_of
 from tests.tables.hive import Hive, hive, simulate
 
 PERIOD = timedelta(minutes=2)
@@ -26,7 +27,7 @@ NEVER = Schedule(cron="0 0 29 2 *")
 
 def schedule_of(nodes: Hive, node: str, address: Path) -> BackupSchedule:
     return BackupSchedule(
-        NodeBackups(nodes.folder / f"{node}-backups", nodes.databases[node], nodes.nodes[node]),
+        backups_of(nodes, node),
         BackupRepository(open_storage(str(address))),
         full=NEVER,
         incremental=OFTEN,

@@ -9,21 +9,20 @@ from typing import Any
 import pytest
 
 from app_framework.backup.node import NodeBackups
-from app_framework.backup.repository import FILES, BackupContent
-from app_framework.backup.tables import RESTORING
+from app_framework.backup.repository import choose_file_name
+from app_framework.backup.source import BackupContent
 from app_framework.database import Database, Insert, Table
+from app_framework.database.backup import DatabaseBackups
 from app_framework.database.versions.database_copy import read_copy
 from app_framework.documents.errors import DatabaseExistsError
 from app_framework.errors import ServiceUnavailableError
+from app_framework.tables.backup.content import RESTORING
 from app_framework.tables.keyed_tables import KeyedTables
 from app_framework.testing.virtual_time import run_virtually
+from tests.backup.hive_backups import backups_of
 from tests.tables.hive import Hive, do, hive
 
 pytestmark = pytest.mark.usefixtures("clock_waits_for_queries")
-
-
-def backups_of(nodes: Hive, node: str) -> NodeBackups:
-    return NodeBackups(nodes.folder / f"{node}-backups", nodes.databases[node], nodes.nodes[node])
 
 
 async def contents(nodes: Hive, table: str) -> dict[str, Any]:
@@ -162,20 +161,19 @@ def test_a_copy_of_the_analytic_database_has_one_version_with_branches_and_histo
 
 def test_an_unchanged_analytic_database_is_not_copied_again(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with hive(tmp_path / "nodes", "a") as nodes:
-            folder = tmp_path / "copies"
-            with Database.open(tables=[Table("t", columns={"x": "bigint"})], copies=folder) as database:
-                backups = NodeBackups(folder, nodes.databases["a"], None, database)
+        folder = tmp_path / "copies"
+        with Database.open(tables=[Table("t", columns={"x": "bigint"})], copies=folder) as database:
+            backups = NodeBackups("a", folder, [DatabaseBackups(database)])
 
-                async def backup(before: BackupContent | None) -> BackupContent:
-                    with backups.spool(0) as spool:
-                        position = before.position if before else None
-                        return await backups.write("nodes", "a", position, spool / FILES["nodes"])
+            async def backup(before: BackupContent | None) -> BackupContent:
+                with backups.spool(0) as spool:
+                    position = before.position if before else None
+                    return await backups.write("nodes", "a", position, spool / choose_file_name("nodes"))
 
-                first = await backup(None)
-                assert (await backup(first)).is_empty
-                await asyncio.to_thread(database.commit, [Insert("t", [{"x": 1}])])
-                second = await backup(first)
-                assert (second.is_empty, second.facts["rows"]) == (False, 1)
+            first = await backup(None)
+            assert (await backup(first)).is_empty
+            await asyncio.to_thread(database.commit, [Insert("t", [{"x": 1}])])
+            second = await backup(first)
+            assert (second.is_empty, second.facts["rows"]) == (False, 1)
 
     asyncio.run(scenario())

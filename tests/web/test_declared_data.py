@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from io import BytesIO
 from pathlib import Path
 from typing import Any
@@ -19,9 +19,10 @@ from websockets.sync.client import connect
 
 from app_framework import Application
 from app_framework.boot import ApplicationContext, EndpointRegistry
+from app_framework.boot.management.health_service import HealthService
 from app_framework.mcp.tools import TOOL_DATA, TOOLS
 from app_framework.security.access_rules import WEBSOCKET
-from app_framework.security.data_use import ENDPOINTS, HEALTH_COMPONENTS, DataUse
+from app_framework.security.data_use import DataUse
 from app_framework.sql_endpoint.protocol.commands import _READERS, STATEMENT_DATA
 from app_framework.sql_endpoint.protocol.session_commands import SESSION_COMMANDS
 from app_framework.testing import Client, ContextRunner
@@ -93,6 +94,34 @@ security:
     - {cube: world, groups: board}
     - {cube: world, groups: sales, where: {region: EU}, hide: [margin, customer, Day.Day.day]}
 """
+ENDPOINTS: Mapping[str, DataUse] = {
+    **dict.fromkeys(("info", "loggers", "mappings", "scheduledtasks", "startup"), DataUse.NOTHING),
+    "health": DataUse.READS_NAMES,
+    **dict.fromkeys(
+        (
+            *("aggregates", "beans", "conditions", "configprops", "cubes", "distribution", "documents", "env"),
+            *("metrics", "prometheus", "sql", "tasks"),
+        ),
+        DataUse.READS_EVERYTHING,
+    ),
+}
+"""The actuator endpoints of the framework by id, because their paths can be configured."""
+HEALTH_COMPONENTS: Mapping[str, DataUse] = {
+    **dict.fromkeys(
+        (
+            *("certificate", "cluster", "database", "diskSpace", "livenessState", "messaging", "nats"),
+            *("nodeCertificate", "ping", "readinessState", "sqlEndpoint"),
+        ),
+        DataUse.NOTHING,
+    ),
+    "cubes": DataUse.READS_CUBES,
+    # Their details have names, row counts, and errors that quote rows.
+    **dict.fromkeys(
+        ("backgroundTasks", "backup", "distribution", "documents", "feeds", "sqlTables"), DataUse.READS_EVERYTHING
+    ),
+}
+"""The details of the framework's health components by name."""
+
 SECRETS = (
     *("Boston", "Zwetschge", "98765", "98775", "Albers", "2024-01-17", "margin"),  # of the cube `sales`
     *("layoffs", "payroll", "bonuses", "salaries", "Quirin", "654321", "543210"),  # of the cube `layoffs`
@@ -168,6 +197,9 @@ def test_everything_has_a_declaration(node: ApplicationContext) -> None:
     assert node[EndpointRegistry].endpoints.keys() <= ENDPOINTS.keys()
     with as_user(node, "root") as root:
         assert root.get("/actuator/health").json()["components"].keys() <= HEALTH_COMPONENTS.keys()
+    health = node[HealthService]
+    revealing = {name for name in health.names if HEALTH_COMPONENTS.get(name) is DataUse.READS_EVERYTHING}
+    assert revealing - {"backgroundTasks"} == health.revealing
     assert {*SESSION_COMMANDS, *_READERS} <= STATEMENT_DATA.keys()
     assert {tool["name"] for tool in TOOLS} == TOOL_DATA.keys()
 

@@ -2,35 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from app_framework._internal.lazy_exports import lazy_exports
-from app_framework.boot import (
-    auto_configuration,
-    bean,
-    on_component,
-)
-from app_framework.security import (
-    AccessRule,
-    DataUse,
-    Role,
-)
-from app_framework.web.app import (
-    Routes,
-    WebApp,
-    import_later,
-)
-
-if TYPE_CHECKING:
-    pass
-
-__getattr__, __dir__ = lazy_exports(globals())
+from app_framework.backup.autoconfigure import LAST
+from app_framework.backup.source import BackupSource
+from app_framework.boot import auto_configuration, bean, on_component
+from app_framework.security import AccessRule, DataUse, Role
+from app_framework.web.app import Routes, WebApp, import_later
 
 ACCESS_RULES = (AccessRule("/backups/**", Role.ADMIN),)
 DATA_USE = {
     DataUse.READS_EVERYTHING: [
         "GET /backups",
-        "POST /backups/databases/{database}",
         "POST /backups/nodes/{node}",
         "GET,POST /backups/{kind}/{name}",
     ],
@@ -40,9 +21,8 @@ DATA_USE = {
 
 @auto_configuration(
     on_component(WebApp),
-    on_component("app_framework.documents.databases:DocumentDatabases"),
-    after=["backup", "documents-http", "web"],
-    order=1,
+    on_component(BackupSource),
+    order=LAST,
 )
 class BackupHttpAutoConfiguration:
     """Serves backups over HTTP."""
@@ -51,7 +31,7 @@ class BackupHttpAutoConfiguration:
     def backup_routes(self) -> Routes:
         """Routes of `/backups`."""
         return Routes(
-            import_later("app_framework.backup.http.routes:backups_router", ("/backups",)),
+            import_later("app_framework.backup.http.routes:router", ("/backups",)),
             ("backups", "Backups of everything in the cluster."),
             access_rules=ACCESS_RULES,
             data_use=DATA_USE,

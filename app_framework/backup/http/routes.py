@@ -13,26 +13,25 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
-from fastapi import APIRouter, Query
+from fastapi import APIRouter, Path as PathParameter, Query
 from pydantic import ConfigDict, Field
 from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 
-from app_framework.backup.errors import NodeWithoutBackupsError, NothingToBackUpError
+from app_framework._internal.features import Feature
+from app_framework.backup.errors import ItemExistsError, NodeWithoutBackupsError, NothingToBackUpError
 from app_framework.backup.node import NodeBackups
-from app_framework.backup.repository import FILES, BackupContent, Kind, hash_of
+from app_framework.backup.repository import NODES, choose_file_name, hash_of
+from app_framework.backup.source import BackupContent
 from app_framework.cluster.http.forwarder import FORWARDED_BY, DatabaseForwarder
-from app_framework.documents.errors import DatabaseExistsError
-from app_framework.documents.http.attachments import parts_of
-from app_framework.documents.http.replica_routes import ReplicaRoute, find_forwarder
-from app_framework.documents.http.requests import Name, Object, json_response
 from app_framework.errors import FrameworkError, UserError
-from app_framework.web.autowired import Autowired
+from app_framework.web.autowired import Autowired, Resolver
+from app_framework.web.bodies import json_response, parts_of
 from app_framework.web.encoding import dumps
 from app_framework.web.errors import InvalidBodyError
 from app_framework.web.openapi import BINARY as FILE, answers
 from app_framework.web.problems import problem_of
-from app_framework.web.request_body import BodyReader, JsonBody, RequestBody
+from app_framework.web.request_body import BodyReader, RequestBody
 
 PIECE_BYTES = 1 << 20
 HEAD_BYTES_MAX = 16 << 20
@@ -40,11 +39,12 @@ HEAD_BYTES_MAX = 16 << 20
 SIGN_OF_LIFE_S = 5.0
 
 BINARY = "application/octet-stream"
-Restorable = Literal["databases", "tables", "cluster"]
+# The description lists the kinds of the framework. Those of other starters are accepted too.
+RestorableKind = Annotated[str, PathParameter(json_schema_extra={"enum": ["databases", "tables", "cluster"]})]
+OtherKind = Annotated[str, PathParameter(json_schema_extra={"enum": ["tables", "cluster"]})]
 Backups = Autowired[NodeBackups]
 
 router = APIRouter(tags=["backups"])
-databases = APIRouter(tags=["backups"], route_class=ReplicaRoute)
 
 
 class BackupRequest(RequestBody):
@@ -52,7 +52,9 @@ class BackupRequest(RequestBody):
 
     bytes_max = HEAD_BYTES_MAX
 
-    position: Object | None = Field(None, description="The position of the backup before, for an incremental one.")
+    position: dict[str, Any] | None = Field(
+        None, description="The position of the backup before, for an incremental one."
+    )
 
 
 class BackupFile(RequestBody):
@@ -67,16 +69,8 @@ class BackupFile(RequestBody):
 class BackupHead(RequestBody):
     """The first line of a restore."""
 
-    facts: Object = Field(description="As the backup has it.")
+    facts: dict[str, Any] = Field(description="As the backup has it.")
     files: list[BackupFile] = Field(min_length=1)
-
-
-def backups_router() -> APIRouter:
-    """Return all routes of `/backups`."""
-    every = APIRouter()
-    for part in (databases, router):
-        every.routes.extend(part.routes)
-    return every
 
 
 @router.get("/backups", operation_id="listBackupContents")
@@ -94,17 +88,18 @@ async def list_contents(
     """
     if consistency is None:
         await backups.check_majority()
-    forwarder: DatabaseForwarder = await find_forwarder(request)
-    nodes = [name for name, node in forwarder.nodes().items() if node.type != "witness"]
-    contents = [*await backups.contents(), *(("nodes", name) for name in nodes or [backups.node])]
+    forwarder: DatabaseForwarder | None = await _find_forwarder(request)
+    nodes = [name for name, node in forwarder.nodes().items() if node.type != "witness"] if forwarder else []
+    if forwarder is not None and consistency is None and "databases" not in backups.sources:
+        for name in nodes:
+            if name != backups.node and not forwarder.lacks(name, Feature.DOCUMENTS):
+                raise NothingToBackUpError(
+                    f"node {backups.node!r} lacks the starter `documents`, so its backup would miss the databases and "
+                    f"tables of other nodes. Use --url {forwarder.nodes()[name].url}"
+                )
+    kinds = dict.fromkeys([NODES, *(kind for kind, _ in backups.own_items)])
+    contents = [*await backups.contents(), *((kind, name) for kind in kinds for name in nodes or [backups.node])]
     return json_response({"contents": [{"kind": kind, "name": name} for kind, name in contents], "to": backups.address})
-
-
-@databases.post("/backups/databases/{database}")
-@answers(None, "UNAVAILABLE", formats={BINARY: FILE})
-async def back_up_database(database: Name, body: JsonBody[BackupRequest], backups: Backups) -> Response:
-    """Back up a document database. With the position of the backup before, the file has only what has changed since."""
-    return await _back_up(backups, "databases", database, body)
 
 
 @router.post("/backups/nodes/{node}")
@@ -114,50 +109,42 @@ async def back_up_node(node: str, request: Request, backups: Backups) -> Respons
 
     The answer is a DuckDB file with all tables, versions and branches, which any node fetches from that node.
     """
-    if node == backups.node or FORWARDED_BY in request.headers:
-        return await _back_up(backups, "nodes", node, await _read_request(request))
-    forwarder: DatabaseForwarder = await find_forwarder(request)
-    found = forwarder.nodes().get(node)
-    if found is None or found.url is None:
-        await backups.check_joined()
-        raise NothingToBackUpError(f"there is no node {node!r}")
-    if forwarder.lacks_documents(node):
-        raise NodeWithoutBackupsError(node)
-    return await forwarder.send(await forwarder.read(request), found.url, is_last=True)
+    if (forwarded := await _forward_to_node(node, request, backups)) is not None:
+        return forwarded
+    return await send_backup(backups, NODES, node, await _read_request(request))
 
 
 @router.get("/backups/{kind}/{name}", operation_id="readRestoreTarget")
 @answers({"kind": str, "name": str, "free": bool}, "UNAVAILABLE")
-async def read_target(kind: Restorable, name: str, backups: Backups) -> Response:
+async def read_target(kind: RestorableKind, name: str, backups: Backups) -> Response:
     """Read whether something can be restored under a name."""
     return json_response({"kind": kind, "name": name, "free": await backups.is_free(kind, name)})
 
 
 @router.post("/backups/{kind}/{name}")
-@answers(None, "UNKNOWN_TABLE", "UNAVAILABLE", formats={BINARY: FILE})
-async def back_up(
-    kind: Literal["tables", "cluster"], name: str, body: JsonBody[BackupRequest], backups: Backups
-) -> Response:
+@answers(None, "UNKNOWN_TABLE", "UNAVAILABLE", takes=BackupRequest, formats={BINARY: FILE})
+async def back_up(kind: OtherKind, name: str, request: Request, backups: Backups) -> Response:
     """Back up a keyed table, or the decisions on distributed cubes, which are `cluster/cubes`.
 
     The answer is a file; see `backUpDatabase`.
     """
-    await backups.check_joined()
-    return await _back_up(backups, kind, name, body)
+    if (kind, backups.node) in backups.own_items and (forwarded := await _forward_to_node(name, request, backups)):
+        return forwarded
+    return await send_backup(backups, kind, name, await _read_request(request))
 
 
 @router.put("/backups/{kind}/{name}", operation_id="restoreBackup")
 @answers(
     None, "ALREADY_EXISTS", "CONFLICT", "NO_QUORUM", "UNAVAILABLE", body_formats={BINARY: FILE}, formats={BINARY: FILE}
 )
-async def restore(kind: Restorable, name: str, request: Request, backups: Backups) -> Response:
+async def restore(kind: RestorableKind, name: str, request: Request, backups: Backups) -> Response:
     """Restore a document database, a keyed table, or the decisions on distributed cubes.
 
     The body is a full backup and the incremental ones after it. An existing database or table has to be empty. `notes`
     in the answer say what differs from the backup.
     """
     if not await backups.is_free(kind, name):  # before everything is sent in vain
-        raise DatabaseExistsError(name)
+        raise ItemExistsError(kind, name)
     body = _BackupBody(request)
     head = BackupHead.read(await body.line())
     with ExitStack() as stack:
@@ -173,12 +160,28 @@ async def restore(kind: Restorable, name: str, request: Request, backups: Backup
 
 
 _read_request = BodyReader(BackupRequest)
+_find_forwarder = Resolver(DatabaseForwarder | None)
 
 
-async def _back_up(backups: NodeBackups, kind: Kind, name: str, body: BackupRequest) -> Response:
-    size = await asyncio.to_thread(backups.size, kind, name)
+async def _forward_to_node(node: str, request: Request, backups: NodeBackups) -> Response | None:
+    """Return the answer of the node whose own data a request is for; None if this node has to answer."""
+    if node == backups.node or FORWARDED_BY in request.headers:
+        return None
+    forwarder: DatabaseForwarder | None = await _find_forwarder(request)
+    found = forwarder.nodes().get(node) if forwarder else None
+    if forwarder is None or found is None or found.url is None:
+        await backups.contents()  # it fails until this node knows its cluster
+        raise NothingToBackUpError(f"there is no node {node!r}")
+    if forwarder.lacks(node, Feature.DOCUMENTS) and forwarder.lacks(node, Feature.BACKUP_SOURCES):
+        raise NodeWithoutBackupsError(node)
+    return await forwarder.send(await forwarder.read(request), found.url, is_last=True)
+
+
+async def send_backup(backups: NodeBackups, kind: str, name: str, body: BackupRequest) -> Response:
+    """Write the backup of an item of this node, and return the answer that streams it."""
+    size = await asyncio.to_thread(backups.find_source(kind, name).estimate_size, name)
     with ExitStack() as stack:
-        path = stack.enter_context(backups.spool(size)) / FILES[kind]
+        path = stack.enter_context(backups.spool(size)) / choose_file_name(kind)
 
         async def work() -> dict[str, Any]:
             content = await backups.write(kind, name, body.position, path)

@@ -135,11 +135,13 @@ class Endpoint(ABC):
         id: the endpoint's name in paths and properties.
         selectors: the names of the path parameters that may follow the id (``name``); None if there are none.
         writable: whether it has a write operation.
+        reveals_data: whether its answers describe data, so that users whom a cube rule restricts are refused.
     """
 
     id: ClassVar[str]
     selectors: ClassVar[str | None] = None
     writable: ClassVar[bool] = False
+    reveals_data: ClassVar[bool] = False
 
     @abstractmethod
     def read(self, request: EndpointRequest) -> EndpointResponse | Awaitable[EndpointResponse]:

@@ -73,7 +73,10 @@ class Health:
 @found_by_methods
 @runtime_checkable
 class HealthIndicator(Protocol):
-    """A component that reports its health. Name the class (or component) after its subject: `DatabaseHealth`."""
+    """A component that reports its health. Name the class (or component) after its subject: `DatabaseHealth`.
+
+    With the attribute ``reveals_data = True``, users whom a cube rule restricts do not see its details.
+    """
 
     def health(self) -> Health | Awaitable[Health]:
         """Return the current health. It is called often, so it must be cheap and have no side effects."""

@@ -93,11 +93,15 @@ class HealthService:
         self._whole = whole or HealthGroup()
         self._groups = dict(groups or {})
         limits = timeouts_s or {}
+        indicators = dict(flatten(contributors))
+        named = {**contributors, **indicators}
+        self.revealing = frozenset(path for path, each in named.items() if getattr(each, "reveals_data", False))
+        """The paths of the components whose details have names, row counts, or errors that quote rows."""
         self._probes: dict[str, HealthProbe] = {
             path: HealthProbe(
                 path, indicator, limits.get(path.split("/")[0], timeout_s), slow_s, redactor or Redactor()
             )
-            for path, indicator in flatten(contributors)
+            for path, indicator in indicators.items()
         }
 
     @property

@@ -62,7 +62,8 @@ def _create(
                 problem = problem_of(error)
                 if problem is None:
                     raise
-                if kind != "nodes" or problem.code != "NOT_FOUND":  # a node may have no analytic database
+                is_of_node = kind not in SHARED and ("nodes", name) in contents
+                if not is_of_node or problem.code != "NOT_FOUND":  # not every node has every starter
                     failed.append(f"{kind}/{name}: {problem}")
     if not done and not failed:
         say("There is nothing to back up.")
@@ -123,20 +124,23 @@ def check_backups(connection: Connection, address: str | None, at: str | None) -
     The restore goes to a temporary folder. For the default ADDRESS, see `af backup list --help`.
     """
     from app_framework.backup.errors import DamagedBackupError
-    from app_framework.cli.backups import check, things_of
+    from app_framework.cli.backups import check, find_source_class, things_of
 
     repository, failed, until = open_repository(address, "ADDRESS", connection), 0, time_of(at)
     names = things_of(repository, until)
     for kind, name in names:
+        source = find_source_class(kind)
         with progress(f"Reading {kind}/{name}"):
             try:
                 backup = repository.find(kind, name, until=until)
-                mistakes = check(repository, backup)
+                mistakes = check(repository, backup, source)
             except DamagedBackupError as error:
                 mistakes = [str(error)]
         if mistakes:
             failed += 1
             click.echo(f"{kind}/{name}: DAMAGED: {'; '.join(mistakes)}")
+        elif source is None:
+            click.echo(f"{kind}/{name}: {backup.id} has the right checksums; no installed starter checks its content")
         else:
             click.echo(f"{kind}/{name}: {backup.id} can be restored, {summary(backup)}")
     if not names:
@@ -145,6 +149,7 @@ def check_backups(connection: Connection, address: str | None, at: str | None) -
         raise click.exceptions.Exit(1)
 
 
+SHARED = ("databases", "tables", "cluster")
 HEADS = ("NAME", "BACKUP", "BYTES", "CONTENT")
 COUNTS = ("documents", "revisions", "entries", "changed", "tables", "rows", "data cubes", "masked members")
 """The facts of a backup that people see."""
@@ -157,7 +162,9 @@ def row(backup: Backup) -> list[str]:
 
 def summary(backup: Backup) -> str:
     """Return what a backup restores, in a few words."""
-    return ", ".join(f"{backup.facts[name]:,} {name}" for name in COUNTS if name in backup.facts)
+    is_ours = backup.kind in (*SHARED, "nodes")
+    names = COUNTS if is_ours else [name for name, value in backup.facts.items() if type(value) is int]
+    return ", ".join(f"{backup.facts[name]:,} {name}" for name in names if name in backup.facts) or "no counts"
 
 
 def described(backup: Backup) -> dict[str, object]:

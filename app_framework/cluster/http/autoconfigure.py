@@ -3,32 +3,21 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.lazy_exports import lazy_exports
-from app_framework.boot import (
-    ApplicationContext,
-    auto_configuration,
-    bean,
-    on_component,
-)
-from app_framework.security import (
-    ANYONE,
-    AccessRule,
-    DataUse,
-    Role,
-)
+from app_framework.boot import ApplicationContext, any_of, auto_configuration, bean, on_component
+from app_framework.security import ANYONE, AccessRule, DataUse, Role
 from app_framework.security.access_rules import READS
-from app_framework.web.app import (
-    Routes,
-    WebApp,
-    import_later,
-)
+from app_framework.security.node_certificate import NodeCertificate
+from app_framework.web.app import Routes, WebApp, import_later
+from app_framework.web.properties import ServerProperties
 from app_framework.web.studio import StudioSection
 
 if TYPE_CHECKING:
+    from app_framework.cluster.http.forwarder import DatabaseForwarder
     from app_framework.cluster.service import ClusterService
 
 __getattr__, __dir__ = lazy_exports(globals())
@@ -88,6 +77,18 @@ class ClusterHttpAutoConfiguration:
             data_use=PAGE_DATA_USE,
             assets=Path(__file__).parent / "static",
         )
+
+    @bean(any_of(on_component(CLUSTER), on_component("app_framework.documents.databases:DocumentDatabases")))
+    async def database_forwarder(
+        self, context: ApplicationContext, certificate: NodeCertificate | None
+    ) -> AsyncIterator[DatabaseForwarder]:
+        """Sends requests for databases that this node does not have to other nodes."""
+        from app_framework.cluster.http.forwarder import DatabaseForwarder
+
+        tls = context.environment.bind(ServerProperties).ssl.files()
+        forwarder = DatabaseForwarder(make_cluster_finder(context), tls, certificate)
+        yield forwarder
+        await forwarder.close()
 
     @bean(on_component(CLUSTER))
     def cluster_section(self, context: ApplicationContext) -> StudioSection:

@@ -123,10 +123,10 @@ class DatabaseForwarder:
         """Return the members of the cluster by name."""
         return {node.id: node for node in self.find().view().nodes}
 
-    def lacks_documents(self, node: str) -> bool:
-        """Return whether a node cannot have databases. Its answers would say that there are none."""
+    def lacks(self, node: str, feature: Feature) -> bool:
+        """Return whether a node is known to lack a feature. Its answers would say that there is no such data."""
         cluster = self.find()
-        return isinstance(cluster, ClusterFeatures) and node in cluster.lacking(Feature.DOCUMENTS)
+        return isinstance(cluster, ClusterFeatures) and node in cluster.lacking(feature)
 
     def node_named(self, text: str) -> str:
         """Return the name of a node that is given by name, tag or URL. Other texts are returned unchanged."""

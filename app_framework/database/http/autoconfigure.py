@@ -2,27 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from app_framework._internal.lazy_exports import lazy_exports
-from app_framework.boot import (
-    auto_configuration,
-    bean,
-    on_component,
-)
-from app_framework.security import (
-    DataUse,
-)
-from app_framework.web.app import (
-    Routes,
-    WebApp,
-    import_later,
-)
-
-if TYPE_CHECKING:
-    pass
-
-__getattr__, __dir__ = lazy_exports(globals())
+from app_framework.boot import auto_configuration, bean, on_component
+from app_framework.security import DataUse
+from app_framework.web.app import Routes, WebApp, import_later
 
 DATA_USE = {
     DataUse.NOTHING: ["GET /database/branches"],

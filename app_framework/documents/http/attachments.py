@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncIterator
 from typing import Annotated
 from urllib.parse import quote
 
@@ -27,7 +26,6 @@ from app_framework.documents.http.requests import (
     Written,
     entity_tag,
     expected_vector,
-    json_response,
     wait_time_s,
     wanted_replicas,
 )
@@ -35,11 +33,10 @@ from app_framework.documents.search.results import QUERY_THREADS
 from app_framework.documents.storage.attachments import Attachment, attachments_of, check_name
 from app_framework.documents.storage.database_file import Change
 from app_framework.errors import near_matches
-from app_framework.web.autowired import REQUEST_CONTEXT
+from app_framework.web.bodies import json_response, parts_of
 from app_framework.web.disconnect import PulledResponse
 from app_framework.web.http_headers import client_has
 from app_framework.web.openapi import BINARY as FILE, answers
-from app_framework.web.request_middleware import RequestContext
 
 BINARY = "application/octet-stream"
 
@@ -135,14 +132,6 @@ def _attachment(database: DocumentDatabase, id_: str, name: str) -> Attachment:
         check_name(name)
         raise UnknownAttachmentError(id_, name, near_matches(name, attachments))
     return attachments[name]
-
-
-async def parts_of(request: Request) -> AsyncIterator[bytes]:
-    """Yield the body while it arrives. Each part gives the request more time."""
-    context: RequestContext = request.scope[REQUEST_CONTEXT]
-    async for part in request.stream():
-        context.extend()
-        yield part
 
 
 def _range(request: Request, size: int) -> tuple[int, int] | None:

@@ -3,44 +3,37 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
+from app_framework.backup.autoconfigure import UNSCHEDULED
+from app_framework.backup.source import BackupSource
 from app_framework.boot import (
     ApplicationContext,
     auto_configuration,
     bean,
     on_component,
+    on_missing_component,
+    on_property,
 )
 from app_framework.cluster.http.autoconfigure import make_cluster_finder
 from app_framework.documents.http.section import DatabasesSection
-from app_framework.security import (
-    AccessRule,
-    DataUse,
-    Role,
-)
+from app_framework.security import AccessRule, DataUse, Role
 from app_framework.security.access_rules import ONLY_READ_BY_POST, READS
 from app_framework.security.lineage import Lineage
-from app_framework.security.node_certificate import NodeCertificate
-from app_framework.web.app import (
-    Direct,
-    Later,
-    Routes,
-    WebApp,
-    import_later,
-)
-from app_framework.web.properties import ServerProperties
+from app_framework.web.app import Direct, Later, Routes, WebApp, import_later
 from app_framework.web.studio import StudioSection
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
     from starlette.responses import Response
 
-    from app_framework.cluster.http.forwarder import DatabaseForwarder
+    from app_framework.backup.schedule import BackupSchedule
     from app_framework.database.feeding.table_feed import TableFeed
     from app_framework.documents.databases import DocumentDatabases
+    from app_framework.documents.tasks.ongoing_task import TaskSource
 
 __getattr__, __dir__ = lazy_exports(globals())
 
@@ -116,7 +109,10 @@ PAGE_DATA_USE = {
     on_component(DOCUMENTS),
     after=["documents", "tables-http", "web"],
     order=1,
-    includes=["app_framework.backup.autoconfigure:BackupAutoConfiguration"],
+    includes=[
+        "app_framework.backup.autoconfigure:BackupAutoConfiguration",
+        "app_framework.distribution.backup.autoconfigure:CubeBackupAutoConfiguration",
+    ],
 )
 class DocumentsHttpAutoConfiguration:
     """Serves document databases over HTTP."""
@@ -133,16 +129,27 @@ class DocumentsHttpAutoConfiguration:
         )
 
     @bean
-    async def database_forwarder(
-        self, context: ApplicationContext, certificate: NodeCertificate | None
-    ) -> AsyncIterator[DatabaseForwarder]:
-        """Sends requests for databases that this node does not have to other nodes."""
-        from app_framework.cluster.http.forwarder import DatabaseForwarder
+    def document_backup_routes(self) -> Routes:
+        """The route that backs a database up on a node that has it."""
+        return Routes(
+            import_later("app_framework.documents.http.backups:router", ("/backups",)),
+            access_rules=[AccessRule("/backups/**", Role.ADMIN)],
+            data_use={DataUse.READS_EVERYTHING: ["POST /backups/databases/{database}"]},
+        )
 
-        tls = context.environment.bind(ServerProperties).ssl.files()
-        forwarder = DatabaseForwarder(make_cluster_finder(context), tls, certificate)
-        yield forwarder
-        await forwarder.close()
+    @bean(on_missing_component("app_framework.tables.keyed_tables:KeyedTables"), late=UNSCHEDULED)
+    def document_backups(self, databases: DocumentDatabases) -> BackupSource:
+        """Adds the databases to the backups of a node without keyed tables, which bring their own source."""
+        from app_framework.documents.backup.source import DocumentBackups
+
+        return DocumentBackups(databases)
+
+    @bean(on_property("backup.to"))
+    def backup_tasks(self, schedule: BackupSchedule) -> TaskSource:
+        """Lists the scheduled backups among the tasks of each database."""
+        from app_framework.documents.backup.tasks import BackupTasks
+
+        return BackupTasks(schedule)
 
     @bean
     def databases_pages(self, context: ApplicationContext) -> Routes:

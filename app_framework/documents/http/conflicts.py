@@ -34,7 +34,6 @@ from app_framework.documents.http.requests import (
     document_body,
     entity_tag,
     expected_vector,
-    json_response,
     wait_time_s,
     wanted_replicas,
 )
@@ -43,6 +42,7 @@ from app_framework.documents.model.versions import Version, Versions
 from app_framework.documents.storage.conflicts import author, common_ancestor, suggested_merge
 from app_framework.documents.storage.database_file import Revision, StoredDocument
 from app_framework.documents.storage.document import METADATA, change_of, check_id, collection_for, time_text
+from app_framework.web.bodies import json_response
 from app_framework.web.disconnect import refuse_without_client
 from app_framework.web.encoding import json_text
 from app_framework.web.errors import InvalidBodyError

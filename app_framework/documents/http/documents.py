@@ -37,7 +37,6 @@ from app_framework.documents.http.requests import (
     document_body,
     entity_tag,
     expected_vector,
-    json_response,
     wait_time_s,
     wanted_replicas,
 )
@@ -47,6 +46,7 @@ from app_framework.documents.storage.database_file import Change, new_key
 from app_framework.documents.storage.document import METADATA, change_of, check_id, document_text
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired, Resolver
+from app_framework.web.bodies import json_response
 from app_framework.web.disconnect import refuse_without_client
 from app_framework.web.errors import InvalidBodyError
 from app_framework.web.http_headers import client_has, not_modified

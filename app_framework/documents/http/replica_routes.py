@@ -18,6 +18,7 @@ from fastapi.routing import APIRoute
 from starlette.requests import Request
 from starlette.responses import Response
 
+from app_framework._internal.features import Feature
 from app_framework.cluster.http.forwarder import FORWARDED_BY, DatabaseForwarder, NodeUnavailableError, may_forward
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
@@ -136,7 +137,7 @@ async def _answer_elsewhere(
             reason = "its copy is not complete yet"
         elif url is None:
             reason = "it is no longer a node of the cluster"
-        elif forwarder.lacks_documents(member.node):
+        elif forwarder.lacks(member.node, Feature.DOCUMENTS):
             reason = "it cannot have databases: upgrade it, or install the starter `documents` there"
         else:
             try:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 import math
 import re
-from collections.abc import Mapping
 from datetime import datetime
 from typing import Annotated, Any, Literal, NotRequired
 
@@ -21,7 +20,6 @@ from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import DocumentTooLargeError
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.web.autowired import Autowired
-from app_framework.web.encoding import dumps
 from app_framework.web.errors import InvalidBodyError
 from app_framework.web.http_headers import values_of
 from app_framework.web.openapi import about, header
@@ -199,11 +197,6 @@ def wait_time_s(request: Request) -> float:
             f"X-Wait-Timeout is a time up to {WAIT_MAX_S:g}s, such as 5s, and not {text!r}", field="X-Wait-Timeout"
         )
     return seconds
-
-
-def json_response(answer: object, status: int = 200, headers: Mapping[str, str] | None = None) -> Response:
-    """Return an answer that no cache may store."""
-    return Response(dumps(answer), status, {"Cache-Control": "no-store", **(headers or {})}, "application/json")
 
 
 def text_response(text: str, status: int = 200) -> Response:

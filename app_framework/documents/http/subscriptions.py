@@ -18,16 +18,10 @@ from typing_extensions import TypedDict
 
 from app_framework._internal.json_text import write
 from app_framework.documents.http.replica_routes import DatabaseRoute, ReplicaRoute
-from app_framework.documents.http.requests import (
-    DeletedName,
-    Document,
-    DocumentSelection,
-    Name,
-    json_response,
-    text_response,
-)
+from app_framework.documents.http.requests import DeletedName, Document, DocumentSelection, Name, text_response
 from app_framework.documents.tasks.subscriptions import BATCH, QUERY_KEYS, SILENCE_S, Subscriptions
 from app_framework.web.autowired import REQUEST_CONTEXT, Autowired
+from app_framework.web.bodies import json_response
 from app_framework.web.disconnect import while_connected
 from app_framework.web.openapi import about, answers
 from app_framework.web.request_body import FieldError, JsonBody, RequestBody, Seconds

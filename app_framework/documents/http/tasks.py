@@ -20,17 +20,9 @@ from typing_extensions import TypedDict
 from app_framework._internal.json_text import parse, write
 from app_framework.cluster.http.forwarder import DatabaseForwarder
 from app_framework.documents.errors import DocumentTooLargeError
-from app_framework.documents.http.attachments import BINARY, parts_of
+from app_framework.documents.http.attachments import BINARY
 from app_framework.documents.http.replica_routes import DatabaseRoute, ReplicaRoute, find_forwarder
-from app_framework.documents.http.requests import (
-    Databases,
-    DeletedName,
-    DocumentSelection,
-    Name,
-    Vector,
-    json_response,
-    text_response,
-)
+from app_framework.documents.http.requests import Databases, DeletedName, DocumentSelection, Name, Vector, text_response
 from app_framework.documents.tasks.dead_letters import Undelivered
 from app_framework.documents.tasks.definition import ATTEMPTS, ATTEMPTS_MAX, SIZE, SIZE_MAX, hide_secrets
 from app_framework.documents.tasks.errors import ReplicationPageError
@@ -39,6 +31,7 @@ from app_framework.documents.tasks.record import TaskRecord
 from app_framework.documents.tasks.replication_receiver import check_replica, take_page
 from app_framework.documents.tasks.runner import DatabaseTasks
 from app_framework.web.autowired import Autowired
+from app_framework.web.bodies import json_response, parts_of
 from app_framework.web.encoding import read_json
 from app_framework.web.errors import InvalidBodyError
 from app_framework.web.openapi import BINARY as FILE, about, answers

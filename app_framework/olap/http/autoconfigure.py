@@ -6,30 +6,14 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.lazy_exports import lazy_exports
-from app_framework.boot import (
-    ApplicationContext,
-    Environment,
-    Metrics,
-    auto_configuration,
-    bean,
-    on_component,
-)
+from app_framework.boot import ApplicationContext, Environment, Metrics, auto_configuration, bean, on_component
 from app_framework.olap.http.answer_cache import AnswerCache
 from app_framework.olap.http.section import CubePages, CubesSection
 from app_framework.olap.http.streams import CubeStreams, StreamSettings
-from app_framework.security import (
-    AccessRule,
-    DataUse,
-    Role,
-)
+from app_framework.security import AccessRule, DataUse, Role
 from app_framework.security.access_rules import WEBSOCKET
 from app_framework.security.lineage import Lineage
-from app_framework.web.app import (
-    Direct,
-    Routes,
-    WebApp,
-    import_later,
-)
+from app_framework.web.app import Direct, Routes, WebApp, import_later
 from app_framework.web.properties import ServerProperties
 from app_framework.web.studio import StudioSection
 

@@ -3,31 +3,11 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-from app_framework._internal.lazy_exports import lazy_exports
-from app_framework.boot import (
-    ApplicationContext,
-    auto_configuration,
-    bean,
-    on_component,
-)
-from app_framework.security import (
-    AccessRule,
-    DataUse,
-    Role,
-)
+from app_framework.boot import ApplicationContext, auto_configuration, bean, on_component
+from app_framework.security import AccessRule, DataUse, Role
 from app_framework.security.access_rules import READS
-from app_framework.web.app import (
-    Routes,
-    WebApp,
-    import_later,
-)
-
-if TYPE_CHECKING:
-    pass
-
-__getattr__, __dir__ = lazy_exports(globals())
+from app_framework.web.app import Routes, WebApp, import_later
 
 ACCESS_RULES = (
     AccessRule("/tables", Role.READER, READS),
@@ -63,6 +43,7 @@ PAGE_DATA_USE = {DataUse.READS_NAMES: ["GET /studio/tables"]}
     on_component("app_framework.tables.keyed_tables:KeyedTables"),
     after=["cluster-http", "tables", "web"],
     order=1,
+    includes=["app_framework.tables.backup.autoconfigure:TableBackupAutoConfiguration"],
 )
 class TablesHttpAutoConfiguration:
     """Serves keyed tables over HTTP."""

@@ -21,7 +21,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
-from app_framework.documents.http.requests import DeletedName, json_response
+from app_framework.documents.http.requests import DeletedName
 from app_framework.errors import near_matches
 from app_framework.tables.errors import TableSettingsError
 from app_framework.tables.keyed_tables import KeyedTables
@@ -31,6 +31,7 @@ from app_framework.tables.streams import Stream
 from app_framework.tables.summary import summary_of
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired
+from app_framework.web.bodies import json_response
 from app_framework.web.encoding import dumps, loads_exact, read_body
 from app_framework.web.errors import InvalidBodyError
 from app_framework.web.openapi import BINARY, answers

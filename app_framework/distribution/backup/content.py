@@ -15,15 +15,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from app_framework.backup.repository import BackupContent
+from app_framework.backup.source import BackupContent
 from app_framework.cluster.store.interface import ConsensusStore, Entry
+from app_framework.cluster.store.majority import DECISIONS_S
 from app_framework.cluster.store.records import change_record
 from app_framework.distribution.required_data_cubes import CubeRecord
 from app_framework.distribution.subjects import ROOT, token
 from app_framework.errors import ServiceUnavailableError
-
-DECISIONS_S = 5.0
-"""The time in which the consensus store has to answer."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from app_framework.backup.errors import DamagedBackupError, RestoreTargetError
-from app_framework.backup.repository import BackupContent
+from app_framework.backup.source import BackupContent
 from app_framework.documents.errors import DatabaseExistsError
 from app_framework.errors import ServiceUnavailableError
 from app_framework.tables.errors import EntryValueError

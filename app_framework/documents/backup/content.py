@@ -13,7 +13,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from app_framework.backup.repository import BackupContent
+from app_framework.backup.source import BackupContent
 from app_framework.documents.errors import OutdatedReplicaError
 from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.documents.replication.wire import page_chunks, read_page

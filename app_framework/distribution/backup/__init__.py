@@ -1,0 +1,1 @@
+"""Backups of the decisions on distributed cubes. Start reading at `source.py`."""

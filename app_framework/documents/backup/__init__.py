@@ -1,0 +1,1 @@
+"""Backups of document databases. Start reading at `source.py`."""

@@ -1,0 +1,126 @@
+"""Document databases as a source of backups."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from typing_extensions import override
+
+from app_framework._internal.disk import measure_with_logs
+from app_framework.backup.source import BackupContent, BackupSource
+from app_framework.cluster.store.majority import DECISIONS_S, check_majority
+from app_framework.cluster.store.sqlite import LocalConsensusStore
+from app_framework.documents.backup.content import add_entries, check_documents, read_documents, write_documents
+from app_framework.documents.databases import DocumentDatabases
+from app_framework.documents.settings import ConflictResolver
+from app_framework.errors import ServiceUnavailableError
+
+_logger = logging.getLogger("app_framework.backup.node")  # the name that `logging.level` knows
+
+
+class DocumentBackups(BackupSource):
+    """Backs up the databases of which this node has a replica."""
+
+    kind = "databases"
+
+    def __init__(self, databases: DocumentDatabases) -> None:
+        self._databases = databases
+
+    @override
+    async def list_names(self) -> Sequence[str]:
+        return [record.name for record in await self._databases.registry.list_records()]
+
+    @override
+    async def write(self, name: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:
+        database = self._databases[name]
+        record = database.record
+        await database.confirm_with_others()
+        content = await asyncio.to_thread(write_documents, database.file, record.id, position, path)
+        try:
+            async with asyncio.timeout(DECISIONS_S):
+                entries = await self._databases.entries(name)
+        except (ServiceUnavailableError, TimeoutError) as error:
+            entries = await self._databases.entries(name, is_stale=True)
+            _logger.warning("the backup of %r has the compare-exchange values that this node knew: %s", name, error)
+        content = await asyncio.to_thread(add_entries, path, entries, content, position)
+        facts = {
+            **content.facts,
+            "settings": record.settings,
+            "replicationFactor": record.replication_factor,
+            "isDynamic": record.is_dynamic,
+        }
+        return BackupContent(content.position, facts, is_incremental=content.is_incremental, is_empty=content.is_empty)
+
+    @override
+    async def can_restore(self, name: str) -> bool:
+        await self.list_names()  # until the node has joined its cluster, every name would look free
+        return await self._databases.is_free(name)
+
+    @override
+    async def restore(self, name: str, files: Sequence[Path], facts: Mapping[str, Any]) -> None:
+        settings = self._databases.versions.settings_of(facts["settings"], is_stored=True)
+        await self._prepare_restore(name, facts)
+        await self._databases.restore(
+            name,
+            lambda path, log: read_documents(files, path, log, settings),
+            replication_factor=facts["replicationFactor"],
+            settings=facts["settings"],
+            is_dynamic=facts.get("isDynamic", "table" in facts),
+        )
+
+    async def _prepare_restore(self, name: str, facts: Mapping[str, Any]) -> None:
+        """Create whatever has to exist before the database."""
+
+    @classmethod
+    @override
+    async def check(cls, name: str, files: Sequence[Path], facts: Mapping[str, Any]) -> Sequence[str]:
+        functions = _functions_of(facts)
+        databases = open_scratch_databases(files[0].parent, functions)
+        try:
+            await cls._try_restore(databases, name, files, facts)
+            path = databases[name].file.path
+        finally:
+            await databases.close()
+        return check_documents(path, facts, has_functions=bool(functions))
+
+    @classmethod
+    async def _try_restore(
+        cls, databases: DocumentDatabases, name: str, files: Sequence[Path], facts: Mapping[str, Any]
+    ) -> None:
+        await cls(databases).restore(name, files, facts)
+
+    @override
+    def is_available(self, name: str) -> bool:
+        return name in self._databases
+
+    @override
+    def estimate_size(self, name: str) -> int:
+        return measure_with_logs(self._databases[name].file.path)
+
+    @override
+    async def _check_majority(self) -> None:
+        if self._databases.registry.is_in_cluster:
+            await check_majority(self._databases.store)
+
+    @override
+    def _is_deleted(self, name: str) -> bool:
+        record = self._databases.records.get(name)
+        return record is None or record.is_deleted
+
+
+def open_scratch_databases(folder: Path, resolvers: Sequence[ConflictResolver] = ()) -> DocumentDatabases:
+    """Return the databases of a node that exists only to check a backup."""
+    return DocumentDatabases(
+        "check", folder / "documents", lambda: LocalConsensusStore(None), resolvers=resolvers, is_durable=False
+    )
+
+
+def _functions_of(facts: Mapping[str, Any]) -> list[ConflictResolver]:
+    """Return functions with the names of those that resolve conflicts. They leave them open, as the real ones may."""
+    strategies = facts.get("settings", {}).get("conflicts", {}).values()
+    names = {strategy["function"] for strategy in strategies if isinstance(strategy, dict) and "function" in strategy}
+    return [ConflictResolver(name, lambda documents: None) for name in names]

@@ -1,0 +1,36 @@
+"""Scheduled backups among the ongoing tasks of a database."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+from typing_extensions import override
+
+from app_framework.backup.schedule import BackupItem, BackupSchedule
+from app_framework.documents.tasks.ongoing_task import OngoingTask, TaskSource
+
+
+class BackupTasks(TaskSource):
+    """Reports the last and the next backup of each database."""
+
+    def __init__(self, schedule: BackupSchedule) -> None:
+        self._schedule = schedule
+
+    @override
+    async def tasks_of(self, database: str) -> Sequence[OngoingTask]:
+        item: BackupItem = ("databases", database)
+        newest = await asyncio.to_thread(self._schedule.repository.newest, *item)
+        following = self._schedule.next_due()
+        trouble = self._schedule.failures.get(item, "")
+        return [
+            OngoingTask(
+                "backup",
+                "backup",
+                "running" if item in self._schedule.running else "waiting" if trouble else "idle",
+                reason=trouble,
+                node=newest.by if newest is not None else None,
+                last_run=newest.time if newest is not None else None,
+                next_run=following[0] if following is not None else None,
+            )
+        ]

@@ -1,0 +1,1 @@
+"""Backups of keyed tables. Start reading at `source.py`."""

@@ -1,0 +1,25 @@
+"""Bodies that are read while they arrive, and plain answers in JSON."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from app_framework.web.autowired import REQUEST_CONTEXT
+from app_framework.web.encoding import dumps
+from app_framework.web.request_middleware import RequestContext
+
+
+async def parts_of(request: Request) -> AsyncIterator[bytes]:
+    """Yield the body while it arrives. Each part gives the request more time."""
+    context: RequestContext = request.scope[REQUEST_CONTEXT]
+    async for part in request.stream():
+        context.extend()
+        yield part
+
+
+def json_response(answer: object, status: int = 200, headers: Mapping[str, str] | None = None) -> Response:
+    """Return an answer that no cache may store."""
+    return Response(dumps(answer), status, {"Cache-Control": "no-store", **(headers or {})}, "application/json")

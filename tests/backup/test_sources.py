@@ -1,0 +1,81 @@
+"""The data of any component takes part in backups, through the public `BackupSource`."""
+
+import pytest
+from click.testing import CliRunner
+
+from app_framework.backup import BackupContent, BackupSource
+from app_framework.cli.commands import backup, restore
+from app_framework.database.autoconfigure import DatabaseAutoConfiguration
+from app_framework.testing import ContextRunner
+from app_framework.web.autoconfigure import WebAutoConfiguration
+
+WEB = ContextRunner(auto=[WebAutoConfiguration]).properties({"server.port": 0})
+
+
+class Journals(BackupSource):
+    """Texts that only grow."""
+
+    kind = "journals"
+
+    def __init__(self, texts=()):
+        self.texts = dict(texts)
+
+    async def list_names(self):
+        return list(self.texts)
+
+    async def write(self, name, position, path):
+        text = self.texts[name]
+        path.write_text(text[position["end"] if position else 0 :])
+        return BackupContent({"end": len(text)}, {"letters": len(text)}, is_incremental=position is not None)
+
+    async def can_restore(self, name):
+        return name not in self.texts
+
+    async def restore(self, name, files, facts):
+        self.texts[name] = "".join(file.read_text() for file in files)
+
+    @classmethod
+    async def check(cls, name, files, facts):
+        return ["it has a blot"] if any("#" in file.read_text() for file in files) else []
+
+
+def call(module, node, *arguments):
+    return CliRunner().invoke(module.command, [*map(str, arguments), "--url", node.addresses["http"]])
+
+
+def test_full_and_incremental_backups_are_checked_and_restored(tmp_path):
+    old, new = Journals({"day book": "abc", "Überträge": "", "drafts": "x"}), Journals({"drafts": "kept"})
+    (tmp_path / "photos" / "2026").mkdir(parents=True)
+    with WEB.sources(old).run() as node:
+        assert "3 letters" in call(backup, node, "--to", tmp_path).output
+        old.texts["day book"] += "de"
+        old.texts["drafts"] += "#"
+        assert call(backup, node, "--to", tmp_path, "--incremental").exit_code == 0
+        checked = call(backup, node, "check", tmp_path).output
+    assert "incremental can be restored, 5 letters" in checked
+    assert "journals/drafts: DAMAGED: it has a blot" in checked
+    assert "photos" not in checked
+    with WEB.sources(new).run() as node:
+        assert "journals/drafts" in str(call(restore, node, tmp_path).exception)
+    assert new.texts == {"day book": "abcde", "Überträge": "", "drafts": "kept"}
+
+
+@pytest.mark.parametrize("name", ["..", "a/b", ""])
+def test_a_name_that_is_not_one_folder_is_refused(tmp_path, name):
+    with WEB.sources(Journals({name: "abc"})).run() as node:
+        assert "is not a name for a backup" in call(backup, node, "--to", tmp_path / "to").output
+    assert not (tmp_path / "to").exists()
+
+
+def test_two_sources_of_one_kind_stop_the_start():
+    class Diaries(Journals):
+        pass
+
+    assert "both back up the kind 'journals'" in WEB.sources(Journals(), Diaries()).fails().description
+
+
+def test_the_analytic_database_needs_no_documents(tmp_path):
+    runner = ContextRunner(auto=[WebAutoConfiguration, DatabaseAutoConfiguration])
+    with runner.properties({"server.port": 0, "database.tables.t.columns.x": "bigint"}).run() as node:
+        assert call(backup, node, "--to", tmp_path).exit_code == 0
+        assert "can be restored, 1 tables, 0 rows" in call(backup, node, "check", tmp_path).output
