@@ -22,9 +22,11 @@ from tests.acceptance.cluster import until
 from tests.acceptance.processes import AF, clean_environ
 from tests.examples import sample
 
-STORED = sorted(Path(__file__).parent.glob("*/one.tar.xz"), key=lambda path: path.stat().st_size, reverse=True)
+STORED = sorted(
+    Path(__file__).parent.glob("*/one.tar.xz"), key=lambda path: -path.with_name("surface.json").stat().st_size
+)
 RELEASES = sample(1, [path.parent for path in STORED])
-"""The release that stored the most kinds of data is the first."""
+"""The newest release is the first: each one offers more than the one before."""
 
 START_DEADLINE_S = 120.0
 """Three nodes start at once, and other suites may run beside them."""
