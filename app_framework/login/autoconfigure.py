@@ -19,7 +19,6 @@ from app_framework.boot import (
     on_property,
 )
 from app_framework.boot.config.app_properties import AppProperties
-from app_framework.cluster.decision_store import decision_store
 from app_framework.security import Authenticator, ClusterSecret, Credentials, DataUse, Principal
 from app_framework.security.autoconfigure import configured_credentials
 from app_framework.security.cube_rules import EVERYBODY
@@ -119,6 +118,7 @@ class LoginAutoConfiguration:
         company: CompanyLogin | None,
     ) -> BrowserSessions:
         """The sessions of browsers. All nodes of a cluster recognise them."""
+        from app_framework.cluster.decision_store import decision_store
         from app_framework.login.browser_sessions import PHASE_ALONE, PHASE_IN_CLUSTER, BrowserSessions, LoginWays
         from app_framework.login.session import USERS
         from app_framework.login.session_records import SessionRecords

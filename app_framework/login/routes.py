@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Annotated
 from urllib.parse import urlencode, urlsplit
 
-from fastapi import APIRouter, Query
+from fastapi import APIRouter, Depends, HTTPException, Query
 from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 
@@ -116,10 +116,20 @@ async def begin_session(
     return response
 
 
+async def require_company(company: Autowired[CompanyLogin | None]) -> CompanyLogin:
+    """Return the company login. Without one, its routes do not exist."""
+    if company is None:
+        raise HTTPException(404, "This application has no company login. Configure security.oidc to add one.")
+    return company
+
+
+Company = Annotated[CompanyLogin, Depends(require_company)]
+
+
 @router.get("/login/company")
 async def begin_company_login(
     request: Request,
-    company: Autowired[CompanyLogin],
+    company: Company,
     sessions: Autowired[BrowserSessions],
     next: str = "",  # noqa: A002
 ) -> Response:
@@ -133,7 +143,7 @@ async def begin_company_login(
 
 @router.get("/login/callback")
 async def finish_company_login(
-    request: Request, company: Autowired[CompanyLogin], sessions: Autowired[BrowserSessions], state: str = ""
+    request: Request, company: Company, sessions: Autowired[BrowserSessions], state: str = ""
 ) -> Response:
     """Begin the session of a person whom the identity provider knows."""
     key = await sessions.key()
@@ -150,9 +160,7 @@ async def finish_company_login(
 
 
 @router.post("/login/ended")
-async def end_company_sessions(
-    request: Request, company: Autowired[CompanyLogin], sessions: Autowired[BrowserSessions]
-) -> Response:
+async def end_company_sessions(request: Request, company: Company, sessions: Autowired[BrowserSessions]) -> Response:
     """End sessions at the request of the identity provider (back-channel logout)."""
     named = await company.read_logout_token((await read_form(request)).get("logout_token", ""))
     records = await sessions.records.of_provider(*named)

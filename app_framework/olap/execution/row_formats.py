@@ -84,6 +84,9 @@ def read_rows(file: IO[bytes], row_format: RowFormat, table: TableSchema, limit:
     try:
         read = arrow.read_parquet if row_format == "parquet" else arrow.read_ipc
         return Insert(table.name, read(file, limit))
+    except ModuleNotFoundError as error:  # the starter `database` has no pyarrow
+        reason = f"cannot be read without {error.name}. Install it on the node with: pip install {error.name}"
+        raise RowFormatError(row_format, reason) from None
     except ValueError as error:
         raise RowFormatError(row_format, f"is not {row_format.title()}: {error}") from None
 
