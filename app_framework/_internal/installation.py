@@ -28,6 +28,7 @@ FOLDER_OF_WHEELS = "FOLDER_OF_WHEELS"
 """Stands for the folder with the wheels of a release, if pip has no record of it."""
 
 _NAME = re.compile(r"[\w.-]*\w")
+_EXTRAS = re.compile(r"\[.+?]")
 
 
 def install_command(requirement: str, *options: str) -> str:
@@ -41,6 +42,9 @@ def install_command(requirement: str, *options: str) -> str:
     name = found[0] if found else requirement
     is_ours = name == FRAMEWORK or name.startswith(STARTER)
     places = _place_of_ours(name) if is_ours else _place(source_of(name)) or [requirement]
+    if name == FRAMEWORK and (extras := _EXTRAS.search(requirement)):
+        place = places.pop()
+        places.append(f"{name}{extras[0]} @ {place}" if "://" in place else place + extras[0])
     return shlex.join(["pip", "install", *options, *places])
 
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import importlib.util
 import inspect
 import math
 import time
@@ -35,11 +36,12 @@ from app_framework.boot.autowiring.parameters import Parameter, read_parameter
 from app_framework.boot.autowiring.selection import select
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.environment import Environment
+from app_framework.boot.config.missing_starters import OIDC
 from app_framework.boot.config.properties import ConfigProperties
 from app_framework.boot.container import AbsentComponentError, ComponentStore
 from app_framework.boot.decorators import ListenerMark, MethodMark, RunnerMark, ScheduledMark, marked_attributes
 from app_framework.boot.deferred_calls import CURRENT_WORK
-from app_framework.boot.definition import Definition, FactoryKind, type_name
+from app_framework.boot.definition import Definition, FactoryKind, is_ours, type_name
 from app_framework.boot.events import AddressBound, Events, Ready, Started, Stopping
 from app_framework.boot.failure import FailureReport, analyze_failure
 from app_framework.boot.lifecycle import LateStartError, LifecycleRunner, StopFailure
@@ -153,6 +155,8 @@ class ApplicationContext:
                 hidden_modules=options.hidden_modules,
                 excluded=(*options.exclude, *settings.autoconfigure.exclude),
             )
+        if options.auto is None:  # a test that chooses its auto-configurations lacks the others on purpose
+            environment._check_starters(self._is_installed)
         with self.startup.step("wire"):
             self._wiring = wire(self._assembly)
         for each in self.definitions.values():
@@ -662,6 +666,15 @@ class ApplicationContext:
         installed = discover_starters() if self._options.auto is None else Installed()
         given = map(auto_configuration_of, (*BUILTIN_AUTO_CONFIGURATIONS, *(self._options.auto or ())))
         return Installed(installed.starters, with_included([*given, *installed.auto_configurations]))
+
+    def _is_installed(self, name: str) -> bool:
+        """Return whether the application has an extra, a ``module:Class`` of others, or an auto-configuration."""
+        if name == OIDC:
+            return all(map(importlib.util.find_spec, ("httpx", "joserfc")))
+        if ":" in name:
+            found = [each for each in self._assembly.definitions.values() if each.satisfies(name)]
+            return not all(map(is_ours, (*found, *self._assembly.late_ones(name))))
+        return name in self.conditions or any(each.id == name for each in self.installed.auto_configurations)
 
     def _builtin(self) -> Iterable[Definition]:
         """Return definitions of the context's own objects, which every component can require."""

@@ -12,7 +12,7 @@ import os
 import re
 import time
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import zip_longest
 from pathlib import Path
 from pkgutil import resolve_name
@@ -25,6 +25,26 @@ from app_framework.errors import FrameworkError
 _REQUIREMENT = re.compile(r"\s*(?P<name>[\w.-]*\w)\s*(?:\[[^]]*\])?\s*\(?(?P<range>[^;)]*)")
 """Matches ``app-framework[olap] (>=0.1,<0.2) ; extra == 'x'`` in the metadata of a distribution."""
 
+_FEATURES = frozenset(
+    {
+        "company-login",
+        "database",
+        "distribution",
+        "feeds",
+        "login",
+        "mcp",
+        "messaging",
+        "nats",
+        "olap",
+        "security",
+        "web",
+    }
+)
+"""Included auto-configurations that users know by name, so they are listed and selected like announced ones.
+
+Any other one, such as the routes of cubes, counts as a part of the auto-configuration that includes it.
+"""
+
 
 @dataclass(frozen=True, slots=True)
 class Starter:
@@ -32,7 +52,7 @@ class Starter:
 
     distribution: str  # its name, ``app-framework-starter-olap``
     version: str  # its installed version
-    ids: tuple[str, ...]  # the auto-configurations it announces
+    ids: tuple[str, ...]  # the auto-configurations that it announces, and the features that these include
     summary: str = ""  # its one-line description
     requires: str = ""  # the framework versions that it requires, ``>=0.1,<0.2``; empty if it does not say
 
@@ -96,10 +116,17 @@ def discover_starters(distributions: Iterable[importlib.metadata.Distribution] |
     announced = _announcements(importlib.metadata.distributions() if distributions is None else distributions)
     starters = [starter for starter, _ in announced]
     problems = _incompatible(starters)
-    loaded = [_load(entry, owners, problems) for entry, owners in _by_id(announced, problems)]
+    loaded = {entry.name: _load(entry, owners, problems) for entry, owners in _by_id(announced, problems)}
     if problems:
         raise StarterError(problems)
-    return Installed(tuple(starters), tuple(each for each in loaded if each is not None))
+    found = {name: each[0] for name, each in loaded.items()}
+    targets = {each.target for each in found.values()}
+    for feature in (each for group in loaded.values() for each in group if each.target not in targets):
+        if (other := found.setdefault(feature.id, feature)).target is not feature.target:
+            raise StarterError([_taken_id(other, feature, starters)])
+    return Installed(
+        tuple(_with_features(each, loaded) for each in starters), tuple(found[id_] for id_ in sorted(found))
+    )
 
 
 def auto_configuration_of(
@@ -253,10 +280,24 @@ def _clash(point: _EntryPoint, starter: Starter, first: _EntryPoint, owner: Star
     )
 
 
-def _load(point: _EntryPoint, owners: Sequence[Starter], problems: list[StarterProblem]) -> AutoConfiguration | None:
+def _taken_id(auto: AutoConfiguration, feature: AutoConfiguration, starters: Iterable[Starter]) -> StarterProblem:
+    starter = next(each for each in starters if each.distribution in auto.distributions)
+    return StarterProblem(
+        starter.distribution,
+        starter.version,
+        f"it has the auto-configuration {auto.id!r}, and {feature.distributions[0]} includes another one with this id",
+        f"Uninstall it: pip uninstall {starter.distribution}. Two starters cannot share one id.",
+    )
+
+
+def _load(point: _EntryPoint, owners: Sequence[Starter], problems: list[StarterProblem]) -> list[AutoConfiguration]:
+    """Return the auto-configuration of an entry point, followed by the features that it includes."""
     name = owners[0].distribution
     try:
         target = point.load()
+        if isinstance(target, type) and mark_of(target, AutoConfigurationMark) is not None:
+            auto = auto_configuration_of(target, point.name, [each.distribution for each in owners])
+            return [auto, *filter(_is_feature, with_included([auto])[1:])]
     except Exception as error:  # a starter's module may raise anything while it is imported
         missing = error.name if isinstance(error, ModuleNotFoundError) else None
         message = f"its module {point.module!r} cannot be imported: {type(error).__name__}: {error}"
@@ -264,12 +305,19 @@ def _load(point: _EntryPoint, owners: Sequence[Starter], problems: list[StarterP
         if missing and not missing.startswith("app_framework"):
             remedy = f"Module {missing!r} is not installed: {install_command(name)}, or pip uninstall {name}."
     else:
-        if isinstance(target, type) and mark_of(target, AutoConfigurationMark) is not None:
-            return auto_configuration_of(target, point.name, [each.distribution for each in owners])
         message = f"{point.value!r} is not a class marked with @auto_configuration"
         remedy = f"Report it to the author of {name}, or pip uninstall {name}."
     problems.append(StarterProblem(name, owners[0].version, message, remedy))
-    return None
+    return []
+
+
+def _with_features(starter: Starter, loaded: dict[str, list[AutoConfiguration]]) -> Starter:
+    ids = tuple(sorted({each.id for name in starter.ids for each in loaded[name]}))
+    return starter if ids == starter.ids else replace(starter, ids=ids)
+
+
+def _is_feature(auto: AutoConfiguration) -> bool:
+    return auto.id in _FEATURES and auto.target.__module__.startswith("app_framework.")
 
 
 def read_requirement(requirement: str) -> tuple[str, str]:

@@ -76,7 +76,7 @@ def _rows(tree: Tree) -> list[tuple[str, str]]:
 
 def unknown_key(key: str, environment: Environment) -> CommandError:
     """Return the error for a key, with similar keys or with the starter that would define it."""
-    from app_framework.boot.config.shape import KNOWN_STARTERS
+    from app_framework.boot.config.missing_starters import KNOWN_STARTERS
 
     section = key.partition(".")[0]
     owner = KNOWN_STARTERS.get(section)

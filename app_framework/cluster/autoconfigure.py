@@ -192,6 +192,7 @@ class MessengerFollowsCluster:
     on_module("nats"),
     on_module("httpx"),
     properties=[ClusterProperties],
+    includes=["app_framework.messaging.autoconfigure:NatsAutoConfiguration"],
     before=["nats", "messaging"],
 )
 class ClusterAutoConfiguration:

@@ -24,7 +24,12 @@ def engine_names(environment: Environment) -> Iterable[str]:
     return environment.bind(EnginesProperties).engines
 
 
-@auto_configuration(on_property(SECTION), properties=[EnginesProperties], before=["database", "olap"])
+@auto_configuration(
+    on_property(SECTION),
+    properties=[EnginesProperties],
+    includes=["app_framework.olap.autoconfigure:OlapAutoConfiguration"],
+    before=["database", "olap"],
+)
 class EnginesAutoConfiguration:
     """Lets cubes read tables of ClickHouse and Spark."""
 

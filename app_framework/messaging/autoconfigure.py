@@ -172,7 +172,11 @@ def nats_is_configured(context: ConditionContext) -> Outcome:
 
 
 @auto_configuration(
-    on_module("nats"), on_condition(nats_is_configured, late=False), properties=[NatsProperties], after=["cluster"]
+    on_module("nats"),
+    on_condition(nats_is_configured, late=False),
+    properties=[NatsProperties],
+    includes=["app_framework.messaging.autoconfigure:MessagingAutoConfiguration"],
+    after=["cluster"],
 )
 class NatsAutoConfiguration:
     """Runs the node's own nats-server, or connects to existing ones."""

@@ -145,7 +145,12 @@ def _section(environment: Environment, key: str) -> Mapping[str, object]:
     on_module("duckdb"),
     any_of(on_component(Database), on_component(CubeSource)),
     properties=[OlapProperties],
-    includes=["app_framework.olap.http.autoconfigure:OlapHttpAutoConfiguration"],
+    includes=[
+        "app_framework.database.autoconfigure:DatabaseAutoConfiguration",
+        "app_framework.distribution.autoconfigure:DistributionAutoConfiguration",
+        "app_framework.feeds.autoconfigure:FeedsAutoConfiguration",
+        "app_framework.olap.http.autoconfigure:OlapHttpAutoConfiguration",
+    ],
     after=["database", "distribution"],
 )
 class OlapAutoConfiguration:

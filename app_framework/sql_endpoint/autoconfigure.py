@@ -70,6 +70,10 @@ _is_wanted = on_condition(is_wanted, late=False)
     on_component("app_framework.olap:Manager"),
     on_component(WebApp),
     properties=[SqlEndpointProperties],
+    includes=[
+        "app_framework.olap.autoconfigure:OlapAutoConfiguration",
+        "app_framework.web.autoconfigure:WebAutoConfiguration",
+    ],
     after=["olap", "security", "web"],
 )
 class SqlEndpointAutoConfiguration:

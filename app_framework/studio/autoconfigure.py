@@ -57,6 +57,11 @@ DATA_USE = {
     on_module("fastapi"),
     on_component(MANAGER),
     properties=[StudioProperties],
+    includes=[
+        "app_framework.mcp.autoconfigure:McpAutoConfiguration",
+        "app_framework.olap.autoconfigure:OlapAutoConfiguration",
+        "app_framework.web.autoconfigure:WebAutoConfiguration",
+    ],
     after=["olap", "documents", "cluster"],
     before=["web"],
 )

@@ -12,6 +12,7 @@ from email.message import Message
 from email.parser import Parser
 from functools import cache
 from pathlib import Path
+from pkgutil import resolve_name
 from typing import Any
 
 import pytest
@@ -19,6 +20,7 @@ from packaging.requirements import Requirement
 
 import app_framework
 from app_framework.boot.decorators import AutoConfigurationMark, mark_of
+from app_framework.boot.starters import auto_configuration_of, with_included
 from tests.examples import sample
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -46,6 +48,12 @@ def extra(name: str) -> list[str]:
 def auto_configurations(name: str) -> dict[str, str]:
     found: dict[str, str] = starter(name).get("entry-points", {}).get(AUTO_CONFIGURATION, {})
     return found
+
+
+def activated(name: str) -> set[str]:
+    """Return the ids of the auto-configurations of a starter, with all that they include."""
+    announced = (auto_configuration_of(resolve_name(each)) for each in auto_configurations(name).values())
+    return {each.id for each in with_included(announced)}
 
 
 def test_these_are_the_starters() -> None:
@@ -97,22 +105,18 @@ def test_an_entry_point_leads_to_an_auto_configuration(name: str) -> None:
         assert mark_of(target, AutoConfigurationMark) is not None
 
 
-def test_the_olap_starter_brings_the_database() -> None:
-    """Cubes without tables would be a starter that does nothing."""
-    assert auto_configurations("database").items() <= auto_configurations("olap").items()
+@pytest.mark.parametrize("name", NAMES)
+def test_a_starter_activates_the_starters_whose_libraries_it_installs(name: str) -> None:
+    ours = [each for each in map(Requirement, extra(name)) if each.name == "app-framework"]
+    for other in {each for requirement in ours for each in requirement.extras} & set(NAMES):
+        assert activated(other) <= activated(name)
 
 
-def test_the_studio_starter_brings_cubes_and_http() -> None:
-    """A pivot without either would be a starter that does nothing."""
-    assert auto_configurations("olap").items() <= auto_configurations("studio").items()
-    assert auto_configurations("web").items() <= auto_configurations("studio").items()
-
-
-def test_the_nats_starter_brings_messengers_and_the_cluster_starter_brings_both() -> None:
-    """A section that it needs is never refused because its owner is another starter."""
-    assert auto_configurations("messaging").items() <= auto_configurations("nats").items()
-    assert auto_configurations("nats").items() <= auto_configurations("cluster").items()
-    assert auto_configurations("web").items() <= auto_configurations("cluster").items()
+@pytest.mark.parametrize("name", NAMES)
+def test_a_starter_does_not_announce_what_it_includes(name: str) -> None:
+    for value in auto_configurations(name).values():
+        _, *included = with_included([auto_configuration_of(resolve_name(value))])
+        assert not {each.id for each in included} & auto_configurations(name).keys()
 
 
 def test_the_server_program_is_left_out_where_it_has_no_wheel() -> None:
@@ -125,10 +129,9 @@ def test_the_server_program_is_left_out_where_it_has_no_wheel() -> None:
     assert wanted["nats-py"].marker is None
 
 
-def test_the_server_starter_repeats_every_other_entry_point() -> None:
+def test_the_server_starter_activates_what_its_parts_do() -> None:
     """It is the one that users install, and it stands alone."""
-    every = {id_: value for name in IN_SERVER for id_, value in auto_configurations(name).items()}
-    assert auto_configurations("server") == every
+    assert activated("server") == {id_ for name in IN_SERVER for id_ in activated(name)}
     (server,) = (Requirement(text) for text in project(ROOT)["optional-dependencies"]["server"])
     assert server.extras == set(IN_SERVER)
 

@@ -25,6 +25,7 @@ from app_framework.boot.config.binding import BindingContext, Bound, bind, every
 from app_framework.boot.config.errors import MASK, ConfigProblem, ConfigurationError, is_secret_name, scrub
 from app_framework.boot.config.external import COMMAND_LINE, find_path, known_paths
 from app_framework.boot.config.files import TEST_PROPERTIES, Gathered, gather
+from app_framework.boot.config.missing_starters import find_idle_settings, is_always_refused
 from app_framework.boot.config.placeholders import Placeholders
 from app_framework.boot.config.properties import ConfigProperties, Deprecated, prefix_of
 from app_framework.boot.config.property_source import (
@@ -92,6 +93,7 @@ class Environment:
     def __init__(self, gathered: Gathered, again: Callable[[], Gathered] | None = None) -> None:
         self._again = again
         self._gathered = gathered
+        self._idle: list[ConfigProblem] = []
         self._interpret(OWN_MODELS, open_root=True)
 
     @classmethod
@@ -232,7 +234,7 @@ class Environment:
     @property
     def warnings(self) -> tuple[ConfigProblem, ...]:
         """The probable mistakes that do not prevent a start: unknown ``APP_*`` variables, deprecated keys."""
-        return self._ordered([*self._warned, *(self._unknown if self._is_lenient else [])])
+        return self._ordered([*self._warned, *self._idle, *(self._unknown if self._is_lenient else [])])
 
     def accepts_profiles(self, expression: str) -> bool:
         """Return whether the profiles satisfy an expression such as ``prod & (us | eu) & !test``.
@@ -400,8 +402,10 @@ class Environment:
             canonical.unknown.extend(found.unknown)
             strangers.extend(found.strangers)
         self._found.extend(canonical.problems)
-        self._unknown.extend(canonical.unknown)
-        self._warned.extend(strangers)
+        for problem in canonical.unknown:
+            (self._found if is_always_refused(problem) else self._unknown).append(problem)
+        for problem in strangers:
+            (self._found if is_always_refused(problem) else self._warned).append(problem)
         return sources
 
     def _carried(self, root: ConfigValue, sources: Sequence[PropertySource]) -> ConfigValue:
@@ -415,6 +419,22 @@ class Environment:
         return carried
 
     # -- problems ------------------------------------------------------------------------------------------------------
+
+    def _check_starters(self, is_installed: Callable[[str], bool]) -> None:
+        """Add a warning for each valid setting that needs a missing starter, unless a model of others has its key.
+
+        Raises:
+            ConfigurationError: if such a setting is about security.
+        """
+        others = [model for model in self.models if not model.__module__.startswith("app_framework.")]
+        configured = _over_each_other(source.root for source in self._sources[len(self._defaults) :])
+        self._idle = [
+            problem
+            for path, problem in find_idle_settings(configured, is_installed)
+            if shape_of_models(others).at(path) is None
+        ]
+        if refused := [problem for problem in self._idle if is_always_refused(problem)]:
+            raise ConfigurationError(refused)
 
     def _problems_with(self, required: Iterable[type[ConfigProperties]]) -> tuple[ConfigProblem, ...]:
         """Return all problems, including values that the `required` models lack."""

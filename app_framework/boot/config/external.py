@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from app_framework.boot.config.errors import ConfigProblem
+from app_framework.boot.config.missing_starters import OWNERS, describe_unowned_variable
 from app_framework.boot.config.property_source import (
     ConfigValue,
     KeyPath,
@@ -85,15 +86,26 @@ def variables(
     source = PropertySource(source_name, _tree(settings, Origin(source_name), canonical))
     if not prefix or canonical.shape.open:
         return External(source)
-    strangers = [(name, near_variables(name, prefix, canonical.shape, below)) for name in unknown]
+    unowned = {name: key for name in unknown if (key := _find_unowned_key(name.removeprefix(prefix), canonical.shape))}
+    strangers = [
+        (name, near_variables(name, prefix, canonical.shape, below)) for name in unknown if name not in unowned
+    ]
     return External(
         source,
         tuple(_unknown_variable(name, near, origin_of(name)) for name, near in strangers if near),
         (
             *(_unknown_variable(name, near, origin_of(name)) for name, near in strangers if not near),
+            *(describe_unowned_variable(name, key, origin_of(name)) for name, key in unowned.items()),
             *(_service_link(name) for name in sorted(links) if name.endswith("_PORT") and _LINK.fullmatch(links[name])),
         ),
     )
+
+
+def _find_unowned_key(name: str, root: Shape) -> str | None:
+    """Return the section of a missing starter to which a variable belongs. Its name is given without the prefix."""
+    fitting = [key for key in OWNERS if re.match(re.sub("[-.]", "_*", key) + "(_|$)", name, re.IGNORECASE)]
+    key = max(fitting, key=len, default=None)
+    return key if key and root.at(segments(key)) is None else None
 
 
 def _service_links(environ: Mapping[str, str], prefix: str) -> dict[str, str]:

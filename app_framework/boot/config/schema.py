@@ -9,8 +9,8 @@ from pydantic.json_schema import models_json_schema
 
 from app_framework._internal.installation import install_command
 from app_framework.boot.config.app_properties import OWN_MODELS
+from app_framework.boot.config.missing_starters import KNOWN_STARTERS
 from app_framework.boot.config.properties import ConfigProperties, prefix_of
-from app_framework.boot.config.shape import KNOWN_STARTERS
 
 Schema = dict[str, Any]  # Any: the values of a JSON Schema are JSON
 

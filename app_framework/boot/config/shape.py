@@ -12,7 +12,6 @@ from decimal import Decimal
 from enum import Enum
 from functools import cache, cached_property, lru_cache
 from pathlib import PurePath
-from types import MappingProxyType
 from typing import Annotated, Any, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
 
 from pydantic import BaseModel, SecretBytes, SecretStr, create_model
@@ -21,6 +20,7 @@ from pydantic.fields import FieldInfo
 from app_framework._internal.installation import install_command
 from app_framework.boot.autowiring.forms import is_alias, unwrap
 from app_framework.boot.config.errors import ConfigProblem
+from app_framework.boot.config.missing_starters import KNOWN_STARTERS, OWNERS, describe_unowned
 from app_framework.boot.config.properties import ConfigProperties, Deprecated, RelativeToOrigin, kebab, prefix_of
 from app_framework.boot.config.property_source import ConfigValue, KeyPath, by_variable, dotted, edit_distance, segments
 from app_framework.boot.origin import Origin
@@ -398,38 +398,13 @@ def _entry(key: str, child: ConfigValue, values: Shape) -> tuple[str, ConfigValu
     return key, child
 
 
-_PREFIX = "app-framework-starter-"
-
-KNOWN_STARTERS: Mapping[str, str] = MappingProxyType(
-    {
-        "catalogs": f"{_PREFIX}olap",
-        "cluster": f"{_PREFIX}cluster",
-        "database": f"{_PREFIX}database",
-        "distribution": f"{_PREFIX}olap",
-        "documents": f"{_PREFIX}documents",
-        "engines": f"{_PREFIX}clickhouse",
-        "feeds": f"{_PREFIX}olap",
-        "manager": f"{_PREFIX}olap",
-        "messaging": f"{_PREFIX}messaging",
-        "nats": f"{_PREFIX}nats",
-        "olap": f"{_PREFIX}olap",
-        "schemas": f"{_PREFIX}olap",
-        "security": f"{_PREFIX}web",
-        "server": f"{_PREFIX}web",
-        "sql": f"{_PREFIX}sql",
-        "sql-endpoint": f"{_PREFIX}sql-endpoint",
-        "studio": f"{_PREFIX}studio",
-        "tables": f"{_PREFIX}documents",
-    }
-)
-"""The distribution for each section, for all starters of this project."""
-
-
 def unknown_key(key: str, shape: Shape, path: KeyPath, origin: Origin | None, root: Shape) -> ConfigProblem:
     """Return the problem for a key that the models at its place do not have."""
     if not path:
         return unknown_section(key, shape, origin)
     where = dotted(path)
+    if (section := f"{where}.{key.partition('.')[0]}") in OWNERS:
+        return describe_unowned(section, OWNERS[section], origin)
     near = near_matches(key, shape.fields) or _elsewhere(key, root)
     known = sorted(shape.fields)
     shown = ", ".join(known[:_KEYS_LISTED_MAX]) + (", …" if len(known) > _KEYS_LISTED_MAX else "")
@@ -447,9 +422,7 @@ def unknown_section(
     """Return the problem for a top-level key that no installed starter and no component claims."""
     distribution = starters.get(key)
     if distribution:
-        message = f"section '{key}' has no owner; it belongs to {distribution}, which is not installed"
-        action = f"Install it: {install_command(distribution)}. Or remove the section '{key}'."
-        return ConfigProblem("unowned-section", message, origin, action=action, key=key)
+        return describe_unowned(key, distribution, origin)
     near = near_matches(key, root.fields) or _elsewhere(key, root)
     absent = () if near else tuple(name for name in starters if edit_distance(key, name, 1) <= 1)
     if near:

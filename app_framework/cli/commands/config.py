@@ -34,7 +34,8 @@ def check(selection: Selection) -> None:
     context = selection.checked()
     for line in _summary(context):
         click.echo(line)
-    for problem in (*context.environment.warnings, *context.wiring.warnings):
+    advised = (f"{problem}. {problem.action}" for problem in context.environment.warnings)
+    for problem in (*advised, *context.wiring.warnings):
         say(f"{toned('warning', 'yellow')}: {problem}")
     if selection.overlooks_main:
         say(selection.suggest_main())

@@ -16,7 +16,7 @@ from app_framework.cli.output import DEBUG, say
 
 _NAME = re.compile(r"[a-z][a-z0-9]*(-[a-z0-9]+)*")
 _NAME_LENGTH_MAX = 64
-_SECTIONS_OF_EVERY_NODE = ("app", "backup", "debug", "info", "logging", "management", "scheduling")
+_SECTIONS_OF_EVERY_NODE = ("app", "debug", "info", "logging", "management", "scheduling")
 _WORDS_OF_YAML = ("false", "null", "true")
 
 
@@ -52,7 +52,12 @@ def command(name: str, starter: bool, sql: bool) -> None:
 
 def _kind_of_application(sql: bool) -> Literal["cubes", "sql-cubes", "sql-web", "web"]:
     """Return what the installed starters can run."""
-    installed = {point.name for point in importlib.metadata.entry_points(group=ENTRY_POINT_GROUP)}
+    from app_framework.boot.starters import StarterError, discover_starters
+
+    try:
+        installed = {each.id for each in discover_starters().auto_configurations}
+    except StarterError:  # it is reported when the project is complete
+        installed = {point.name for point in importlib.metadata.entry_points(group=ENTRY_POINT_GROUP)}
     if "web" in installed and "olap" not in installed:
         return "sql-web" if sql else "web"
     return "sql-cubes" if sql else "cubes"
@@ -71,7 +76,7 @@ def _check_name(name: str) -> None:
 
 def _check_section(name: str) -> None:
     """Refuse a starter whose section of application.yml, or whose auto-configuration, would be one of ours."""
-    from app_framework.boot.config.shape import KNOWN_STARTERS
+    from app_framework.boot.config.missing_starters import KNOWN_STARTERS
 
     if name in {"engines", "web", *KNOWN_STARTERS, *_SECTIONS_OF_EVERY_NODE, *_WORDS_OF_YAML}:
         text = f"'{name}' is already a section of application.yml, so a starter cannot use it."
