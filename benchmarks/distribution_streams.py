@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 
-from app_framework.distribution.data_cube_requests import ANSWERS
+from app_framework.distribution.protocol.data_cube_requests import ANSWERS
 from app_framework.messaging.messenger import Messenger
 from benchmarks.comparison import Case, Side, Target
 from benchmarks.facts import Ground

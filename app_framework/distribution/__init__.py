@@ -16,28 +16,28 @@ from app_framework._internal.deprecation import renamed_exports
 from app_framework._internal.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.distribution.contribution import (
-        Contribution as Contribution,
-        DataCubeId as DataCubeId,
-        Refusal as Refusal,
-    )
     from app_framework.distribution.data_cube import DataCube as DataCube
     from app_framework.distribution.definition import (
         DataCubeDefinition as DataCubeDefinition,
         QueryCubeDefinition as QueryCubeDefinition,
     )
+    from app_framework.distribution.discovery.view import Topology as Topology
     from app_framework.distribution.distribution import Distribution as Distribution
     from app_framework.distribution.errors import (
         DataNodeUnavailableError as DataNodeUnavailableError,
         NotDistributedError as NotDistributedError,
     )
-    from app_framework.distribution.federated_model import FederatedModel as FederatedModel
     from app_framework.distribution.limits import DistributionLimits as DistributionLimits
-    from app_framework.distribution.masks import MaskReport as MaskReport
-    from app_framework.distribution.model_publisher import Concealment as Concealment, outline_of as outline_of
-    from app_framework.distribution.published_model import PublishedModel as PublishedModel
+    from app_framework.distribution.model.federated_model import FederatedModel as FederatedModel
+    from app_framework.distribution.model.model_publisher import Concealment as Concealment, outline_of as outline_of
+    from app_framework.distribution.model.published_model import PublishedModel as PublishedModel
+    from app_framework.distribution.protocol.contribution import (
+        Contribution as Contribution,
+        DataCubeId as DataCubeId,
+        Refusal as Refusal,
+    )
     from app_framework.distribution.query_cube import DataNode as DataNode, QueryCube as QueryCube
-    from app_framework.distribution.view import Topology as Topology
+    from app_framework.distribution.serving.masks import MaskReport as MaskReport
 
 
 _get, __dir__ = lazy_exports(globals())

@@ -11,16 +11,16 @@ from uuid import uuid4
 
 from app_framework._internal.background import BackgroundTasks
 from app_framework.database.errors import OverloadedError, QueryTimeoutError
-from app_framework.distribution.contribution import Announcement, Contribution, DataCubeId, typed_masks
-from app_framework.distribution.contribution_publisher import Publisher
-from app_framework.distribution.data_cube_service import DataCubeService
+from app_framework.distribution.discovery.liveness import ContributionVersion
+from app_framework.distribution.discovery.required_data_cubes import CubeRecord, change_cube, masked_by
 from app_framework.distribution.errors import TooManyMembersError
 from app_framework.distribution.limits import DistributionLimits
-from app_framework.distribution.liveness import ContributionVersion
-from app_framework.distribution.masks import Acknowledgements, MaskReport, Masks, changed_masks
-from app_framework.distribution.model_publisher import Concealment, outline_of
-from app_framework.distribution.required_data_cubes import CubeRecord, change_cube, masked_by
-from app_framework.distribution.subjects import SubjectNames
+from app_framework.distribution.model.model_publisher import Concealment, outline_of
+from app_framework.distribution.protocol.contribution import Announcement, Contribution, DataCubeId, typed_masks
+from app_framework.distribution.protocol.subjects import SubjectNames
+from app_framework.distribution.serving.contribution_publisher import Publisher
+from app_framework.distribution.serving.data_cube_service import DataCubeService
+from app_framework.distribution.serving.masks import Acknowledgements, MaskReport, Masks, changed_masks
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 from app_framework.messaging.beacon import Beacon
 from app_framework.messaging.bus import Subscription

@@ -185,7 +185,7 @@ def _query_cube_problems(definition: QueryCubeDefinition) -> Iterator[ModelProbl
 
 def _measure_problems(definition: QueryCubeDefinition) -> list[ModelProblem]:
     """Return the problems in the form of measures and levels. Names are checked once data cubes have joined."""
-    from app_framework.distribution.published_model import own_dimensions, own_measures
+    from app_framework.distribution.model.published_model import own_dimensions, own_measures
 
     problems: list[ModelProblem] = []
     own_dimensions(definition.dimensions, (*definition.path, "dimensions"), problems)

@@ -20,12 +20,12 @@ from app_framework._internal.features import ClusterFeatures
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.distribution.data_cube import DataCube
 from app_framework.distribution.definition import DataCubeDefinition, QueryCubeDefinition
+from app_framework.distribution.discovery.required_data_cubes import cubes_of, node_left, node_stayed
 from app_framework.distribution.errors import NotDistributedError
 from app_framework.distribution.limits import DistributionLimits
-from app_framework.distribution.model_publisher import Concealment
+from app_framework.distribution.model.model_publisher import Concealment
+from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.distribution.query_cube import DataNode, QueryCube
-from app_framework.distribution.required_data_cubes import cubes_of, node_left, node_stayed
-from app_framework.distribution.subjects import SubjectNames
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, near_matches
 from app_framework.olap.manager import CubeSource, Queryable
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations

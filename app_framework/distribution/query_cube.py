@@ -21,16 +21,18 @@ from app_framework._internal.features import ClusterFeatures
 from app_framework.cluster.store.records import change_record
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.versions.branches import MASTER
-from app_framework.distribution.contribution import DataCubeId
-from app_framework.distribution.data_cube_client import DataCubeFailedError, VersionMovedError
+from app_framework.distribution.discovery.required_data_cubes import QueryCubeRecord
+from app_framework.distribution.discovery.view import View, missing_of, missing_record, why_undiscovered
 from app_framework.distribution.errors import DataNodeUnavailableError, DistributionStoppedError
 from app_framework.distribution.limits import DistributionLimits
-from app_framework.distribution.query_planner import QueryPlanner, no_number
-from app_framework.distribution.query_spans import query_span
-from app_framework.distribution.required_data_cubes import QueryCubeRecord
-from app_framework.distribution.routing import Members
-from app_framework.distribution.row_gathering import RowGatherer
-from app_framework.distribution.scatter_gather import (
+from app_framework.distribution.protocol.contribution import DataCubeId
+from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError, VersionMovedError
+from app_framework.distribution.protocol.query_spans import query_span
+from app_framework.distribution.protocol.subjects import SubjectNames
+from app_framework.distribution.querying.query_planner import QueryPlanner, no_number
+from app_framework.distribution.querying.routing import Members
+from app_framework.distribution.querying.row_gathering import RowGatherer
+from app_framework.distribution.querying.scatter_gather import (
     NO_VERSIONS,
     GatheredAnswer,
     ScatterGather,
@@ -39,9 +41,7 @@ from app_framework.distribution.scatter_gather import (
     left_s,
     requested_versions,
 )
-from app_framework.distribution.subjects import SubjectNames
 from app_framework.distribution.trees.check import TreeCheck
-from app_framework.distribution.view import View, missing_of, missing_record, why_undiscovered
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.errors import UNKNOWN_VERSION, QueryError, QueryProblem
 from app_framework.olap.long_queries import is_long, run_aside
@@ -56,11 +56,11 @@ from app_framework.security.cube_rules import CubeRules, ReadablePart
 if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore, Entry
     from app_framework.database.commits.commit_listener import CommitListener
-    from app_framework.distribution.data_cube_registry import DataCubeRegistry
     from app_framework.distribution.definition import Replication
-    from app_framework.distribution.federated_model import FederatedModel
-    from app_framework.distribution.published_model import PublishedModel
-    from app_framework.distribution.view import Topology
+    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.discovery.view import Topology
+    from app_framework.distribution.model.federated_model import FederatedModel
+    from app_framework.distribution.model.published_model import PublishedModel
     from app_framework.messaging import Messenger
     from app_framework.olap.cellset import CellSet
     from app_framework.olap.execution.cellstream import CellStream
@@ -648,9 +648,9 @@ class QueryCube:
     # -- internals -----------------------------------------------------------------------------------------------------
 
     async def _start(self) -> None:
-        from app_framework.distribution.data_cube_client import QueryCubeContext
-        from app_framework.distribution.data_cube_registry import DataCubeRegistry
-        from app_framework.distribution.view import Topology
+        from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+        from app_framework.distribution.discovery.view import Topology
+        from app_framework.distribution.protocol.data_cube_client import QueryCubeContext
 
         topology = Topology.of(self.name, self.applications, data_overlap=self.data_overlap)
         # The first federated model loads DuckDB. In a thread, the rest of the node does not wait for it.
@@ -702,7 +702,7 @@ class QueryCube:
             await registry.close()
 
     def _federated_model(self, topology: Topology) -> FederatedModel:
-        from app_framework.distribution.federated_model import FederatedModel
+        from app_framework.distribution.model.federated_model import FederatedModel
 
         return FederatedModel.of(
             self.name,
@@ -808,7 +808,7 @@ class ReadableQueryCube(QueryCube):
         if registry is None:
             return None
         if registry is not self._made_for:
-            from app_framework.distribution.readable_registry import ReadableRegistry
+            from app_framework.distribution.discovery.readable_registry import ReadableRegistry
 
             self._made_for = registry
             self._readable = cast("DataCubeRegistry", ReadableRegistry(registry, self._part))

@@ -44,7 +44,7 @@ from app_framework.database.model.changes import Change, Commit, Insert
 from app_framework.database.model.schema import Reference
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.limits import DistributionLimits
-from app_framework.distribution.subjects import SubjectNames, token
+from app_framework.distribution.protocol.subjects import SubjectNames, token
 from app_framework.errors import FrameworkError, NoSuchNameError, near_matches
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.testing.network_faults import NamedNode, NetworkFaults
@@ -57,8 +57,8 @@ if TYPE_CHECKING:  # methods import what cubes need, because that takes longer t
     from app_framework.boot import Application
     from app_framework.database.database import Database
     from app_framework.distribution.definition import QueryCubeDefinition, Replication
-    from app_framework.distribution.masks import MaskReport
     from app_framework.distribution.query_cube import DataNode as KnownDataCube
+    from app_framework.distribution.serving.masks import MaskReport
     from app_framework.olap.cube import Cube
     from app_framework.olap.model.definition import CubeDefinition
     from app_framework.testing.clusters.cluster import ApplicationCluster
@@ -222,7 +222,7 @@ class DistributionTestHelper(NetworkFaults):
             ModelError: if the model has mistakes.
             JoinRefusedError: if a query node refuses the node.
         """
-        from app_framework.distribution.model_publisher import Concealment
+        from app_framework.distribution.model.model_publisher import Concealment
         from app_framework.testing.cube_tester import database_of, definition_of
         from app_framework.testing.distribution_nodes import DataNodeSetting
 

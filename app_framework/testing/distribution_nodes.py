@@ -15,9 +15,9 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.version import Branch
 from app_framework.distribution.data_cube import DataCube
 from app_framework.distribution.definition import QueryCubeDefinition
-from app_framework.distribution.masks import MaskReport
-from app_framework.distribution.model_publisher import Concealment
+from app_framework.distribution.model.model_publisher import Concealment
 from app_framework.distribution.query_cube import DataNode as KnownDataCube, QueryCube
+from app_framework.distribution.serving.masks import MaskReport
 from app_framework.messaging.memory import MemoryNetwork, TranscriptEntry
 from app_framework.olap.cube import Cube
 from app_framework.olap.model.definition import CubeDefinition

@@ -22,8 +22,8 @@ from app_framework.database.database import Database
 from app_framework.database.model.changes import Change, Commit, Insert
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.version import Branch
-from app_framework.distribution.masks import MaskReport
 from app_framework.distribution.query_cube import DataNode as KnownDataCube
+from app_framework.distribution.serving.masks import MaskReport
 from app_framework.olap.cellset import CellColumn, CellSet
 from app_framework.olap.execution.drillthrough import Drillthrough
 from app_framework.olap.query import CubeQuery

@@ -12,7 +12,7 @@ from functools import cache
 
 import pyarrow as pa
 
-from app_framework.distribution.data_cube_requests import ANSWERS
+from app_framework.distribution.protocol.data_cube_requests import ANSWERS
 from app_framework.messaging.messenger import Call
 from app_framework.olap.partial import PartialAnswer
 from benchmarks.messaging import connect, read_connection, say_ready

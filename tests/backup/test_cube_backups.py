@@ -14,7 +14,7 @@ from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database import Database, Insert
 from app_framework.distribution import Distribution
 from app_framework.distribution.backup.content import CubeRegistry
-from app_framework.distribution.subjects import token
+from app_framework.distribution.protocol.subjects import token
 from app_framework.olap import CubeQuery
 from app_framework.testing.virtual_time import until
 from tests.distribution.test_yaml import CUBES, RUNNER

@@ -10,7 +10,7 @@ import pyarrow as pa
 from app_framework.database import Database, Table
 from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.distribution import Concealment, Contribution, DataCubeId, PublishedModel, outline_of
-from app_framework.distribution.contribution import path_levels
+from app_framework.distribution.protocol.contribution import path_levels
 from app_framework.olap import Cube, CubeDefinition
 from app_framework.olap.partial.paths import Paths
 

@@ -15,7 +15,7 @@ import pytest
 
 from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.database.errors import QueryTimeoutError
-from app_framework.distribution.masks import MaskReport
+from app_framework.distribution.serving.masks import MaskReport
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap.errors import QueryError
 from app_framework.olap.query import CubeQuery

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from app_framework.distribution.subjects import SubjectNames
+from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.messaging.errors import RemoteError
 from app_framework.messaging.memory import MemoryBus
 from app_framework.olap.errors import (

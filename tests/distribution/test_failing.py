@@ -10,11 +10,11 @@ import pytest
 
 from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.database.errors import OverloadedError, QueryTimeoutError
-from app_framework.distribution.data_cube_service import DataCubeService
+from app_framework.distribution.discovery.required_data_cubes import node_left
 from app_framework.distribution.errors import DataNodeUnavailableError, OtherIncarnationError, PartTooLargeError
 from app_framework.distribution.limits import DistributionLimits
-from app_framework.distribution.required_data_cubes import node_left
-from app_framework.distribution.subjects import SubjectNames
+from app_framework.distribution.protocol.subjects import SubjectNames
+from app_framework.distribution.serving.data_cube_service import DataCubeService
 from app_framework.messaging import Call
 from app_framework.olap import Drillthrough
 from app_framework.olap.partial import PartialAnswer

@@ -6,10 +6,10 @@ import json
 
 import pytest
 
-from app_framework.distribution.contribution import Announcement
 from app_framework.distribution.errors import InvalidContributionError
-from app_framework.distribution.row_gathering import RowsQuery
-from app_framework.distribution.subjects import SubjectNames
+from app_framework.distribution.protocol.contribution import Announcement
+from app_framework.distribution.protocol.subjects import SubjectNames
+from app_framework.distribution.querying.row_gathering import RowsQuery
 from app_framework.messaging.bus import Message
 from app_framework.messaging.errors import RemoteError
 from app_framework.olap.partial.query import PartialQueryError

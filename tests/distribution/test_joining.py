@@ -11,7 +11,7 @@ import pytest
 
 from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.distribution.limits import DistributionLimits
-from app_framework.distribution.subjects import SubjectNames
+from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.errors import ServiceUnavailableError
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 from tests.examples import sample

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from app_framework.distribution.liveness import (
+from app_framework.distribution.discovery.liveness import (
     AnnouncementReceived,
     ContributionVersion,
     Discovered,

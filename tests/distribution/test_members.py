@@ -14,7 +14,7 @@ from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, Insert, Table
 from app_framework.distribution import PublishedModel, Topology, outline_of
-from app_framework.distribution.contribution import path_levels
+from app_framework.distribution.protocol.contribution import path_levels
 from app_framework.olap import Cube, CubeDefinition
 from app_framework.olap.partial.executor import PartialExecutor
 from app_framework.olap.partial.paths import PathLevel, Paths, PathsDelta, WrongPathsError, members_of, together

@@ -7,12 +7,12 @@ import json
 import pytest
 
 from app_framework.distribution import outline_of
-from app_framework.distribution.contribution import Announcement
-from app_framework.distribution.data_cube_service import AdmissionReport, ContributionRequest
-from app_framework.distribution.json_documents import read_json
-from app_framework.distribution.liveness import ContributionVersion
-from app_framework.distribution.required_data_cubes import CubeRecord, QueryCubeRecord, RequirementRecord
-from app_framework.distribution.row_gathering import RowsQuery
+from app_framework.distribution.discovery.liveness import ContributionVersion
+from app_framework.distribution.discovery.required_data_cubes import CubeRecord, QueryCubeRecord, RequirementRecord
+from app_framework.distribution.protocol.contribution import Announcement
+from app_framework.distribution.protocol.json_documents import read_json
+from app_framework.distribution.querying.row_gathering import RowsQuery
+from app_framework.distribution.serving.data_cube_service import AdmissionReport, ContributionRequest
 from app_framework.testing import GoldenFiles
 from tests.distribution.published import a_cube
 

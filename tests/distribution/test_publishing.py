@@ -10,11 +10,11 @@ import pytest
 
 from app_framework.database import Database, Insert, Table
 from app_framework.database.model.changes import Change
-from app_framework.distribution.contribution import Contribution, DataCubeId
-from app_framework.distribution.contribution_publisher import Published, Publisher, read_published
 from app_framework.distribution.errors import StaleDeltaError, TooManyMembersError
 from app_framework.distribution.limits import DistributionLimits
-from app_framework.distribution.model_publisher import outline_of
+from app_framework.distribution.model.model_publisher import outline_of
+from app_framework.distribution.protocol.contribution import Contribution, DataCubeId
+from app_framework.distribution.serving.contribution_publisher import Published, Publisher, read_published
 from app_framework.olap import Cube, CubeDefinition
 from app_framework.olap.execution.deletion import delete_where
 from app_framework.olap.partial import PartialExecutor

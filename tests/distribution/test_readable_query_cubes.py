@@ -12,7 +12,7 @@ import pytest
 from app_framework.database import Database, Insert, Table
 from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.distribution.errors import DataNodeUnavailableError
-from app_framework.distribution.published_model import PublishedModel
+from app_framework.distribution.model.published_model import PublishedModel
 from app_framework.distribution.query_cube import QueryCube
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, QueryError

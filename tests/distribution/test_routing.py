@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from hypothesis import given, strategies as st
 
-from app_framework.distribution.routing import DistributingLevel, Holder, RoutedDataCube, Routing, RoutingTable
+from app_framework.distribution.querying.routing import DistributingLevel, Holder, RoutedDataCube, Routing, RoutingTable
 from app_framework.olap.query import AtPath, Between, Filter, In, NotIn, StartsWith
 
 REGION = DistributingLevel("Place.Region.region", "Place.Region", 0, "region")

@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import replace
 
 from app_framework.cluster.store.sqlite import LocalConsensusStore
-from app_framework.distribution.required_data_cubes import (
+from app_framework.distribution.discovery.required_data_cubes import (
     CubeRecord,
     RequirementRecord,
     change_cube,
@@ -15,7 +15,7 @@ from app_framework.distribution.required_data_cubes import (
     required_by,
     write_requirement,
 )
-from app_framework.distribution.subjects import SubjectNames
+from app_framework.distribution.protocol.subjects import SubjectNames
 
 PLACES = SubjectNames("Cluster")
 CUBE = CubeRecord("a", "sales", "app")

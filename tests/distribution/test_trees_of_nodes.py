@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from app_framework.distribution.published_model import PublishedModel
+from app_framework.distribution.model.published_model import PublishedModel
 from app_framework.olap import CubeQuery, QueryError
 from app_framework.security.cube_rules import CubeRule, CubeRules, ReadablePart
 from app_framework.security.principal import Principal

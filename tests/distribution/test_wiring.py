@@ -23,7 +23,7 @@ from app_framework.distribution import (
     QueryCubeDefinition,
 )
 from app_framework.distribution.health import DistributionHealth
-from app_framework.distribution.subjects import SubjectNames
+from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.memory import MemoryNetwork

@@ -19,8 +19,8 @@ from app_framework.backup.source import BackupContent
 from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.majority import DECISIONS_S
 from app_framework.cluster.store.records import change_record
-from app_framework.distribution.required_data_cubes import CubeRecord
-from app_framework.distribution.subjects import ROOT, token
+from app_framework.distribution.discovery.required_data_cubes import CubeRecord
+from app_framework.distribution.protocol.subjects import ROOT, token
 from app_framework.errors import ServiceUnavailableError
 
 

@@ -7,7 +7,7 @@ from itertools import combinations
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
-from app_framework.distribution.scatter_gather import requested_versions
+from app_framework.distribution.querying.scatter_gather import requested_versions
 from app_framework.distribution.trees.shape_reader import LONG_NODES, TreeReader
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.execution.tree_nodes import list_node_filters, list_signed, refuse_missing, with_depths
@@ -16,8 +16,8 @@ from app_framework.olap.model.dimension import Condition, Subtrees, levels_of, p
 from app_framework.olap.partial.tree_shapes import TreeNode, TreeShape
 
 if TYPE_CHECKING:
-    from app_framework.distribution.data_cube_registry import DataCubeRegistry
-    from app_framework.distribution.view import View
+    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.discovery.view import View
     from app_framework.olap.planner.plan import QueryPlan
     from app_framework.olap.query import CubeQuery
 

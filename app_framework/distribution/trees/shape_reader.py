@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING
 from app_framework._internal.recent import RecentValues
 from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
-from app_framework.distribution.scatter_gather import all_of, requested_versions
+from app_framework.distribution.querying.scatter_gather import all_of, requested_versions
 from app_framework.olap.long_queries import run_aside
 from app_framework.olap.model.dimension import Subtrees
 from app_framework.olap.partial.query import PartialAnswer, PartialCuboid, PartialQuery
 from app_framework.olap.partial.tree_shapes import UNCHANGED, TreeNode, TreeShape, read_members, request_shape
 
 if TYPE_CHECKING:
-    from app_framework.distribution.data_cube_registry import DataCubeRegistry
-    from app_framework.distribution.view import View
+    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.discovery.view import View
     from app_framework.olap.query import CubeQuery
 
 LONG_NODES = 5_000

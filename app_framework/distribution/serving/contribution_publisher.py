@@ -14,10 +14,10 @@ from dataclasses import dataclass, replace
 from hashlib import blake2b
 from typing import TYPE_CHECKING
 
-from app_framework.distribution.contribution import Contribution, ContributionDocument, path_levels
+from app_framework.distribution.discovery.liveness import ContributionVersion
 from app_framework.distribution.errors import InvalidContributionError, StaleDeltaError, TooManyMembersError
-from app_framework.distribution.json_documents import Text, Whole, read_json, write_json
-from app_framework.distribution.liveness import ContributionVersion
+from app_framework.distribution.protocol.contribution import Contribution, ContributionDocument, path_levels
+from app_framework.distribution.protocol.json_documents import Text, Whole, read_json, write_json
 from app_framework.olap.errors import TooLargeError
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.partial.executor import PartialExecutor

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
 from app_framework.database.versions.branches import MASTER
-from app_framework.distribution.contribution import path_levels
-from app_framework.distribution.data_cube_client import DataCubeFailedError
+from app_framework.distribution.discovery.view import ARRIVING, View, check_discovered, missing_of
 from app_framework.distribution.errors import DataNodeUnavailableError, InvalidContributionError
-from app_framework.distribution.scatter_gather import all_of, requested_versions
-from app_framework.distribution.view import ARRIVING, View, check_discovered, missing_of
+from app_framework.distribution.protocol.contribution import path_levels
+from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
+from app_framework.distribution.querying.scatter_gather import all_of, requested_versions
 from app_framework.errors import near_matches
 from app_framework.olap.cube import MEMBERS_MAX
 from app_framework.olap.errors import (
@@ -30,8 +30,8 @@ from app_framework.olap.partial.query import PartialCuboid, PartialQuery
 from app_framework.olap.planner.plan import QueryPlan, plan_cell, plan_members, plan_query
 
 if TYPE_CHECKING:
-    from app_framework.distribution.contribution import Contribution
-    from app_framework.distribution.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.protocol.contribution import Contribution
     from app_framework.olap.execution.drillthrough import Drillthrough
     from app_framework.olap.query import CubeQuery
 

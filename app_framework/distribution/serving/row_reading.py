@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.errors import NoSuchBranchError, VersionGoneError
 from app_framework.database.versions.branches import MASTER
-from app_framework.distribution.json_documents import Text, Whole, read_json, write_json
+from app_framework.distribution.protocol.json_documents import Text, Whole, read_json, write_json
 from app_framework.olap.access.hidden_fields import Concealed, drillable
 from app_framework.olap.access.restricted_model import drillable_part
 from app_framework.olap.errors import UNKNOWN_BRANCH, UNKNOWN_VERSION, QueryError, QueryProblem

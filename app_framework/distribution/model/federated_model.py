@@ -17,7 +17,7 @@ from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Table
-from app_framework.distribution.published_model import (
+from app_framework.distribution.model.published_model import (
     PublishedDimension,
     PublishedHierarchy,
     PublishedLevel,

@@ -9,13 +9,13 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import QueryTimeoutError
-from app_framework.distribution.contribution import path_levels
-from app_framework.distribution.contribution_publisher import Published, read_published
-from app_framework.distribution.data_cube_requests import ANSWERS, HAS_RULES, INCARNATION, ContributionRequest
+from app_framework.distribution.discovery.liveness import ContributionVersion
 from app_framework.distribution.errors import InvalidContributionError, PartTooLargeError
-from app_framework.distribution.json_documents import write_json
-from app_framework.distribution.liveness import ContributionVersion
-from app_framework.distribution.query_spans import BYTES, ROWS, VERSION, answer_attributes, request_span
+from app_framework.distribution.protocol.contribution import path_levels
+from app_framework.distribution.protocol.data_cube_requests import ANSWERS, HAS_RULES, INCARNATION, ContributionRequest
+from app_framework.distribution.protocol.json_documents import write_json
+from app_framework.distribution.protocol.query_spans import BYTES, ROWS, VERSION, answer_attributes, request_span
+from app_framework.distribution.serving.contribution_publisher import Published, read_published
 from app_framework.messaging.errors import (
     DeadlineExceededError,
     DisconnectedError,
@@ -39,10 +39,10 @@ from app_framework.olap.partial.query import PartialAnswer, PartialAnswerError, 
 
 if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore
-    from app_framework.distribution.contribution import Contribution, DataCubeId
     from app_framework.distribution.limits import DistributionLimits
-    from app_framework.distribution.row_reading import RowsQuery
-    from app_framework.distribution.subjects import SubjectNames
+    from app_framework.distribution.protocol.contribution import Contribution, DataCubeId
+    from app_framework.distribution.protocol.subjects import SubjectNames
+    from app_framework.distribution.serving.row_reading import RowsQuery
     from app_framework.messaging import Messenger
     from app_framework.olap.model.aggregation import Aggregations
 

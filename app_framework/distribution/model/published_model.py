@@ -21,7 +21,7 @@ from app_framework._internal.deprecation import deprecated
 from app_framework.database.errors import ModelProblem
 from app_framework.database.model.datatype import DataType
 from app_framework.distribution.errors import InvalidContributionError
-from app_framework.distribution.json_documents import Text, TypeName, read_json
+from app_framework.distribution.protocol.json_documents import Text, TypeName, read_json
 from app_framework.olap.model.aggregation import AGGREGATIONS, FORMULA, Aggregation, Aggregations
 from app_framework.olap.model.definition import ConfigurationPath, DimensionDefinition, MeasureDefinition
 from app_framework.olap.model.language import FORMS, LOOKUP, PYTHON, SIGNS

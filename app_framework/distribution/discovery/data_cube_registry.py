@@ -18,15 +18,7 @@ from app_framework._internal.background import BackgroundTasks
 from app_framework.database.commits.commit_listener import CommitFeed, CommitNews
 from app_framework.database.errors import ModelError
 from app_framework.database.versions.branches import MASTER
-from app_framework.distribution.contribution import DUPLICATE_MEMBER, Announcement, DataCubeId, Refusal
-from app_framework.distribution.data_cube_client import DataCubeClient, QueryCubeContext
-from app_framework.distribution.errors import (
-    InvalidContributionError,
-    PartTooLargeError,
-    StaleDeltaError,
-    TooManyMembersError,
-)
-from app_framework.distribution.liveness import (
+from app_framework.distribution.discovery.liveness import (
     AnnouncementReceived,
     Discovered,
     Event,
@@ -39,26 +31,34 @@ from app_framework.distribution.liveness import (
     Retry,
     step,
 )
-from app_framework.distribution.required_data_cubes import (
+from app_framework.distribution.discovery.required_data_cubes import (
     CubeRecord,
     RequirementRecord,
     RequirementsWatch,
     write_requirement,
 )
-from app_framework.distribution.view import Topology, View, distributing_levels, why_undiscovered
+from app_framework.distribution.discovery.view import Topology, View, distributing_levels, why_undiscovered
+from app_framework.distribution.errors import (
+    InvalidContributionError,
+    PartTooLargeError,
+    StaleDeltaError,
+    TooManyMembersError,
+)
+from app_framework.distribution.protocol.contribution import DUPLICATE_MEMBER, Announcement, DataCubeId, Refusal
+from app_framework.distribution.protocol.data_cube_client import DataCubeClient, QueryCubeContext
 from app_framework.errors import FrameworkError, UserError
 from app_framework.messaging.beacon import Beacon
 from app_framework.messaging.errors import MessengerError
 from app_framework.olap.query import member_json
 
 if TYPE_CHECKING:
-    from app_framework.distribution.contribution_publisher import Published
-    from app_framework.distribution.federated_model import FederatedModel
-    from app_framework.distribution.routing import DistributingLevel, Members
+    from app_framework.distribution.model.federated_model import FederatedModel
+    from app_framework.distribution.querying.routing import DistributingLevel, Members
+    from app_framework.distribution.serving.contribution_publisher import Published
     from app_framework.messaging.bus import Message, Subscription
     from app_framework.olap.partial.query import Restriction
 
-_logger = logging.getLogger(__name__)
+_logger = logging.getLogger("app_framework.distribution.data_cube_registry")  # the name that `logging.level` knows
 CHECKS_PER_SUSPECT_TIME = 4
 """The number of checks for silent data cubes within `suspect_s`."""
 

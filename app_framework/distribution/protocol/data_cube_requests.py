@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from app_framework.distribution.json_documents import Text, Whole
-from app_framework.distribution.liveness import ContributionVersion
+from app_framework.distribution.discovery.liveness import ContributionVersion
+from app_framework.distribution.protocol.json_documents import Text, Whole
 from app_framework.messaging.packing import Packing
 
 INCARNATION = "Af-Incarnation"

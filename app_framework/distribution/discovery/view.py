@@ -15,11 +15,12 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
-from app_framework.distribution.common_types import in_common_types
-from app_framework.distribution.contribution import Contribution, ContributionValidator, DataCubeId, Refusal
 from app_framework.distribution.errors import DataNodeUnavailableError
-from app_framework.distribution.published_model import PublishedModel
-from app_framework.distribution.routing import (
+from app_framework.distribution.model.common_types import in_common_types
+from app_framework.distribution.model.published_model import PublishedModel
+from app_framework.distribution.model.shared_model import SharedModel
+from app_framework.distribution.protocol.contribution import Contribution, ContributionValidator, DataCubeId, Refusal
+from app_framework.distribution.querying.routing import (
     DistributingLevel,
     Holder,
     Members,
@@ -27,13 +28,12 @@ from app_framework.distribution.routing import (
     MissingDataCube,
     RoutingTable,
 )
-from app_framework.distribution.shared_model import SharedModel
 from app_framework.olap.query import MemberError, parse_member
 
 if TYPE_CHECKING:
-    from app_framework.distribution.contribution_publisher import Published
-    from app_framework.distribution.federated_model import FederatedModel
-    from app_framework.distribution.required_data_cubes import RequirementRecord
+    from app_framework.distribution.discovery.required_data_cubes import RequirementRecord
+    from app_framework.distribution.model.federated_model import FederatedModel
+    from app_framework.distribution.serving.contribution_publisher import Published
     from app_framework.olap.partial.paths import Paths
 
 MEMBERS_LISTED_MAX = 1_000

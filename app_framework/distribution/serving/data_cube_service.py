@@ -8,7 +8,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from app_framework._internal.trace import TRACEPARENT
-from app_framework.distribution.data_cube_requests import (
+from app_framework.distribution.errors import OtherIncarnationError, PartTooLargeError, RulesMissingError
+from app_framework.distribution.protocol.data_cube_requests import (
     ANSWERS,
     ENDPOINTS,
     HAS_RULES,
@@ -16,19 +17,18 @@ from app_framework.distribution.data_cube_requests import (
     AdmissionReport,
     ContributionRequest,
 )
-from app_framework.distribution.errors import OtherIncarnationError, PartTooLargeError, RulesMissingError
-from app_framework.distribution.json_documents import read_json
-from app_framework.distribution.query_spans import ROWS, VERSION, answer_attributes, answer_span
+from app_framework.distribution.protocol.json_documents import read_json
+from app_framework.distribution.protocol.query_spans import ROWS, VERSION, answer_attributes, answer_span
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.errors import UNKNOWN_BRANCH, QueryError, QueryProblem, TooLargeError
 from app_framework.olap.long_queries import LONG_BYTES, run_aside
 
 if TYPE_CHECKING:
     from app_framework.database import Database
-    from app_framework.distribution.contribution_publisher import Publisher
     from app_framework.distribution.limits import DistributionLimits
-    from app_framework.distribution.masks import Acknowledgements
-    from app_framework.distribution.subjects import SubjectNames
+    from app_framework.distribution.protocol.subjects import SubjectNames
+    from app_framework.distribution.serving.contribution_publisher import Publisher
+    from app_framework.distribution.serving.masks import Acknowledgements
     from app_framework.messaging import Call, Messenger, Service
     from app_framework.messaging.spans import Span
     from app_framework.olap.access.hidden_fields import Concealed
@@ -134,7 +134,7 @@ class DataCubeService:
             return await ANSWERS.pack(self._messenger, await self._read_rows(call, span))
 
     async def _read_rows(self, call: Call, span: Span) -> list[bytes]:
-        from app_framework.distribution.row_reading import DataCubeRowReader, RowsQuery
+        from app_framework.distribution.serving.row_reading import DataCubeRowReader, RowsQuery
         from app_framework.olap.execution.arrow import row_pieces
 
         self._check(call)

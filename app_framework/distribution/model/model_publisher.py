@@ -14,7 +14,7 @@ from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.schema import Column
 from app_framework.database.versions.branches import MASTER
-from app_framework.distribution.published_model import (
+from app_framework.distribution.model.published_model import (
     Json,
     PublishedDimension,
     PublishedHierarchy,

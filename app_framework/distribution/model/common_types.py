@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from app_framework.database.model.datatype import DataType
-from app_framework.distribution.published_model import (
+from app_framework.distribution.model.published_model import (
     COMPUTED,
     PublishedHierarchy,
     PublishedLevel,

@@ -24,12 +24,12 @@ from app_framework.cluster.errors import ConflictError
 from app_framework.cluster.store.interface import Change, ConsensusStore, Entry
 from app_framework.cluster.store.records import change_record
 from app_framework.distribution.errors import InvalidContributionError
-from app_framework.distribution.json_documents import Text, Whole, fields_of, read_json, write_json
-from app_framework.distribution.subjects import SubjectNames
+from app_framework.distribution.protocol.json_documents import Text, Whole, fields_of, read_json, write_json
+from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.errors import FrameworkError, UserError
 
 if TYPE_CHECKING:
-    from app_framework.distribution.data_cube_client import QueryCubeContext
+    from app_framework.distribution.protocol.data_cube_client import QueryCubeContext
 
 MEMBERS_BYTES_MAX = 64 << 10
 """The largest size of the compressed members in a record. The same limit applies to the names in it."""
@@ -361,7 +361,7 @@ def _packed(document: Mapping[str, object] | None) -> str | None:
     return packed if packed is not None and len(packed) <= MEMBERS_BYTES_MAX else None
 
 
-_logger = logging.getLogger(__name__)
+_logger = logging.getLogger("app_framework.distribution.required_data_cubes")  # the name that `logging.level` knows
 RETRY_S = 0.5
 
 Listener = Callable[[Mapping[str, RequirementRecord], Mapping[str, CubeRecord]], None]

@@ -14,11 +14,11 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, TypeVar
 
 from app_framework.database.model.datatype import DataType
-from app_framework.distribution.common_types import in_common_types
+from app_framework.distribution.discovery.liveness import ContributionVersion
 from app_framework.distribution.errors import InvalidContributionError
-from app_framework.distribution.json_documents import Text, Whole, read_json, write_json
-from app_framework.distribution.liveness import ContributionVersion
-from app_framework.distribution.published_model import PublishedHierarchy, PublishedModel, check_model
+from app_framework.distribution.model.common_types import in_common_types
+from app_framework.distribution.model.published_model import PublishedHierarchy, PublishedModel, check_model
+from app_framework.distribution.protocol.json_documents import Text, Whole, read_json, write_json
 from app_framework.errors import did_you_mean, near_matches
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.query import MemberError, member_json, parse_member

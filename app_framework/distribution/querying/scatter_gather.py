@@ -10,9 +10,11 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.versions.branches import MASTER
-from app_framework.distribution.data_cube_client import DataCubeFailedError
+from app_framework.distribution.discovery.view import View, missing_of
 from app_framework.distribution.errors import DataNodeUnavailableError
-from app_framework.distribution.routing import (
+from app_framework.distribution.model.shared_model import fitted
+from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
+from app_framework.distribution.querying.routing import (
     Members,
     MembersByLevel,
     MissingDataCube,
@@ -20,8 +22,6 @@ from app_framework.distribution.routing import (
     Routing,
     RoutingTable,
 )
-from app_framework.distribution.shared_model import fitted
-from app_framework.distribution.view import View, missing_of
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.dimension import Hierarchy, levels_of
 from app_framework.olap.model.tree import find_owner
@@ -31,8 +31,8 @@ from app_framework.olap.partial.plan_splitter import ApplicationModel, Replicati
 from app_framework.olap.partial.query import PartialAnswer, PartialCuboid, PartialQuery, Restriction, Table
 
 if TYPE_CHECKING:
-    from app_framework.distribution.data_cube_registry import DataCubeRegistry
-    from app_framework.distribution.published_model import PublishedModel
+    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.model.published_model import PublishedModel
     from app_framework.olap.query import CubeQuery
 
 T = TypeVar("T")

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from app_framework.distribution.data_cube_client import DataCubeFailedError
 from app_framework.distribution.errors import DataNodeUnavailableError
-from app_framework.distribution.row_reading import RowsQuery
-from app_framework.distribution.scatter_gather import (
+from app_framework.distribution.model.shared_model import fitted
+from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
+from app_framework.distribution.querying.scatter_gather import (
     ApplicationPlan,
     ScatterGather,
     Share,
@@ -17,7 +17,7 @@ from app_framework.distribution.scatter_gather import (
     missing_in,
     requested_versions,
 )
-from app_framework.distribution.shared_model import fitted
+from app_framework.distribution.serving.row_reading import RowsQuery
 from app_framework.olap.errors import (
     INVALID_QUERY,
     QueryError,
@@ -30,8 +30,8 @@ from app_framework.olap.partial.plan_splitter import split
 from app_framework.olap.planner.statement import Statement
 
 if TYPE_CHECKING:
-    from app_framework.distribution.data_cube_registry import DataCubeRegistry
-    from app_framework.distribution.view import View
+    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.discovery.view import View
     from app_framework.olap.planner.plan import QueryPlan
 
 NodeRows = tuple[str, int, ArrowRows]

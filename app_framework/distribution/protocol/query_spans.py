@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from app_framework.messaging.spans import Attributes, Span, Spans
 
 if TYPE_CHECKING:
-    from app_framework.distribution.contribution import Contribution, DataCubeId
+    from app_framework.distribution.protocol.contribution import Contribution, DataCubeId
     from app_framework.olap.partial import PartialAnswer
 
 SYSTEM = "app-framework"

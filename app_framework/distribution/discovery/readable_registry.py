@@ -13,8 +13,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from app_framework.database.errors import ModelError
+from app_framework.distribution.discovery.view import check_discovered
 from app_framework.distribution.errors import DataNodeUnavailableError, RulesUnfitError
-from app_framework.distribution.view import check_discovered
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.access.restricted_model import readable_model
 from app_framework.olap.builder.query_measures import DefinedMeasures
@@ -23,12 +23,12 @@ from app_framework.olap.partial.plan_splitter import restrictions
 from app_framework.security.cube_rules import ALL_ROWS, ReadablePart
 
 if TYPE_CHECKING:
-    from app_framework.distribution.contribution import Contribution
-    from app_framework.distribution.data_cube_client import DataCubeClient
-    from app_framework.distribution.data_cube_registry import DataCubeRegistry
-    from app_framework.distribution.federated_model import FederatedModel
-    from app_framework.distribution.row_reading import RowsQuery
-    from app_framework.distribution.view import View
+    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.discovery.view import View
+    from app_framework.distribution.model.federated_model import FederatedModel
+    from app_framework.distribution.protocol.contribution import Contribution
+    from app_framework.distribution.protocol.data_cube_client import DataCubeClient
+    from app_framework.distribution.serving.row_reading import RowsQuery
     from app_framework.olap.execution.arrow import ArrowRows
     from app_framework.olap.partial import PartialAnswer, PartialQuery
     from app_framework.olap.partial.query import Restriction

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from dataclasses import dataclass, field, replace
 
-from app_framework.distribution.published_model import PublishedMeasure, PublishedModel
+from app_framework.distribution.model.published_model import PublishedMeasure, PublishedModel
 from app_framework.olap.partial.query import ANY, AnyRestriction, PartialCuboid, Restriction
 from app_framework.olap.query import AtPath, In
 
