@@ -357,11 +357,13 @@ class Topology:
         return next(iter(self.members(level, limit=1)), None)
 
     def paths(self, hierarchy: str) -> Paths:
-        """Return the merged paths of a hierarchy, given by its full name, in all data cubes that have it."""
+        """Return the merged paths of a hierarchy, given by its full name, in the data cubes with all its levels."""
         from app_framework.olap.partial.paths import together
 
         if hierarchy not in self._together:
-            self._together[hierarchy] = together([each.members[hierarchy] for each in self._holders(hierarchy)])
+            having = [each.hierarchy[hierarchy] for each in self.outlines.values() if hierarchy in each.hierarchy]
+            known = [[full for full, _ in each.full_names()] for each in having]
+            self._together[hierarchy] = together(self._paths(max(known, key=len)[-1]))
         return self._together[hierarchy]
 
     @cached_property
@@ -369,17 +371,13 @@ class Topology:
         return {}
 
     def _paths(self, level: str) -> list[Paths]:
-        for outline in self.outlines.values():
-            if level in outline.levels:
-                hierarchy = outline.hierarchy_of(level).full_name
-                return [each.members[hierarchy] for each in self._holders(hierarchy)]
-        return []
-
-    def _holders(self, hierarchy: str) -> Iterator[Contribution]:
-        """Yield the data cubes of the applications that have a hierarchy."""
-        for application in self.applications.values():
-            if hierarchy in application.outline.hierarchy:
-                yield from application.cubes
+        """Return the paths with a level in each data cube, except those with a masked member."""
+        having = [each for each in self.applications.values() if level in each.outline.levels]
+        return [
+            cube.members[each.outline.hierarchy_of(level).full_name].without(cube.masks, each.levels)
+            for each in having
+            for cube in each.cubes
+        ]
 
     def _unchanged(self, before: Contribution, now: Contribution) -> bool:
         """Return whether everything that the admission depends on is the same as before."""

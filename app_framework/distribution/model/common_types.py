@@ -1,12 +1,13 @@
 """Common types of data cubes with the same names: a key may be `int32` in one table and `int64` in another.
 
 Values of both are equal, so the query cube uses a type that has all of them. There is none for a date and a time, or
-for a number and a text. Such definitions stay different.
+for a number and a text. Such definitions stay different. Measures may also aggregate whole numbers on one node and
+fractions on another, because the types of a file depend on its values.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from app_framework.database.model.datatype import DataType
@@ -19,6 +20,7 @@ from app_framework.distribution.model.published_model import (
 )
 from app_framework.olap.model.aggregation import AGGREGATIONS
 
+DECIMAL_DIGITS_MAX = 38
 TypedName = tuple[str, ...]
 """The name of a level or measure, and which of its types is meant."""
 
@@ -39,6 +41,31 @@ def in_common_types(models: Sequence[PublishedModel]) -> list[PublishedModel]:
             found[place] = _together(place, known, kind)
     common = {place: found[place] for place in differing if found[place]}
     return [_converted(model, common) for model in models] if common else [*models]
+
+
+def widen_type(one: DataType, other: DataType) -> DataType | None:
+    """Return the type of a column with the values of two columns, None if there is none.
+
+    >>> print(widen_type(DataType.parse("int64"), DataType.parse("decimal(6,2)")))
+    decimal(21,2)
+    """
+    kinds = {kind.family: kind for kind in (one, other)}
+    if len(kinds) == 1 or not (one.numeric and other.numeric):
+        return one.together(other)
+    if "float" in kinds:
+        return DataType.parse("double")
+    digits = min(DECIMAL_DIGITS_MAX, len(str(kinds["integer"].integer_range[1])))
+    return kinds["decimal"].together(DataType.parse(f"decimal({digits},0)"))
+
+
+def widen_columns(models: Iterable[PublishedModel]) -> dict[str, str]:
+    """Return the columns with a type for all models. One with numbers here and texts there is left out."""
+    types: dict[str, DataType | None] = {}
+    for column, kind in (each for model in models for each in (model.columns or {}).items()):
+        own = DataType.parse(kind)
+        known = types.setdefault(column, own)
+        types[column] = known and widen_type(known, own)
+    return {column: kind.sql for column, kind in types.items() if kind}
 
 
 def _types(model: PublishedModel) -> Iterator[tuple[TypedName, str]]:
@@ -63,7 +90,7 @@ def _together(place: TypedName, one: str, other: str) -> str:
     if not one:
         return ""
     kinds = DataType.parse(one), DataType.parse(other)
-    both = kinds[0].together(kinds[1])
+    both = widen_type(*kinds) if len(place) > 2 else kinds[0].together(kinds[1])
     if both is None and place[-1] == "result" and all(kind.numeric for kind in kinds):
         both = max(kinds, key=lambda kind: (kind.scale, kind.sql))  # it follows from the types of the values
     return both.sql if both else ""

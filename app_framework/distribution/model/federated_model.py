@@ -14,9 +14,9 @@ from typing import cast
 
 from app_framework.database import Database, DatabaseLimits
 from app_framework.database.errors import ModelError, ModelProblem
-from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Table
+from app_framework.distribution.model.common_types import widen_columns
 from app_framework.distribution.model.published_model import (
     PublishedDimension,
     PublishedHierarchy,
@@ -229,13 +229,15 @@ def _completed(model: CubeModel, merged: MergedModel, applications: Mapping[str,
 
     Without it, the definition would be a column of the empty table.
     """
+    levels = {level.full_name for level in model.levels}
 
     def defined(measure: Measure) -> Measure:
         outline = merged.measures.get(find_owner(measure.name))
         if outline is None or not isinstance(measure, AggregateMeasure):
             return measure
         having = frozenset(name for name, known in applications.items() if outline.name in known.measure)
-        return replace(measure, text=outline.text, applications=having)
+        lacks = frozenset().union(*(levels - applications[name].levels.keys() for name in having))
+        return replace(measure, text=outline.text, applications=having, lacks=lacks)
 
     return replace(model, measures=MappingProxyType({name: defined(each) for name, each in model.measures.items()}))
 
@@ -267,7 +269,7 @@ class MergedModel:
     def of(outlines: Iterable[PublishedModel]) -> MergedModel:
         """Return the union of published models whose equal names have the same definition.
 
-        Captions and formats are those of the first model that has a name.
+        Captions and formats are those of the first model that has a name. The hierarchy with the most levels wins.
         """
         dimensions: dict[str, PublishedDimension] = {}
         hierarchies: dict[str, PublishedHierarchy] = {}
@@ -276,7 +278,8 @@ class MergedModel:
         outlines = tuple(outlines)
         for outline in outlines:
             dimensions |= {each.name: each for each in outline.dimensions if each.name not in dimensions}
-            hierarchies |= {each.full_name: each for each in outline.hierarchies if each.full_name not in hierarchies}
+            for name, each in outline.hierarchy.items():
+                hierarchies[name] = max(hierarchies.get(name, each), each, key=lambda one: len(one.levels))
             measures |= {each.name: each for each in outline.measures if each.name not in measures}
             concealed |= {*outline.concealed_measures, *outline.concealed_hierarchies}
             concealed |= {
@@ -284,23 +287,13 @@ class MergedModel:
             }
         calendars = {level: date for outline in reversed(outlines) for level, date in outline.calendars.items()}
         listed = frozenset(level for outline in outlines for level in outline.levels if outline.is_listed(level))
-        columns = _columns(outlines)
+        columns = widen_columns(outlines)
         return MergedModel(dimensions, hierarchies, measures, frozenset(concealed), columns, calendars, listed)
 
     def without(self, measure: str) -> MergedModel:
         """Return the merged model with a measure concealed."""
         kept = {name: each for name, each in self.measures.items() if name != measure}
         return replace(self, measures=kept, concealed=self.concealed | {measure})
-
-
-def _columns(outlines: Iterable[PublishedModel]) -> dict[str, str]:
-    """Return the columns with a type for all applications. One with numbers here and texts there is left out."""
-    types: dict[str, DataType | None] = {}
-    for column, kind in (each for outline in outlines for each in (outline.columns or {}).items()):
-        own = DataType.parse(kind)
-        known = types.setdefault(column, own)
-        types[column] = known and known.together(own)
-    return {column: kind.sql for column, kind in types.items() if kind}
 
 
 @dataclass(slots=True)

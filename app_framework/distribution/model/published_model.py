@@ -97,6 +97,10 @@ class PublishedHierarchy:
         """The names of dimension and hierarchy."""
         return f"{self.dimension}.{self.name}"
 
+    def begins_with(self, other: PublishedHierarchy) -> bool:
+        """Return whether another hierarchy is this one, perhaps without its finest levels. A tree needs all of them."""
+        return other == (self if self.tree else replace(self, levels=self.levels[: len(other.levels)]))
+
     def full_names(self) -> Iterator[tuple[str, PublishedLevel]]:
         """Yield the levels, each with its full name."""
         return ((f"{self.full_name}.{level.name}", level) for level in self.levels)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from dataclasses import dataclass, field, replace
 
+from app_framework.distribution.model.common_types import widen_columns
 from app_framework.distribution.model.published_model import PublishedMeasure, PublishedModel
 from app_framework.olap.partial.query import ANY, AnyRestriction, PartialCuboid, Restriction
 from app_framework.olap.query import AtPath, In
@@ -57,7 +58,7 @@ class _Comparison:
         names = dict.fromkeys(name for each in models for name in each.measure if name not in hidden)
         dimensions = {each.dimension for each in hierarchies}
         # A data cube that lacks one of these columns refuses it.
-        columns = {name: kind for each in models for name, kind in (each.columns or {}).items()}
+        columns = widen_columns(models)
         return PublishedModel(
             tuple(each for each in models[0].dimensions if each.name in dimensions),
             hierarchies,
@@ -66,6 +67,8 @@ class _Comparison:
             hidden,
             None if any(each.columns is None for each in models) else columns,
             {name: others for each in models for name, others in each.alike.items()},
+            {name: dates for name, dates in models[0].calendars.items() if {name, dates} <= levels},
+            listed=models[0].listed,
         )
 
     def _levels(self, hierarchy: str) -> list[str]:

@@ -303,7 +303,8 @@ class ContributionValidator:
     def _other_meaning(self, newcomer: Contribution, known: Contribution) -> Refusal | None:
         """Return the refusal of a data cube whose names have another definition in another application."""
         a, b = newcomer.outline, known.outline
-        hierarchies = _different(a.hierarchy, b.hierarchy, a.hierarchy.keys() ^ b.hierarchy.keys())
+        both = [(each, b.hierarchy[name]) for name, each in a.hierarchy.items() if name in b.hierarchy]
+        hierarchies = [one.full_name for one, other in both if not (one.begins_with(other) or other.begins_with(one))]
         measures = _different(a.measure, b.measure, a.measure.keys() ^ b.measure.keys())
         part = f"application {known.application!r} has another definition for some of its names"
         action = "Give both the same definition, or rename or conceal one of them."
@@ -326,6 +327,11 @@ class ContributionValidator:
         a, b = newcomer.outline.levels, known.outline.levels
         if any(a[name].type != b[name].type for name in a.keys() & b.keys()):
             action += " A level has one type: convert it in one of the models, as `CAST(sold_at AS DATE)` does."
+        typed = [{name: one.types for name, one in each.outline.measure.items()} for each in (newcomer, known)]
+        if any(a[name].type != b[name].type for name in a.keys() & b.keys()) or any(
+            typed[0][name] != typed[1][name] for name in typed[0].keys() & typed[1].keys()
+        ):
+            action += " If the types were inferred from files, declare them in `columns:` of the table."
         return self._refuse(newcomer, code, f"{part}:\n{_lines(differences)}", action) if differences else None
 
     def _case(self, newcomer: Contribution, known: Contribution) -> Refusal | None:

@@ -351,7 +351,8 @@ class _Gathering:
     def _part(self, plan: ApplicationPlan, hierarchies: Set[str]) -> ApplicationPart:
         application_model, topology = plan.application_model, self.view.topology
         tables = tuple(tuple(self._tables.get((plan.application, number), ())) for number in range(len(plan.cuboids)))
-        unknown = sorted(hierarchies - topology.outlines[plan.application].hierarchy.keys())
+        known = (each for each in self.view.federated.model.hierarchies if each.full_name in hierarchies)
+        unknown = [each.full_name for each in known if not all(map(application_model.has, each.levels))]
         return ApplicationPart(
             plan.application,
             application_model.levels,

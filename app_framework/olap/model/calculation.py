@@ -130,6 +130,8 @@ class DateShift:
     # the full names of other levels whose filters do not leave out the earlier cell
     ignored: frozenset[str] = frozenset()
     members: tuple[Level, int] | None = None  # the level by whose members it moves, and their number
+    # the applications of a query cube whose facts tell the last day
+    applications: frozenset[str] = field(default=frozenset(), repr=False)
 
     @property
     def path(self) -> tuple[Level, ...]:

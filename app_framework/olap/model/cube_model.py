@@ -342,6 +342,8 @@ class AggregateMeasure(Measure):
     columns: frozenset[tuple[Path, str]] = field(default=frozenset(), compare=False)
     # In a query cube, the names of the applications that have it.
     applications: frozenset[str] = field(default=frozenset(), compare=False)
+    # The full names of the levels that some of these applications lack.
+    lacks: frozenset[str] = field(default=frozenset(), compare=False)
 
     @property
     def by_element(self) -> bool:

@@ -6,7 +6,7 @@ are immutable, so values computed from them are cached.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC
 from math import isnan, nan
@@ -67,6 +67,7 @@ class Paths:
     table: pa.Table  # the table with a row for each path
     _sorted: dict[str, pa.Table] = field(default_factory=dict, repr=False)
     _held: dict[str, frozenset[object]] = field(default_factory=dict, repr=False)
+    _without: dict[object, Paths] = field(default_factory=dict, repr=False)
     _cast: dict[tuple[PathLevel, ...], Paths] = field(default_factory=dict, repr=False)
 
     @staticmethod
@@ -130,6 +131,18 @@ class Paths:
             self._held[level] = frozenset(_values(self.table.column(level).unique(), self._level(level)))
         return self._held[level]
 
+    def without(self, masks: Mapping[str, frozenset[object]], levels: Collection[str]) -> Paths:
+        """Return the paths without a masked member. Only the masks of `levels` apply, which are full names."""
+        masked = tuple((each, masks[each.name]) for each in self.levels if each.name in levels and masks.get(each.name))
+        if not masked:
+            return self
+        if masked not in self._without:
+            hidden = [[each in members for each in _values(self.table.column(at.name), at)] for at, members in masked]
+            kept = pa.array([not any(path) for path in zip(*hidden, strict=True)], pa.bool_())
+            self._without.clear()
+            self._without[masked] = Paths(self.levels, self.table.filter(kept))
+        return self._without[masked]
+
     def unmasked(self, level: str, masks: Mapping[str, frozenset[object]]) -> frozenset[object]:
         """Return the members of a level that are on a path without a masked member.
 
@@ -140,9 +153,7 @@ class Paths:
         masked = [(each, masks[each.name]) for each in self.levels if masks.get(each.name)]
         if all(each.name == level for each, _ in masked):
             return self.held(level).difference(*(members for _, members in masked))
-        own = _values(self.table.column(level), self._level(level))
-        others = [[each in members for each in _values(self.table.column(at.name), at)] for at, members in masked]
-        return frozenset(member for member, *hidden in zip(own, *others, strict=True) if not any(hidden))
+        return self.without(masks, masks).held(level)
 
     def members(self, level: str) -> pa.Table:
         """Return the distinct members of a level in its order, null last, with their sort keys."""

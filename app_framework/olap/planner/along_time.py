@@ -5,7 +5,7 @@ Rows, aggregates, nodes and engines are asked only for cells by day. None of the
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import date
 from typing import Literal
@@ -21,9 +21,9 @@ from app_framework.olap.calendars.levels import (
     tells_time,
 )
 from app_framework.olap.calendars.table import FIRST_DAY, LAST_DAY, Calendar
-from app_framework.olap.model.calculation import AtEnd, Cumulative, DateShift, LastMember
+from app_framework.olap.model.calculation import AtEnd, Closing, Cumulative, DateShift, LastMember, Shift
 from app_framework.olap.model.calendar import TimeWindow
-from app_framework.olap.model.cube_model import AggregateMeasure
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, Measure, applications_of, built_on
 from app_framework.olap.model.dimension import Condition, Level, Predicate, place_of, read_by
 from app_framework.olap.planner.cuboids import Cuboid, CuboidView, Key
 from app_framework.olap.query import Between, In
@@ -70,8 +70,8 @@ class TimePlanner:
 
     def find_calendar(self, cuboid: Cuboid, path: Sequence[Level], *, forward: bool = False) -> CalendarSource:
         """Return the calendar of the cells of a cuboid, for a measure that moves along the last level of a path."""
-        key = cuboid, tuple(path), forward
-        return self._calendars.get(key) or self._calendars.setdefault(key, self._plan_calendar(*key))
+        key = cuboid, tuple(path), forward, path[-1].day
+        return self._calendars.get(key) or self._calendars.setdefault(key, self._plan_calendar(*key[:3]))
 
     def _plan_calendar(self, cuboid: Cuboid, path: Sequence[Level], forward: bool) -> CalendarSource:
         way = path[-1]
@@ -85,7 +85,7 @@ class TimePlanner:
         slicing = [key.level for key in cuboid.keys if key.level.slicing]
         facts = self._list_members(cuboid, [*calendar.levels, *slicing])
         if calendar.moves:  # the last day with facts must not depend on the other measures of the query
-            facts = replace(facts, applications=frozenset())
+            facts = replace(facts, applications=frozenset().union(*(move.applications for move in calendar.moves)))
         in_table, listed = Cuboid((), without=self.filters, members=True, only_listed=True), calendar.listed
         return CalendarSource(calendar, facts, in_table.plus(listed) if listed else None)
 
@@ -160,6 +160,23 @@ class TimePlanner:
             if not level.date and not level.slicing and is_along(level, move.level) and not is_above(move.level, level):
                 return f"level {level.name!r} is not part of the calendar; put it above the date in a hierarchy"
         return ""
+
+
+def use_own_calendars(names: Iterable[str], known: Mapping[str, Measure]) -> Mapping[str, Measure]:
+    """Return the measures of a query cube, of which those along time use only the dates of their own applications."""
+    changed = {}
+    for measure in built_on(names, known):
+        if not isinstance(measure, CalculatedMeasure):
+            continue
+        if isinstance(walk := measure.calculation, Shift | Cumulative | Closing | DateShift):
+            own, day = applications_of(walk.of, known), walk.level.day
+            aggregates = (each for each in known.values() if isinstance(each, AggregateMeasure))
+            if day and any(each.applications <= own and day.full_name in each.lacks for each in aggregates):
+                walk = replace(walk, level=replace(walk.level, day=None))
+            if isinstance(walk, DateShift):
+                walk = replace(walk, applications=own)
+            changed[measure.name] = replace(measure, calculation=walk)
+    return {**known, **changed}
 
 
 def list_grain(calendar: Calendar) -> tuple[Level, ...]:

@@ -199,7 +199,15 @@ class QueryPlan:
         found = dict.fromkeys(key.level for level, plan in self.measured if level in read for key in plan.keys)
         computed = sorted((each for each in read if each.computed), key=lambda each: each.full_name)
         found |= dict.fromkeys(each for level in computed for each in level.of_rows)
+        late = [*cuboid.held(self.late_conditions), *(one for each in self.list_late_contexts(cuboid) for one in each)]
+        found |= dict.fromkeys(level for one in late for level in levels_of(one) if not level.derived)
         return replace(cuboid, keys=tuple(key for key in cuboid.keys if not key.level.derived)).plus(found)
+
+    def list_late_contexts(self, cuboid: Cuboid) -> list[tuple[Condition, ...]]:
+        """Return the conditions of those measures of a cuboid that filter a level whose members the query computes."""
+        needs = self.calculations.cuboids.get(cuboid) if self.calculations is not None else None
+        contexts = (context for context, _ in (needs.aggregates if needs else ()))
+        return [each for each in contexts if any(level.derived for one in each for level in levels_of(one))]
 
     @property
     def late_conditions(self) -> tuple[Condition, ...]:

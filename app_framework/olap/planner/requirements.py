@@ -69,6 +69,7 @@ from app_framework.olap.planner.along_time import (
     group_at_ends,
     is_valued_by_day,
     needs_order,
+    use_own_calendars,
 )
 from app_framework.olap.planner.cuboids import (
     GROUPING,
@@ -139,7 +140,7 @@ class CalculationPlan:
         self.cuboids: dict[Cuboid, CuboidNeeds] = {}
         self.windows: dict[Cuboid, CuboidNeeds] = {}
         self.views: dict[CuboidView, dict[str, FormulaMeasure | CalculatedMeasure]] = {}
-        self._known = known
+        self._known = use_own_calendars(names, known) if any(applications) else known
         self._complete = complete
         self.calendars: dict[CalendarSource, dict[str, AggregateMeasure]] = {}
         self.time = TimePlanner(filters, complete)
