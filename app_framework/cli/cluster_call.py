@@ -59,6 +59,8 @@ class CommandRefusedError(click.ClickException):
         self.action = _ACTIONS.get(problem.code, _CORRECT)
         if problem.code == "NOT_FOUND" and "node" not in problem.facts:
             self.action = _CORRECT  # no member is missing, but a document or an entry
+        if "missing" in problem.facts:
+            self.action = "Correct the data on these nodes, or use --partial to get the answer with its marks."
         if "members" in problem.facts:
             self.action = (
                 "Start the node or restore its network connection, or use --partial to query without its data."

@@ -98,6 +98,8 @@ class Rows(Sequence[Row]):
         columns: the columns of the rows.
         rows: the rows.
         versions: the version of the data of each node that took part.
+        partial: whether data is missing, or may be wrong.
+        missing: for a partial answer, each node that this concerns, with its `members` and the `reason`.
     """
 
     def __init__(self, document: Mapping[str, Any]) -> None:
@@ -110,6 +112,13 @@ class Rows(Sequence[Row]):
         named = _row_maker(tuple(column.name for column in self.columns))
         self.rows: tuple[Row, ...] = tuple(named(map(_cell, row, exact)) for row in document["rows"])
         self.versions: Mapping[str, int] = dict(document.get("versions") or {})
+        self.partial = bool(document.get("partial"))
+        self.missing: Sequence[Mapping[str, Any]] = tuple(document.get("missing") or ())
+
+    @property
+    def note(self) -> str:
+        """The sentences that say which data the answer lacks. The text is empty if it lacks nothing."""
+        return missing_text(self.missing) if self.partial else ""
 
     @classmethod
     def of_json(cls, text: bytes) -> Self:
@@ -161,10 +170,16 @@ class Rows(Sequence[Row]):
 
     def _frame(self) -> pyarrow.Table:
         """Return the table that becomes a data frame."""
+        if self.note:
+            warn(self.note)
         return self.to_arrow()
 
     def _metadata(self) -> dict[str, str]:
-        return {"cube": self.cube, "versions": json.dumps(self.versions)}
+        marks = {"partial": "true", "missing": json.dumps(self.missing, default=str)} if self.partial else {}
+        return {"cube": self.cube, "versions": json.dumps(self.versions), **marks}
+
+    def _add_note(self, table: str) -> str:
+        return f"{table}\n{self.note}" if self.note else table
 
     def _shown(self, rows_max: int | None, *, exact: bool) -> tuple[list[str], list[list[str]], set[int], int]:
         """Return the headings, the cells, the indexes of number columns, and the number of omitted rows."""
@@ -208,11 +223,11 @@ class Rows(Sequence[Row]):
         return iter(self.rows)
 
     def __repr__(self) -> str:
-        return self.table(SHOWN_MAX, width=terminal_width(), exact=False)
+        return self._add_note(self.table(SHOWN_MAX, width=terminal_width(), exact=False))
 
     def _repr_html_(self) -> str:
         """Return the first rows as HTML for a notebook. All values are escaped."""
-        return html_table(*self._shown(SHOWN_MAX, exact=False))
+        return html_table(*self._shown(SHOWN_MAX, exact=False)) + (f"<p>{escape(self.note)}</p>" if self.note else "")
 
 
 class Answer(Rows):
@@ -220,8 +235,6 @@ class Answer(Rows):
 
     Attributes:
         grouping: a number for each row. Its bit i is set if level i of the query is rolled up in that row.
-        partial: whether data is missing.
-        missing: the missing data of a partial answer.
         left_out: for each table, the number of documents that are left out because they are in conflict.
         periods: for each relative period in the filters, its words and the days `from` and `to`.
         elapsed_ms: the time that the node needed.
@@ -232,8 +245,6 @@ class Answer(Rows):
     def __init__(self, document: Mapping[str, Any]) -> None:
         super().__init__(document)
         self.grouping: tuple[int, ...] = tuple(document.get("grouping") or ())
-        self.partial = bool(document.get("partial"))
-        self.missing: Sequence[Mapping[str, Any]] = tuple(document.get("missing") or ())
         self.left_out: Mapping[str, int] = document.get("leftOut") or {}
         self.periods: Sequence[Mapping[str, str]] = tuple(document.get("periods") or ())
         self.elapsed_ms = float(document.get("elapsed_ms") or 0.0)
@@ -308,8 +319,7 @@ class Answer(Rows):
     @property
     def note(self) -> str:
         """The sentences that say which data the answer lacks. The text is empty if it lacks nothing."""
-        missing = missing_text(self.missing) if self.partial else ""
-        return " ".join(filter(None, [missing, left_out_text(self.left_out)]))
+        return " ".join(filter(None, [super().note, left_out_text(self.left_out)]))
 
     def coordinates(self, index: int) -> dict[str, Any]:
         """Return the members of a row for `Cube.drillthrough`, for each level that is not rolled up in it."""
@@ -347,9 +357,7 @@ class Answer(Rows):
 
     def _frame(self) -> pyarrow.Table:
         """Return the table of a data frame. Without totals, it does not need the column that marks them."""
-        if self.note:
-            warn(self.note)
-        table = self.to_arrow()
+        table = super()._frame()
         return table if any(self.grouping) else table.remove_column(table.num_columns - 1)
 
     def _texts(self, index: int) -> list[str]:
@@ -357,12 +365,7 @@ class Answer(Rows):
         return [ROLLED_UP if bits >> i & 1 else text for i, text in enumerate(super()._texts(index))]
 
     def __repr__(self) -> str:
-        notes = [self.note, "No rows match the filters." if self.columns and not self.rows else ""]
-        return "\n".join([super().__repr__(), *filter(None, notes)])
-
-    def _repr_html_(self) -> str:
-        """Return the first rows and the note as HTML for a notebook. All values are escaped."""
-        return super()._repr_html_() + (f"<p>{escape(self.note)}</p>" if self.note else "")
+        return super().__repr__() + ("\nNo rows match the filters." if self.columns and not self.rows else "")
 
 
 class CellRows(Rows):
@@ -379,7 +382,7 @@ class CellRows(Rows):
     def __repr__(self) -> str:
         hidden = self.cell_count - min(len(self), SHOWN_MAX)
         heads, cells, right, _ = self._shown(SHOWN_MAX, exact=False)
-        return text_table(heads, cells, right, hidden, width=terminal_width())
+        return self._add_note(text_table(heads, cells, right, hidden, width=terminal_width()))
 
 
 @lru_cache(maxsize=100)

@@ -38,6 +38,7 @@ from app_framework.client.query_document import plain
 from app_framework.client.saved_login import saved_token
 from app_framework.client.tables import Tables
 from app_framework.client.tasks import Tasks
+from app_framework.client.text import missing_text
 from app_framework.client.topology import TopologyCache
 
 TIMEOUT_S = 30.0
@@ -169,7 +170,13 @@ class Client:
         return self._failover.urls
 
     def sql(
-        self, statement: str, parameters: Sequence[object] = (), *, lenient: bool = False, time_zone: str | None = None
+        self,
+        statement: str,
+        parameters: Sequence[object] = (),
+        *,
+        lenient: bool = False,
+        time_zone: str | None = None,
+        partial: bool = False,
     ) -> Rows:
         """Return the answer to a `SELECT` over cubes, with the same data frames as the answer to a query.
 
@@ -178,12 +185,14 @@ class Client:
             parameters: the values of ``$1``, ``$2`` and so on.
             lenient: whether ``sum``, ``count``, ``avg``, ``min`` and ``max`` return any measure as it is.
             time_zone: the time zone for moments; by default UTC.
+            partial: whether an answer that lacks rows is marked, and not refused.
 
         Raises:
             ProblemError: if the statement is wrong.
         """
         question = {"sql": statement, "parameters": list(parameters), "lenient": lenient}
         question |= {} if time_zone is None else {"time-zone": time_zone}
+        question |= {"partial": True} if partial else {}
         return Rows.of_json(self.post("/sql", question, replaces=True))
 
     def get_federated_nodes(self) -> list[dict[str, Any]]:
@@ -356,6 +365,14 @@ class Client:
         known = self._failover.known
         cluster = f" of cluster {known.name!r}" if known is not None and known.name else ""
         return f"Node {first}{cluster}" + (f", with {', '.join(others)}" if others else "")
+
+    def _query(self, path: str, query: object, accept: str | None, timeout_s: float) -> tuple[bytes, str]:
+        """Return the answer to a query, and why it is partial if its format cannot say so."""
+        headers = {"Accept": accept} if accept is not None else {}
+        # A query changes nothing, so another node may get it again.
+        answer = self._request("POST", path, _content(query), replaces=True, headers=headers, timeout_s=timeout_s)
+        missing = answer.headers.get("x-missing")
+        return answer.content, missing_text(json.loads(missing)) if missing else ""
 
     def _request(
         self,

@@ -28,9 +28,9 @@ from app_framework.client.description import (
 )
 from app_framework.client.distribution import CubeDistribution
 from app_framework.client.errors import ProblemError, problem_error
-from app_framework.client.frames import read_arrow
+from app_framework.client.frames import read_arrow, warn
 from app_framework.client.query_document import Names, Order, Where, json_value, names, query_document
-from app_framework.client.text import terminal_width
+from app_framework.client.text import missing_text, terminal_width
 from app_framework.errors import plain_words
 
 if TYPE_CHECKING:
@@ -268,7 +268,7 @@ class Cube:
         Raises:
             MissingLibraryError: if pyarrow is not installed.
         """
-        return read_arrow(self.ask("query", query, ARROW))
+        return self._ask_arrow("query", query)
 
     @_with_parameters_of(_question)
     def query_xlsx(self, query: Document) -> bytes:
@@ -305,7 +305,7 @@ class Cube:
         Raises:
             MissingLibraryError: if pyarrow is not installed.
         """
-        return read_arrow(self.ask("drillthrough", cell, ARROW))
+        return self._ask_arrow("drillthrough", cell)
 
     @_with_parameters_of(_cell)
     def drillthrough_xlsx(self, cell: Document) -> bytes:
@@ -324,8 +324,10 @@ class Cube:
             more: ``branch`` and ``version``; the newest version of master unless given.
         """
         wanted = {"level": level, "limit": limit, **more} | ({"prefix": prefix} if prefix is not None else {})
-        found: list[Any] = self._client.get_json(f"{self._path}/members?{urlencode(wanted)}")["members"]
-        return found
+        found = self._client.get_json(f"{self._path}/members?{urlencode(wanted)}")
+        if found.get("partial"):
+            warn(missing_text(found["missing"]))
+        return list(found["members"])
 
     def ask(self, door: str, question: Mapping[str, Any], accept: str | None = None) -> bytes:
         """Return the undecoded answer of one of the cube's endpoints to a query.
@@ -335,9 +337,18 @@ class Cube:
             question: the query as a JSON document.
             accept: the wanted media type.
         """
-        # A query changes nothing, so another node may get it again.
-        limit_s = _time_limit_s(self._client, question)
-        return self._client.post(f"{self._path}/{door}", question, replaces=True, accept=accept, timeout_s=limit_s)
+        return self._ask(door, question, accept)[0]
+
+    def _ask(self, endpoint: str, query: Mapping[str, Any], accept: str | None) -> tuple[bytes, str]:
+        """Return an undecoded answer, and why it is partial if its format cannot say so."""
+        return self._client._query(f"{self._path}/{endpoint}", query, accept, _time_limit_s(self._client, query))
+
+    def _ask_arrow(self, endpoint: str, query: Document) -> pyarrow.Table:
+        """Return an answer as Arrow. Few people read its metadata, so marks that they did not request are a warning."""
+        body, note = self._ask(endpoint, query, ARROW)
+        if note and query.get("unavailable") != "partial":
+            warn(note)
+        return read_arrow(body)
 
     def _attach(self, answer: Answer, query: Document) -> Answer:
         """Let an answer know its cube and its query."""

@@ -11,6 +11,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from html import escape
 from typing import Any
 
+from app_framework._internal.marks import describe_marks
+
 GAP = "  "
 CELL_CHARS_MAX = 200
 """The longest text of a cell in a table."""
@@ -142,11 +144,7 @@ def missing_text(missing: Sequence[Mapping[str, Any]]) -> str:
     >>> missing_text([{"node": "c", "members": {"origin": ["LGA", None]}}])
     'Partial result: node c does not answer for origin LGA, N/A.'
     """
-    nodes = []
-    for part in missing:
-        held = [f"{level} {', '.join(map(cell_text, members))}" for level, members in part.get("members", {}).items()]
-        nodes.append(f"node {part['node']} does not answer" + (f" for {' and '.join(held)}" if held else ""))
-    return one_line(f"Partial result: {'; '.join(nodes)}.")
+    return one_line(describe_marks(missing, cell_text))
 
 
 def left_out_text(left_out: Mapping[str, int]) -> str:

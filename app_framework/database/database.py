@@ -13,7 +13,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.clock import Clock, SystemClock
-from app_framework.database.commits.commit_listener import CommitListener
+from app_framework.database.commits.commit_listener import CommitListener, CommitNews
 from app_framework.database.commits.integrity import ReferenceCheck, check_rows
 from app_framework.database.commits.writer import Writer
 from app_framework.database.engine.inline import InlinePool
@@ -149,6 +149,8 @@ class Database:
         self._incomplete: dict[str, str] = {}
         self.left_out: dict[str, Mapping[str, int]] = {}
         """For each table, the number of documents that it lacks because they are in conflict, by their collection."""
+        self.behind: Mapping[str, str] = {}
+        """The tables that cannot follow their source, each with the time since when, in ISO 8601."""
         self.published: set[str] = set()
         """The tables of data cubes, whose cells other nodes can query."""
         engine.reopening = self._reopening
@@ -316,6 +318,14 @@ class Database:
     def allow_reads(self, table: str) -> None:
         """Answer queries of cubes that need a table again."""
         self._incomplete.pop(table, None)
+
+    def _report_behind(self, table: str, *, is_behind: bool) -> None:
+        """Record whether a table follows its source. Listeners learn of it, because it changes the marks of answers."""
+        if is_behind != (table in self.behind):
+            others = {name: since for name, since in self.behind.items() if name != table}
+            now = self._clock.now().isoformat(timespec="seconds").replace("+00:00", "Z")
+            self.behind = {**others, table: now} if is_behind else others
+            self._writer.feed.tell([CommitNews(MASTER, self.version, None)])
 
     def require_complete(self, tables: Iterable[str]) -> None:
         """Check that tables have all their rows.

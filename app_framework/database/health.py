@@ -7,7 +7,7 @@ from app_framework.database.database import Database
 
 
 class DatabaseHealth(HealthIndicator):
-    """UP while the engine answers."""
+    """UP while the engine answers, and UNKNOWN while a table cannot follow its source."""
 
     def __init__(self, database: Database) -> None:
         self._database = database
@@ -16,10 +16,13 @@ class DatabaseHealth(HealthIndicator):
         """Run an empty query, and return some facts about the database."""
         self._database.ping()
         running, capacity = self._database.load
-        return Health.up(
-            engine=f"DuckDB {self._database.engine_version}",
-            path=self._database.path,
-            tables=len(self._database.tables),
-            version=self._database.version,
-            queries=f"{running} of {capacity}",
-        )
+        details = {
+            "engine": f"DuckDB {self._database.engine_version}",
+            "path": self._database.path,
+            "tables": len(self._database.tables),
+            "version": self._database.version,
+            "queries": f"{running} of {capacity}",
+        }
+        if behind := self._database.behind:
+            return Health.unknown(reason=f"behind their source: {', '.join(behind)}", behind=behind, **details)
+        return Health.up(**details)

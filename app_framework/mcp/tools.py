@@ -12,11 +12,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import quote_plus
 
+from app_framework._internal.marks import Mark, describe_marks
 from app_framework.mcp.arguments import checked, tool
 from app_framework.mcp.cube_search import rank_cubes
 from app_framework.mcp.member_check import MemberCheck, find_containing, find_similar
 from app_framework.olap import CubeQuery, Manager
 from app_framework.olap.change_explanation import ChangeQuestion, explain_change
+from app_framework.olap.freshness import list_marks, write_marks
 from app_framework.olap.http.section import widest_first
 from app_framework.olap.model.level_names import named_levels
 from app_framework.security.data_use import DataUse
@@ -169,9 +171,12 @@ class CubeTools:
         """Return the members that contain a text, those that begin with it first."""
         target, described = self._cube(cube)
         known: dict[object, None] = {}
+        missing: list[Mark] = []
         for name in _list_trees(described).get(level, [level]):
             read = self._access.check_members(cube, name)
-            own = [each for each in await target.members(name, limit=SEARCHED_MAX) if each is not None]
+            listed = await target.members(name, limit=SEARCHED_MAX)
+            missing += [each for each in list_marks(listed) if each not in missing]
+            own = [each for each in listed if each is not None]
             read.note(len(own))
             known |= dict.fromkeys(own)
         members = [*known]
@@ -180,6 +185,7 @@ class CubeTools:
         return {
             "level": level,
             "members": found[:FOUND_MAX],
+            **_warn(missing),
             **({"didYouMean": near} if near else {}),
             **({"truncated": f"{len(found)} members match."} if len(found) > FOUND_MAX else {}),
             **({"searched": f"only the first {SEARCHED_MAX} members"} if len(members) >= SEARCHED_MAX - 1 else {}),
@@ -223,6 +229,7 @@ class CubeTools:
         return {
             "columns": names,
             "rows": details[:limit],
+            **_warn(cells.missing),
             "total": None if total is None else dict(zip(names[len(levels) :], total[len(levels) :], strict=True)),
             "truncated": f"There are more than these {limit} rows. `total` has all of them." if is_cut else False,
             **({"measures": units} if any(units.values()) else {}),
@@ -250,7 +257,7 @@ class CubeTools:
         notes = await MemberCheck(self._manager, self._access, cube).check(by_argument)
         read.note(sum(len(level["members"]) for level in answer["levels"]))
         unit = next(_unit(each) for each in described["measures"] if each["name"] == measure)
-        return {**answer, **unit, **({"notes": notes} if notes else {})}
+        return {**answer, **_warn(answer.get("missing", ())), **unit, **({"notes": notes} if notes else {})}
 
     def _cube(self, name: str) -> tuple[Any, Mapping[str, Any]]:
         """Return a cube and its description.
@@ -261,6 +268,11 @@ class CubeTools:
         """
         self._access.check("POST", f"/cubes/{name}/query")
         return self._manager.cube(name), self._manager.describe(name)
+
+
+def _warn(missing: Sequence[Mark]) -> Mapping[str, object]:
+    """Return the marks of a partial answer, with a sentence that the assistant passes on."""
+    return {**write_marks(missing), "warning": f"{describe_marks(missing)} Tell the user."} if missing else {}
 
 
 def _shown(items: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:

@@ -15,6 +15,7 @@ from typing import Any
 
 from app_framework.olap.cellset import CellSet
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.freshness import write_marks
 from app_framework.olap.long_queries import is_long, run_aside
 from app_framework.olap.manager import Manager
 from app_framework.olap.model.aggregation import ADDITIVE
@@ -92,6 +93,7 @@ async def explain_change(manager: Manager, cube: str, question: ChangeQuestion) 
         "levels": found,
         "left_out": explainer.left_out,
         "versions": explainer.versions,
+        **write_marks(explainer.missing),
     }
 
 
@@ -136,6 +138,7 @@ class _Explainer:
         self._totals: tuple[Any, Any] = (None, None)
         self._explained: list[tuple[str, Counter[str]]] = []
         self.left_out: list[str] = []
+        self.missing: list[Mapping[str, object]] = []
         self.versions: Mapping[str, int] = {}
 
     async def totals(self) -> tuple[Any, Any]:
@@ -246,7 +249,9 @@ class _Explainer:
         shared = question.query_of({}) | {"levels": []} | ({"version": self.versions} if self.versions else {})
         shared |= {"any": [question.before, question.after]} if self._reads_periods else {}
         document = {**shared, **query, "define": {**shared.get("define", {}), **query["define"]}}
-        return await self._manager.query(self._cube, self._manager.read(self._cube, document))
+        cells = await self._manager.query(self._cube, self._manager.read(self._cube, document))
+        self.missing += [each for each in cells.missing if each not in self.missing]
+        return cells
 
 
 def _other_levels(described: Mapping[str, Any], question: ChangeQuestion) -> Iterator[tuple[str, bool]]:

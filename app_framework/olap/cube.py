@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 
 from app_framework._internal.deprecation import deprecated
 from app_framework._internal.features import ClusterFeatures
+from app_framework._internal.marks import BEHIND, Mark
 from app_framework.database.errors import EngineError, ResultTooLargeError, VersionGoneError
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import near_matches
@@ -26,6 +27,7 @@ from app_framework.olap.errors import (
     QueryError,
     QueryProblem,
 )
+from app_framework.olap.freshness import mark_members
 from app_framework.olap.long_queries import is_long, run_aside
 from app_framework.olap.planner.rewrites import DEFAULT_REWRITES, Rewrites
 
@@ -188,6 +190,11 @@ class Cube:
     def fingerprint(self) -> str:
         """The fingerprint of the model. While it is the same, the same data gives the same answers."""
         return self._model_fingerprint
+
+    @property
+    def _condition(self) -> str:
+        """The state that decides the marks of answers; see `freshness.read_state`."""
+        return str(self.database.behind or "")
 
     @property
     def name(self) -> str:
@@ -470,7 +477,7 @@ class Cube:
         if keys is not None:  # those of a first attempt may have rows of two versions
             keys.keep()
         zoned = [0] if plan.keys[0].level.type.family == "zoned" else []
-        return tuple(row[0] for row in with_utc(rows, zoned))
+        return mark_members((row[0] for row in with_utc(rows, zoned)), self._mark_behind(plan.tables, branch))
 
     async def drillthrough(self, drillthrough: Drillthrough) -> RowSet:
         """Return exactly the rows that ``{count: "*"}`` counts in a cell. The caller closes them.
@@ -595,7 +602,17 @@ class Cube:
     def _annotated(self, cells: Cells, query: CubeQuery) -> Cells:
         """Record in an answer the days of its relative periods, and what its tables lack."""
         cells.periods = self._dates.expand(query).periods
+        if self.database.behind and (missing := self._mark_behind(self.tables(query), query.branch)):
+            cells.partial, cells.missing = True, missing
         return self._with_left_out(cells)
+
+    def _mark_behind(self, tables: Collection[str], branch: str) -> tuple[Mark, ...]:
+        """Return a mark for each of some tables that cannot follow its source. Branches follow no source."""
+        return tuple(
+            {"node": self.node, "members": {}, "reason": BEHIND, "table": table, "since": since}
+            for table, since in self.database.behind.items()
+            if table in tables and branch == MASTER
+        )
 
     def _with_left_out(self, cells: Cells) -> Cells:
         """Record in an answer how many documents the tables of this cube lack now."""
@@ -612,7 +629,10 @@ class Cube:
         def opened(stream: RowStream, view: DataView) -> RowSet:
             if outside is None:
                 self._with_nodes(plan.cell, view, stream.query)
-                return open_rows(plan, stream, view, self.node, self.rows_max)
+                rows = open_rows(plan, stream, view, self.node, self.rows_max)
+                tables = plan.cell.tables | {join.table.name for join in plan.joins}
+                rows.missing = self._mark_behind(tables, drillthrough.query.branch)
+                return rows
             rows = open_rows(plan, outside.reading(stream), view, self.node, self.rows_max)
             rows.versions = {self.node: outside.version}
             return rows

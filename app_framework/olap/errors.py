@@ -20,8 +20,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from app_framework._internal.marks import Mark, describe_marks
 from app_framework.database.errors import ResultTooLargeError
-from app_framework.errors import NoSuchNameError, UserError, with_near
+from app_framework.errors import NoSuchNameError, ServiceUnavailableError, UserError, with_near
 
 TooLargeError = ResultTooLargeError
 
@@ -188,3 +189,14 @@ class TooManyQuestionsError(UserError):
 
     def __str__(self) -> str:
         return f"A batch has at most {self.limit:,} queries (`olap.max-batch`). Send several batches."
+
+
+@dataclass(eq=False)
+class IncompleteAnswerError(ServiceUnavailableError):
+    """Raised in the place of a marked answer, if the cube or the client accepts none."""
+
+    missing: Sequence[Mark]
+    action: str  # how to get the answer anyway
+
+    def __str__(self) -> str:
+        return f"{describe_marks(self.missing)} {self.action}"

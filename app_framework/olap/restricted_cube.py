@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
@@ -12,6 +12,7 @@ from app_framework.olap.model.cube_model import MaterializationPolicy
 from app_framework.security.cube_rules import ReadablePart
 
 if TYPE_CHECKING:
+    from app_framework._internal.marks import Mark
     from app_framework.database.model.rows import Row
     from app_framework.olap.aggregates import AggregateStore
     from app_framework.olap.query import CubeQuery
@@ -68,6 +69,9 @@ class ReadableCube(Cube):
         """Return an answer without the number of documents that the tables lack. Most may belong to other users."""
         return cells
 
+    def _mark_behind(self, tables: Collection[str], branch: str) -> tuple[Mark, ...]:
+        return without_names(super()._mark_behind(tables, branch))
+
     def discovery(self) -> dict[str, object]:
         """Describe dimensions, hierarchies, levels and measures, without their definitions."""
         return without_definitions(super().discovery())
@@ -75,6 +79,12 @@ class ReadableCube(Cube):
     def _explain_reading(self, reading: Reading[list[Row]], query: CubeQuery, elapsed_ms: float) -> dict[str, object]:
         """Return how long a query took, without the rule and the definitions of the model."""
         return without_statement(super()._explain_reading(reading, query, elapsed_ms), query)
+
+
+def without_names(marks: Iterable[Mark]) -> tuple[Mark, ...]:
+    """Return marks without members, which may belong to other users, and without the tables of the model."""
+    bare = [{**{key: each for key, each in mark.items() if key != "table"}, "members": {}} for mark in marks]
+    return tuple(mark for i, mark in enumerate(bare) if mark not in bare[:i])
 
 
 def without_definitions(described: dict[str, object]) -> dict[str, object]:

@@ -102,7 +102,8 @@ class SqlTableFeed(TableFeed):
                 trouble = await in_thread(self._take_from_valid_snapshot, copy_context(), self._name)
                 if trouble and trouble != self.state.trouble:
                     _logger.warning("table %r may lack changes: %s", self.table, trouble)
-                self.state.trouble, failures = trouble, 0
+                self._report_trouble(trouble)
+                failures = 0
                 self._complete()
             except Exception as error:
                 if self._is_stopping:

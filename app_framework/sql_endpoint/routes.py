@@ -32,6 +32,7 @@ FIELDS: Mapping[str, tuple[type, str]] = {
     "sql": (str, "a statement"),
     "parameters": (list, "a list of values"),
     "lenient": (bool, "true or false"),
+    "partial": (bool, "true or false"),
     "time-zone": (str, "a time zone such as Europe/Vienna"),
 }
 
@@ -47,6 +48,7 @@ BODY = {
             "type": "boolean",
             "description": "Whether `sum`, `count`, `avg`, `min` and `max` return any measure as it is.",
         },
+        "partial": {"type": "boolean", "description": "Whether an answer that lacks rows is marked, and not refused."},
         "time-zone": {"type": "string", "description": "The time zone for moments; by default UTC."},
     },
     "examples": [{"sql": "SELECT origin, MEASURE(flights) FROM flights GROUP BY origin"}],
@@ -76,21 +78,24 @@ def sql_router(catalog: Callable[[], SqlCatalog]) -> APIRouter:
         principal = principal_of(request)
         statements = CubeStatements(manager, access_of(request), principal.name if principal else "", catalog=catalog())
         try:
-            table = await while_connected(request, _answered(statements, asked))
+            rows = await while_connected(request, _answered(statements, asked))
         finally:
             statements.close()
-        return await rows_response(_row_set(table), media_type, "answer")
+        return await rows_response(rows, media_type, "answer")
 
     return router
 
 
-async def _answered(statements: CubeStatements, asked: Mapping[str, Any]) -> pa.Table:
+async def _answered(statements: CubeStatements, asked: Mapping[str, Any]) -> RowSet:
     settings = {"timezone": asked.get("time-zone", "UTC")} | ({"measures": "lenient"} if asked.get("lenient") else {})
+    settings |= {"partial_answers": "on"} if asked.get("partial") else {}
     values = asked.get("parameters", ())
     # A fraction is a numeric, as in the text of a statement. Other values take the type of their place.
     given = [arrow_type(NUMERIC.oid) if isinstance(each, float | Decimal) else None for each in values]
     statement = await statements.read(asked["sql"], given if any(given) else (), settings)
-    return await statement.run(values)
+    rows = _row_set(await statement.run(values))
+    rows.missing = statement.missing
+    return rows
 
 
 def _checked(document: object) -> Mapping[str, Any]:

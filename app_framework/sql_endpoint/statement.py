@@ -23,6 +23,10 @@ class CheckedStatement(Protocol):
         The metadata of a field can have the number of its type as `oid`, such as that of `name` in the catalogue.
         """
 
+    @property
+    def missing(self) -> Sequence[Mapping[str, object]]:
+        """The marks of the partial answers behind the last rows."""
+
     async def run(self, arguments: Sequence[object] = ()) -> pa.Table:
         """Return the rows for some values of the parameters. Cancelling the task stops the work."""
 

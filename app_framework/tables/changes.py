@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections import defaultdict
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 
 from app_framework.documents.subjects import ROOT
@@ -23,6 +23,8 @@ from app_framework.tables.replicas import TableReplicas
 
 WAIT_S = 1.0
 """The time that a node waits for changes before it answers that there are none."""
+SILENT_S = 5.0
+"""The time after which an owner without an answer is reported."""
 TIMEOUT_S = 30.0
 RETRY_S = 0.5
 ANSWER_BYTES_MAX = 8 << 20
@@ -31,6 +33,13 @@ CHUNK_BYTES = 256 << 10
 
 Changes = dict[int, PartitionChanges]
 """The changes by partition."""
+
+
+class SilentOwners(Changes):
+    """No changes, but the news that the changes of these nodes are not known. Without nodes, all answer again."""
+
+    def __init__(self, nodes: Iterable[str]) -> None:
+        self.nodes = sorted(nodes)
 
 
 class TableChanges:
@@ -79,9 +88,10 @@ class TableChanges:
             wanted = {node: {number: after[number] for number in after.keys() & left} for node, after in owners.items()}
             reading = [self._changes_of(node, table, after, all_=True) for node, after in wanted.items() if after]
             for found in await asyncio.gather(*reading):
-                if found:
-                    progress_s = loop.time()
-                    yield found
+                if not found:
+                    continue
+                progress_s = loop.time()
+                yield found
                 for number, each in found.items():
                     reached[number] = each.position
                     if each.is_whole:
@@ -93,27 +103,43 @@ class TableChanges:
     async def follow(self, table: str, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
         """Yield the changes of a table as they happen, until another table has its name.
 
+        `SilentOwners` is yielded whenever an owner falls silent, or its changes have all been yielded again.
+
         Args:
             table: the name of the table.
             positions: the position by partition. The caller takes over the new ones before it continues.
         """
-        open_: dict[str, tuple[Mapping[int, FeedPosition], asyncio.Task[Changes]]] = {}
-        table_id = self._record(table).id
+        open_: dict[str, tuple[Mapping[int, FeedPosition], asyncio.Task[Changes | None]]] = {}
+        record, loop = self._record(table), asyncio.get_running_loop()
+        table_id, silent = record.id, set[str]()
+        waited_s = dict.fromkeys(range(len(record.partitions)), 0.0)  # by partition, because its owner may change
         try:
             while self._record(table).id == table_id:
-                for node, after in self._by_owner(table, positions).items():
+                owners = self._by_owner(table, positions)
+                for node, after in owners.items():
                     if node not in open_:
                         open_[node] = after, asyncio.create_task(self._changes_of(node, table, after))
-                await asyncio.wait([task for _, task in open_.values()], return_when=asyncio.FIRST_COMPLETED)
+                tasks, began_s = [task for _, task in open_.values()], loop.time()
+                await asyncio.wait(tasks, timeout=WAIT_S, return_when=asyncio.FIRST_COMPLETED)
+                passed_s = loop.time() - began_s
+                waited_s = {number: each + passed_s for number, each in waited_s.items()}
                 for node, (after, task) in tuple(open_.items()):
-                    if task.done():
-                        del open_[node]
-                        # A partition may have moved, and both owners have answered.
-                        current = {
-                            n: each for n, each in task.result().items() if positions.get(n, FeedPosition()) == after[n]
-                        }
-                        if current:
-                            yield current
+                    if not task.done():
+                        continue
+                    del open_[node]
+                    if (found := task.result()) is None:
+                        continue
+                    # A partition may have moved, and both owners have answered.
+                    if current := {
+                        n: each for n, each in found.items() if positions.get(n, FeedPosition()) == after[n]
+                    }:
+                        yield current
+                    if node not in silent or all(each.is_whole for each in found.values()):
+                        waited_s |= dict.fromkeys(after, 0.0)
+                late = {node for node, after in owners.items() if any(waited_s[n] >= SILENT_S for n in after)}
+                if late != silent:
+                    silent = late
+                    yield SilentOwners(late)
         finally:
             for _, task in open_.values():
                 task.cancel()
@@ -127,8 +153,8 @@ class TableChanges:
 
     async def _changes_of(
         self, node: str, table: str, after: Mapping[int, FeedPosition], *, all_: bool = False
-    ) -> Changes:
-        """Return the changes of a node's partitions; none if the node does not answer.
+    ) -> Changes | None:
+        """Return the changes of a node's partitions; None if the node does not answer for them.
 
         Args:
             node: the node.
@@ -137,26 +163,31 @@ class TableChanges:
             all_: whether it answers at once, also for partitions without changes.
         """
         if node == self._node:
-            return await self._read(table, after, all_=all_)
-        if self._messenger is not None:
+            with suppress(PartitionUnavailableError):
+                return await self._read(table, after, all_=all_)
+        elif self._messenger is not None:
             listed = [(number, *_numbers(position)) for number, position in after.items()]
             request = json.dumps({"table": table, "after": listed, "all": all_}).encode()
-            with suppress(MessengerError, RemoteError):
+            with suppress(MessengerError, RemoteError, TimeoutError):
                 chunks = self._messenger.stream(f"{ROOT}.{node}.changes", request, timeout_s=TIMEOUT_S)
-                return dict(_decoded(b"".join([chunk async for chunk in chunks])))
+                async with asyncio.timeout(SILENT_S):
+                    first = await anext(chunks)
+                return dict(_decoded(first + b"".join([chunk async for chunk in chunks])))
         await asyncio.sleep(RETRY_S)
-        return {}
+        return None
 
     async def _read(self, table: str, after: Mapping[int, FeedPosition], *, all_: bool = False) -> Changes:
         """Return the changes of partitions that this node owns. Wait for some time if there are none.
 
         With `all_`, the answer also has partitions without changes, but not those that this node does not own.
+
+        Raises:
+            PartitionUnavailableError: there are no changes, but this node cannot tell that for all partitions.
         """
         found: Changes = {}
         replicas = self._replicas.get(table)
         if replicas is None:
-            await asyncio.sleep(RETRY_S)
-            return found
+            raise PartitionUnavailableError(table, min(after, default=0), self._node)
         size = 0
         with replicas.news() as news, suppress(TimeoutError):
             async with asyncio.timeout(WAIT_S):
@@ -174,11 +205,14 @@ class TableChanges:
                                 size += sum(len(row.value or "") for row in changes.rows)
                     if not found:
                         await news.wait()
+        if not found and (unknown := after.keys() - replicas.ends().keys()):
+            raise PartitionUnavailableError(table, min(unknown), self._node)
         return found
 
     async def _answer(self, call: Call) -> AsyncIterator[bytes]:
         request = json.loads(call.data)
         after = {number: FeedPosition(*numbers) for number, *numbers in request["after"]}
+        yield b" "  # tells a long read from a lost request; JSON may begin with a space
         data = _encoded(await self._read(request["table"], after, all_=request.get("all", False)))
         for start in range(0, len(data), CHUNK_BYTES):
             yield data[start : start + CHUNK_BYTES]

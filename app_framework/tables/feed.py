@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import AsyncGenerator, Iterable, Mapping
 from contextlib import aclosing
 from dataclasses import astuple, dataclass, field
 from typing import Any
@@ -15,6 +15,7 @@ from app_framework.database.feeding.table_feed import RETRY_S
 from app_framework.database.model.changes import Condition, IncomingRow
 from app_framework.database.properties import ENTRY_KEY
 from app_framework.documents.tasks.table_feed import FieldTableFeed
+from app_framework.tables.changes import SILENT_S, SilentOwners
 from app_framework.tables.keyed_tables import DEFAULT, KeyedTables
 from app_framework.tables.operations import REQUEST_MARK, EntryRow
 from app_framework.tables.partition import FeedPosition, PartitionChanges, Row
@@ -84,16 +85,32 @@ class KeyedTableFeed(FieldTableFeed):
         failures = 0
         while True:
             try:
-                following = self._tables.changes(self.source.table, self._read, self._table_id)
-                async with aclosing(following) as changes:
-                    async for each in changes:
-                        await self._take(each)
-                        self.state.trouble, failures = "", 0
+                async with aclosing(self._follow()) as steps:
+                    async for _ in steps:
+                        failures = 0
             except Exception as error:
                 failures += 1
                 self._handle(error, failures)
                 self._read, self._pending = dict(self._committed), {}
                 await asyncio.sleep(RETRY_S)
+
+    async def _follow(self) -> AsyncGenerator[None, None]:
+        """Take changes and report silent owners. Yield after each step that succeeds."""
+        trouble = ""
+        # An earlier failure is also over if no change comes, and no owner is reported as silent.
+        quiet = asyncio.get_running_loop().call_later(2 * SILENT_S, self._report_trouble, "")
+        try:
+            async with aclosing(self._tables.changes(self.source.table, self._read, self._table_id)) as changes:
+                async for each in changes:
+                    quiet.cancel()
+                    if isinstance(each, SilentOwners):
+                        trouble = f"no answer from {', '.join(each.nodes)}" if each.nodes else ""
+                    else:
+                        await self._take(each)
+                    self._report_trouble(trouble)
+                    yield
+        finally:
+            quiet.cancel()
 
     async def _take(self, changes: Mapping[int, PartitionChanges]) -> None:
         """Commit the changes of some partitions."""

@@ -107,7 +107,7 @@ def prove(cube: Queryable, query: CubeQuery, coordinates: Mapping[str, object]) 
     query = resolve_periods(cube, query)
     answer = cube.query_sync(query)
     if answer.partial:
-        raise NoProofError("A partial answer cannot be proved: some rows are on nodes that do not answer.")
+        raise NoProofError("A partial answer cannot be proved: its `missing` says which data it lacks.")
     raw = RawRows.of(cube)
     try:
         for name, body in query.definitions.items():

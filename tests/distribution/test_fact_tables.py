@@ -50,7 +50,9 @@ def test_another_fact_table_changes_no_number(nodes, table, measure):
         for where in ({}, {"year": 2025}, {"Time": {"path": [[2025, 2], [2024]]}}):
             own = nodes[table].query([measure], levels, where, totals="all")
             assert nodes["both"].query([measure], levels, where, totals="all") == own, (levels, where)
-            beside = nodes["both"].query([measure, "sold" if table == "budgets" else "budget"], levels, where, totals="all")
+            beside = nodes["both"].query(
+                [measure, "sold" if table == "budgets" else "budget"], levels, where, totals="all"
+            )
             assert {*own.rows} <= {row[:-1] for row in beside.rows}, (levels, where)
 
 

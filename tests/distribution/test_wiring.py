@@ -23,6 +23,7 @@ from app_framework.distribution import (
     QueryCubeDefinition,
 )
 from app_framework.distribution.health import DistributionHealth
+from app_framework.distribution.http.autoconfigure import DistributionHttpAutoConfiguration
 from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
 from app_framework.errors import ServiceUnavailableError
@@ -33,7 +34,6 @@ from app_framework.olap import CubeDefinition, CubeQuery, Manager
 from app_framework.olap.execution.deletion import delete_where
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
-from app_framework.web.autoconfigure import _source_finder
 from tests.distribution.test_yaml import ROOMS, RUNNER
 
 BY_REGION = CubeQuery(measures=["revenue"], levels=["region"])
@@ -339,6 +339,6 @@ def test_a_query_cube_knows_the_databases_from_which_its_rows_come(tmp_path: Pat
         ):
             world = query[Distribution].query_cubes["world"]
             await until(lambda: world.sources == {"databases/Shop"})
-            assert _source_finder(query, "documents")("world") == {"Shop"}
+            assert DistributionHttpAutoConfiguration().distributed_document_lineage(query).find("world") == ["Shop"]
 
     asyncio.run(scenario())

@@ -65,6 +65,10 @@ class DuckDBStatement:
             running.exception()
             raise
 
+    @property
+    def missing(self) -> tuple[()]:
+        return ()
+
     async def explain(self, arguments: Sequence[object] = ()) -> str:
         return f"DuckDB\n  {self.sql}"
 

@@ -16,7 +16,7 @@ import pytest
 
 from app_framework.database import Database, Insert, Table
 from app_framework.database.engine.engine_pool import EnginePool
-from app_framework.olap import Catalog as CubeCatalog, Cube, CubeDefinition, Manager, QueryError, TooLargeError
+from app_framework.olap import Catalog as CubeCatalog, Cube, CubeDefinition, Manager, TooLargeError
 from app_framework.sql_endpoint import SqlError
 from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog
 from app_framework.sql_endpoint.translation.cube_statements import CubeStatements
@@ -270,8 +270,4 @@ def over_two_nodes(tables: Tables, _spare_engines: EnginePool) -> Iterator[Calla
 def test_a_query_cube_answers_like_one_node(
     tables: Tables, over_two_nodes: Callable[[str], pa.Table], statement: str
 ) -> None:
-    if "FILTER (WHERE lower(" in statement:  # nodes do not know the levels that a query defines
-        with pytest.raises(QueryError, match="A query cube can filter it only in `where`"):
-            over_two_nodes(statement)
-    else:
-        assert rows_of(over_two_nodes(statement), is_sorted=False) == rows_of(tables.raw(statement), is_sorted=False)
+    assert rows_of(over_two_nodes(statement), is_sorted=False) == rows_of(tables.raw(statement), is_sorted=False)

@@ -43,7 +43,7 @@ TIMEOUT_S = 30.0
 MEASURES_SHOWN = 20
 QUERY_PARTS = (
     *("cube", "measures", "levels", "filters", "others", "having", "define", "all_members", "totals", "order", "limit"),
-    *("top", "per", "partial", "prove", "cell", "follow", "branch"),
+    *("top", "per", "prove", "cell", "follow", "branch"),
 )
 """The options that a statement in SQL replaces."""
 
@@ -176,7 +176,7 @@ def command(
         )
     connection = use_configured_node(connection, click.get_current_context().params)
     if sql is not None:
-        _answer_sql(connection, sql, time_zone, timeout, output)
+        _answer_sql(connection, sql, time_zone, timeout, output, partial=partial)
         return
     if cube is None:
         raise click.UsageError("Specify a cube. `af cubes` lists them.", click.get_current_context())
@@ -217,7 +217,9 @@ def command(
             _write(target, query, output)
 
 
-def _answer_sql(connection: Connection, sql: str, time_zone: str | None, timeout: float, output: str) -> None:
+def _answer_sql(
+    connection: Connection, sql: str, time_zone: str | None, timeout: float, output: str, *, partial: bool
+) -> None:
     """Print the answer to a statement. Options for the parts of a query are refused, because the statement has them."""
     context = click.get_current_context()
     written = [each for each in context.command.params if _is_written(context, each) and each.name in QUERY_PARTS]
@@ -226,13 +228,18 @@ def _answer_sql(connection: Connection, sql: str, time_zone: str | None, timeout
         raise CommandError(f"--sql has no {name}.", "Write it in the statement.")
     question = {"sql": sql} | ({} if time_zone is None else {"time-zone": time_zone})
     with cluster_call(), connection.client() as client, progress("Waiting for the answer"):
-        body = client.post("/sql", question, replaces=True, accept=MEDIA_TYPES.get(output), timeout_s=timeout)
-    if output != "table":
-        click.echo(body, nl=output == "json")
-        return
-    from app_framework.client import Rows
+        allowed = {"partial": True} if partial else {}
+        body, note = client._query("/sql", {**question, **allowed}, MEDIA_TYPES.get(output), timeout)
+    if output == "table":
+        from app_framework.client import Rows
 
-    click.echo(_table(Rows.of_json(body)))
+        rows = Rows.of_json(body)
+        click.echo(_table(rows))
+        note = rows.note
+    else:
+        click.echo(body, nl=output == "json")
+    if note:
+        say(note)
 
 
 def _is_written(context: click.Context, parameter: click.Parameter) -> bool:
@@ -262,6 +269,8 @@ def _follow(cube: Cube, query: dict[str, Any]) -> None:
         for answer in follow:
             click.echo(_table(answer))
             _say_periods(answer)
+            if answer.note:
+                say(answer.note)
             say(f"Version {', '.join(map(str, follow.versions.values()))}. Press Ctrl+C to stop.")
 
 
@@ -304,9 +313,11 @@ def _write(cube: Cube, query: dict[str, Any], output: str) -> None:
     from app_framework.client import Answer
 
     with progress(f"Waiting for the answer of {cube.name}"):
-        body = cube.ask("query", query, MEDIA_TYPES.get(output))
+        body, note = cube._ask("query", query, MEDIA_TYPES.get(output))
     if output != "table":
         click.echo(body, nl=output == "json")
+        if note:
+            say(note)
         return
     answer = Answer.of_json(body)
     click.echo(_table(answer))

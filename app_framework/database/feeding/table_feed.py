@@ -99,6 +99,7 @@ class TableFeed(ABC):
     async def stop(self) -> None:
         """Stop after the current commit."""
         await self._tasks.stop()
+        self._database._report_behind(self.table, is_behind=False)
 
     async def wait(self, timeout_s: float) -> None:
         """Wait until the first copy is in the table, or until the time is over."""
@@ -108,11 +109,16 @@ class TableFeed(ABC):
         """Record a failure. The first ones are expected while a node starts."""
         if isinstance(error, self.expected):
             if failures >= FAILURES_LOGGED and str(error) != self.state.trouble:
-                self.state.trouble = str(error)
+                self._report_trouble(str(error))
                 _logger.info("table %r does not get changes of %s now: %s", self.table, self.followed, error)
         else:
-            self.state.trouble = type(error).__name__
+            self._report_trouble(type(error).__name__)
             _logger.error("table %r does not follow %s", self.table, self.followed, exc_info=error)
+
+    def _report_trouble(self, trouble: str) -> None:
+        """Record why the table lacks changes, or with an empty text that it has them. Answers are marked meanwhile."""
+        self.state.trouble = trouble
+        self._database._report_behind(self.table, is_behind=bool(trouble))
 
     def _complete(self) -> None:
         self.state.is_complete = True

@@ -327,7 +327,7 @@ class ContributionValidator:
         a, b = newcomer.outline.levels, known.outline.levels
         if any(a[name].type != b[name].type for name in a.keys() & b.keys()):
             action += " A level has one type: convert it in one of the models, as `CAST(sold_at AS DATE)` does."
-        typed = [{name: one.types for name, one in each.outline.measure.items()} for each in (newcomer, known)]
+        typed = [{(one.name, str(one)): one.types for one in each.outline.measures} for each in (newcomer, known)]
         if any(a[name].type != b[name].type for name in a.keys() & b.keys()) or any(
             typed[0][name] != typed[1][name] for name in typed[0].keys() & typed[1].keys()
         ):

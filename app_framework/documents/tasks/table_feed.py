@@ -173,7 +173,8 @@ class DocumentTableFeed(FieldTableFeed):
                 try:
                     while await self._take_page():
                         pass
-                    self.state.trouble, failures = "", 0
+                    self._report_trouble("")
+                    failures = 0
                 except Exception as error:
                     failures += 1
                     self._handle(error, failures)

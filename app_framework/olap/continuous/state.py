@@ -301,7 +301,7 @@ def settled(before: CellSet, after: CellSet) -> CellSet:
 
     The result differs from the new answer by less than `NOISE`, however often this is repeated.
     """
-    if before.columns != after.columns or before.partial != after.partial or before.periods != after.periods:
+    if before.columns != after.columns or before.missing != after.missing or before.periods != after.periods:
         return after
     known = dict(zip(_keys(before), before.rows, strict=True))
     rows = [

@@ -242,6 +242,8 @@ def row_pieces(rows: RowSet) -> Iterator[bytes]:
     types = [column.type for column in rows.columns]
     metadata = {"cube": rows.cube, "versions": json.dumps(rows.versions), "count": str(rows.count)}
     metadata["types"] = json.dumps(types)
+    if rows.partial:
+        metadata |= {"partial": "true", "missing": json.dumps(rows.missing, default=value_text)}
     schema = pa.schema(fields, metadata=metadata)
     yield from _ipc_pieces(schema, (_cast(batch, schema) for batch in rows.record_batches()))
 

@@ -32,6 +32,7 @@ from app_framework.olap.errors import (
     QueryProblem,
     TooLargeError,
 )
+from app_framework.olap.freshness import write_marks
 from app_framework.olap.model.cube_model import CubeModel
 from app_framework.olap.model.dimension import Join, JoinTree, Path
 from app_framework.olap.planner.cells import ConditionWriter
@@ -309,6 +310,9 @@ class RowSet:
         versions: the data version that each node answered from.
         stream: the source of the rows.
         statement: the statement that reads them.
+
+    Attributes:
+        missing: the reasons why there may be other rows, as in a `CellSet`.
     """
 
     def __init__(
@@ -327,6 +331,12 @@ class RowSet:
         self.versions = dict(versions)
         self._stream = stream
         self._statement = statement
+        self.missing: Sequence[Mapping[str, object]] = ()
+
+    @property
+    def partial(self) -> bool:
+        """Whether the cell may have other rows."""
+        return bool(self.missing)
 
     def pieces(self) -> Iterator[list[Row]]:
         """Yield the rows in lists of some thousands: plain Python values, `Decimal` for decimals."""
@@ -360,6 +370,7 @@ class RowSet:
             "columns": [column.to_dict() for column in self.columns],
             "count": self.count,
             "versions": self.versions,
+            **write_marks(self.missing),
         }
 
     def close(self) -> None:

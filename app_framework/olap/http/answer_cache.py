@@ -18,6 +18,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.recent import RecentValues
+from app_framework.olap.freshness import read_state
 from app_framework.olap.long_queries import is_long
 
 if TYPE_CHECKING:
@@ -200,7 +201,7 @@ class ParsedQuery:
 
         It depends on query, model, data and media type.
         """
-        model = self.cube.fingerprint
+        model = read_state(self.cube)
         if self._seen is None or (model, versions) != self._seen:
             from app_framework.web.http_headers import tag_of  # slow to import, and not needed at the start
 

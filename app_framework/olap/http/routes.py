@@ -7,7 +7,7 @@ import json
 import logging
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from functools import partial
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any, NotRequired, TypeVar
 from urllib.parse import quote
 
 from fastapi import APIRouter, Path, Query
@@ -22,6 +22,7 @@ from app_framework.olap import CellSet, CellStream, CubeQuery, Manager, QueryErr
 from app_framework.olap.change_explanation import ChangeQuestion, explain_change
 from app_framework.olap.errors import INVALID_REQUEST, QueryProblem, TooManyQuestionsError
 from app_framework.olap.execution import arrow
+from app_framework.olap.freshness import list_marks, read_state, write_marks
 from app_framework.olap.http import query_address
 from app_framework.olap.http.answer_cache import AnswerCache, EncodedAnswer, ParsedQuery, QueryCache
 from app_framework.olap.http.streams import CubeStreams
@@ -84,14 +85,14 @@ _ROW_HEADERS = {
     "X-Cube": "The cube, percent-encoded (all but JSON).",
     "X-Versions": "The data version of each node that was read, as JSON (all but JSON).",
     "X-Count": "Number of rows that the cell counts (all but JSON).",
+    "X-Partial": "Whether the answer is marked as partial (all but JSON).",
+    "X-Missing": "Of a partial answer: `missing`, as JSON (all but JSON).",
 }
 _CELL_HEADERS = {
-    **{name: _ROW_HEADERS[name] for name in ("X-Cube", "X-Versions")},
-    "X-Partial": "Whether nodes are missing (all but JSON).",
+    **{name: _ROW_HEADERS[name] for name in ("X-Cube", "X-Versions", "X-Partial", "X-Missing")},
     "X-Left-Out": "`leftOut`, if documents are in conflict (all but JSON).",
     "X-Periods": "`periods`, if a filter is a relative period (all but JSON).",
     **ETAG,
-    "X-Missing": "Of a partial answer: the missing nodes and their members, as JSON (all but JSON).",
 }
 CubeName = Annotated[str, Path(description="The name of a cube.")]
 
@@ -151,7 +152,7 @@ async def list_members(
     read = access_of(request).check_members(cube, level, CubeQuery(measures=("-",), branch=branch))
     state = None if branch == MASTER and version is None else CubeQuery(measures=("-",), branch=branch, version=version)
     try:
-        tag = tag_of(target.fingerprint, target.versions(state), level, prefix, limit, branch)
+        tag = tag_of(read_state(target), target.versions(state), level, prefix, limit, branch)
     except (ServiceUnavailableError, UserError):  # the data of other nodes is unavailable, their members may be known
         tag = ""
     # A request for a removed version is refused, even if the client still has its members.
@@ -161,7 +162,9 @@ async def list_members(
     reading = target.members(level, prefix=prefix, limit=limit, branch=branch, version=version)
     members = await while_connected(request, reading)
     read.note(len(members))
-    return _json({"cube": cube, "level": level, "members": members}, tag_headers(tag) if tag else None)
+    marks = write_marks(list_marks(members))
+    headers = tag_headers(tag) if tag and not marks else None
+    return _json({"cube": cube, "level": level, "members": members, **marks}, headers)
 
 
 @router.post("/cubes/query")
@@ -281,6 +284,8 @@ CHANGE = {
     "levels": [LEVEL_OF_CHANGE],
     "left_out": Annotated[list[str], about("Levels with too many members. `levels` can name one with up to 200.")],
     "versions": dict[str, int],
+    "partial": NotRequired[bool],
+    "missing": NotRequired[Annotated[list[dict[str, Any]], about("Of a partial answer, as for a query.")]],
 }
 
 
@@ -410,11 +415,11 @@ def _read_address(cube: str, request: Request, manager: Manager) -> object:
 
 
 async def _answer_as_arrow(parsed: ParsedQuery, request: Request, cache: AnswerCache, read: AuditedRead) -> Response:
-    model = parsed.cube.fingerprint
+    model = read_state(parsed.cube)
     stream = await while_connected(request, parsed.cube.query_stream(parsed.query))
     read.note(lambda: stream.rows_read)
     response = await _arrow_response(stream)
-    if stream.partial or parsed.cube.fingerprint != model:
+    if stream.partial or read_state(parsed.cube) != model:
         return response
     tag = parsed.tag_at(stream.versions)
     response.headers.update(tag_headers(tag))
@@ -453,7 +458,18 @@ async def rows_response(rows: RowSet, media_type: str, name: str) -> Response:
 
 
 def _row_headers(rows: RowSet) -> dict[str, str]:
-    return {"X-Cube": quote(rows.cube), "X-Versions": json.dumps(rows.versions), "X-Count": str(rows.count)}
+    headers = {"X-Cube": quote(rows.cube), "X-Versions": json.dumps(rows.versions), "X-Count": str(rows.count)}
+    return headers | _mark_headers(rows.missing)
+
+
+def _mark_headers(missing: Sequence[Mapping[str, object]]) -> dict[str, str]:
+    """Return the headers of a partial answer. Marks that are too long lose their members, and then the last ones go."""
+    if not missing:
+        return {}
+    text, bare = json.dumps(missing, default=str), [{**each, "members": {}} for each in missing]
+    while len(text) > MISSING_CHARS_MAX:
+        text, bare = json.dumps(bare), bare[:-1]
+    return {"X-Partial": "true", "X-Missing": text}
 
 
 def _file_name(name: str) -> dict[str, str]:
@@ -466,10 +482,10 @@ async def _compute(parsed: ParsedQuery) -> EncodedAnswer:
 
     Its tag belongs to the data that was read, which may have changed after the request arrived.
     """
-    model = parsed.cube.fingerprint
+    model = read_state(parsed.cube)
     cells = await parsed.cube.query(parsed.query)
     # If the data cubes of a query cube changed during the query, the answer belongs to no known state.
-    tag = None if cells.partial or parsed.cube.fingerprint != model else parsed.tag_at(cells.versions)
+    tag = None if cells.partial or read_state(parsed.cube) != model else parsed.tag_at(cells.versions)
     media_type = parsed.media_type
     headers = {
         **(_headers(cells) if media_type in (CSV, SPREADSHEET_CSV, XLSX) else {}),
@@ -522,8 +538,7 @@ def _headers(cells: CellSet | CellStream) -> dict[str, str]:
         headers["X-Periods"] = periods
     if cells.left_out:
         headers["X-Left-Out"] = json.dumps(cells.left_out)
-    missing = json.dumps(cells.missing, default=str) if cells.partial else ""
-    return {**headers, "X-Missing": missing} if 0 < len(missing) <= MISSING_CHARS_MAX else headers
+    return headers | _mark_headers(cells.missing)
 
 
 def _visible(document: dict[str, Any], access: AccessCheck) -> Mapping[str, object]:

@@ -132,10 +132,16 @@ class CellColumn(Column):
 
 
 class MissingNode(TypedDict):
-    """A node that did not answer."""
+    """A node whose data the answer lacks, or cannot vouch for."""
 
     node: str
-    members: Annotated[dict[str, list[Scalar]], about("The members that only this node has, by level.")]
+    members: Annotated[dict[str, list[Scalar]], about("The members whose rows this concerns, by level.")]
+    reason: NotRequired[
+        Annotated[Literal["misplaced", "refused", "differs", "behind"], about("Absent if the node does not answer.")]
+    ]
+    moving: NotRequired[Annotated[bool, about("Of `misplaced`: the owner has these rows too, as during a move.")]]
+    table: NotRequired[Annotated[str, about("Of `differs` and `behind`.")]]
+    since: NotRequired[Annotated[str, about("Of `behind`: a time in ISO 8601.")]]
 
 
 class CellSet(TypedDict):
@@ -171,6 +177,8 @@ class RowSet(TypedDict):
     cube: str
     columns: list[Column]
     count: Annotated[int, about("Number of rows that the cell counts, without the limit.")]
+    partial: NotRequired[bool]
+    missing: NotRequired[Annotated[list[MissingNode], about("Of a partial answer.")]]
     versions: dict[str, int]
     rows: list[list[Scalar | list[float | None]]]
 
@@ -286,3 +294,5 @@ class Members(TypedDict):
     cube: str
     level: str
     members: list[Scalar]
+    partial: NotRequired[bool]
+    missing: NotRequired[Annotated[list[MissingNode], about("Of a partial answer.")]]

@@ -16,6 +16,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.format import FormatError, NumberFormat
+from app_framework._internal.marks import describe_mark
 from app_framework.olap import CellSet
 from app_framework.olap.cellset import NOT_AVAILABLE, ROLLED_UP, CellColumn, value_text
 from app_framework.web.errors import NotInWorkbookError
@@ -66,13 +67,16 @@ def workbook_of(cells: CellSet) -> bytes:
         missing = [
             (f"left out of {table}", f"{count} documents in conflict") for table, count in cells.left_out.items()
         ]
-        for node in cells.missing:
-            members = node.get("members")
-            named = [f"{level} {', '.join(map(value_text, kept))}" for level, kept in _members(members).items()]
-            missing.append((f"missing: {node.get('node')}", _fitting("; ".join(named), "the list of missing members")))
+        missing += map(_describe_missing, cells.missing)
         periods = [(each["field"], "{relative}: {from} to {to}".format_map(each)) for each in cells.periods]
         book.add_origin(cells.cube, cells.versions, [*periods, *missing])
     return book.content
+
+
+def _describe_missing(mark: Mapping[str, object]) -> tuple[str, str]:
+    named = [f"{level} {', '.join(map(value_text, kept))}" for level, kept in _members(mark.get("members")).items()]
+    text = describe_mark(mark, value_text) if "reason" in mark else "; ".join(named)
+    return f"missing: {mark.get('node')}", _fitting(text, "the list of missing members")
 
 
 def workbook_of_rows(rows: RowSet) -> bytes:
@@ -85,14 +89,13 @@ def workbook_of_rows(rows: RowSet) -> bytes:
         pieces = rows.pieces()
         first = next(pieces, [])
         columns = [CellColumn(column.name, "level", column.type) for column in rows.columns]
-        sheet = book.add_sheet(f"{rows.cube} rows", columns, first[:WIDTH_ROWS])
+        sheet = book.add_sheet(f"{'PARTIAL ' * rows.partial}{rows.cube} rows", columns, first[:WIDTH_ROWS])
         for piece in itertools.chain([first], pieces):
             _check_count(sheet.line + len(piece))
             for row in piece:
                 sheet.write(row)
-        book.add_origin(
-            rows.cube, rows.versions, [("rows of the cell", str(rows.count)), ("rows here", str(sheet.line))]
-        )
+        counts = [("rows of the cell", str(rows.count)), ("rows here", str(sheet.line))]
+        book.add_origin(rows.cube, rows.versions, [*counts, *map(_describe_missing, rows.missing)])
     return book.content
 
 

@@ -11,6 +11,7 @@ from types import MappingProxyType
 
 import pyarrow as pa
 
+from app_framework._internal.marks import describe_marks
 from app_framework.security.data_use import DataUse
 from app_framework.sql_endpoint.errors import (
     NO_TRANSACTION,
@@ -85,7 +86,10 @@ async def _query(session: SqlSession, text: SqlText | None, parameters: Sequence
         present = await _statement(session, text, parameters)
         if present.columns != columns:
             raise OutdatedStatementError
-        return CommandAnswer("SELECT", await present.run(arguments))
+        rows = await present.run(arguments)
+        if present.missing:
+            session.warnings.append(describe_marks(present.missing))
+        return CommandAnswer("SELECT", rows)
 
     return ParsedCommand(run, columns, _oids(statement, parameters))
 

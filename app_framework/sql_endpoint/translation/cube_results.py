@@ -14,9 +14,12 @@ from typing import Any, TypeVar
 import duckdb
 import pyarrow as pa
 
+from app_framework._internal.marks import Mark, lacks_rows
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap import CubeQuery, Drillthrough, Manager, QueryError
+from app_framework.olap.errors import IncompleteAnswerError
 from app_framework.olap.execution.arrow import arrow_type, to_table
+from app_framework.olap.freshness import read_state
 from app_framework.olap.planner.cells import indented
 from app_framework.sql_endpoint.catalogue.catalog import CatalogCursor
 from app_framework.sql_endpoint.errors import (
@@ -118,6 +121,8 @@ class CubeResults:
         self._known: list[str] = []
         self.asked: list[ExecutedQuery] = []  # the queries of the last answer
         self._numbers = count(1)
+        self.missing: list[Mark] = []  # its marks
+        self._allows_partial = settings.get("partial_answers") == "on"
 
     @property
     def constants(self) -> Constants:
@@ -152,7 +157,7 @@ class CubeResults:
         try:
             for each in asked:
                 cube = self._manager.cube(each.cube)
-                if (cube.fingerprint, dict(cube.versions(each.query))) != (each.model, each.versions):
+                if (read_state(cube), dict(cube.versions(each.query))) != (each.model, each.versions):
                     return False
         except (ServiceUnavailableError, UserError):  # nodes are missing, or the cube is gone: ask again
             return False
@@ -268,11 +273,12 @@ class CubeResults:
         )  # fmt: skip
         name = question.cube.table.name
         audited = self._access.check_query(name, query)
-        model = self._manager.cube(name).fingerprint
+        model = read_state(self._manager.cube(name))
         try:
             cells = await self._manager.query_arrow(name, query)
         except QueryError as error:
             raise _invalid_value(str(error)) or error from None
+        self._accept_marks(cells.missing)
         table = to_table(cells)
         audited.note(table.num_rows)
         self.asked.append(ExecutedQuery(name, query, model, dict(cells.versions), table.num_rows))
@@ -294,6 +300,7 @@ class CubeResults:
         rows = await self._manager.drillthrough(cube.table.name, drillthrough)
         schema = cube.schema
         with rows:
+            self._accept_marks(rows.missing)
             batches = await asyncio.to_thread(lambda: list(rows.record_batches()))
         found = pa.Table.from_batches(batches) if batches else schema.empty_table().select(levels)
         audited.note(found.num_rows)
@@ -303,6 +310,13 @@ class CubeResults:
         }
         table = pa.table(columns)
         return await self.in_thread(lambda: self._passing(table, question.left)) if question.left else table
+
+    def _accept_marks(self, missing: Sequence[Mark]) -> None:
+        """Keep the marks of an answer. Tools hide warnings, so one that lacks rows needs the client's consent."""
+        if not self._allows_partial and any(map(lacks_rows, missing)):
+            action = 'To read it anyway, run SET partial_answers = on, or send "partial": true to /sql.'
+            raise IncompleteAnswerError(missing, action)
+        self.missing += [each for each in missing if each not in self.missing]
 
     def _passing(self, table: pa.Table, conditions: Sequence[Node]) -> pa.Table:
         """Return the rows that pass conditions which a drillthrough cannot have."""

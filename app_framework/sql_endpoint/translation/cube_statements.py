@@ -204,6 +204,11 @@ class CubeStatement:
         self._types: Sequence[SqlType | None] = ()
         self._kept: _KeptAnswer | None = None
 
+    @property
+    def missing(self) -> Sequence[Mapping[str, object]]:
+        """The marks of the partial answers behind the last rows."""
+        return self._results.missing
+
     async def describe(self, given: Sequence[pa.DataType | None]) -> None:
         """Find the types of the parameters and columns, from the types that the client gives to parameters."""
 
@@ -226,7 +231,7 @@ class CubeStatement:
         if len(arguments) != len(self.parameters):
             text = f"The statement has {len(self.parameters)} parameters, and {len(arguments)} values came."
             raise SqlError(text, INVALID_VALUE)
-        kept = self._kept
+        kept, self._results.missing = self._kept, []
         if kept is not None and kept.arguments == tuple(arguments) and self._results.are_current(kept.asked):
             return kept.rows
         async with self._limited(arguments):
@@ -262,6 +267,8 @@ class CubeStatement:
     def _keep(self, arguments: tuple[object, ...], plan: _Plan, rows: pa.Table) -> None:
         """Keep a small answer until the data changes, if it depends on nothing else."""
         self._kept = None
+        if self.missing:
+            return
         is_of_groups = bool(plan.reads) and all(read.is_grouped for read in plan.reads)
         if plan.is_steady and is_of_groups and rows.nbytes + memory_of(arguments) <= KEPT_BYTES_MAX:
             self._kept = _KeptAnswer(arguments, rows, self._results.asked)

@@ -4,7 +4,7 @@ import { isNumeric, writeDays } from "../pivot/model/format.js";
 import { EMPTY, toHash } from "../pivot/model/layout.js";
 import { PeriodControl } from "../pivot/period/control.js";
 import { PeriodError, dateOf } from "../pivot/period/period.js";
-import { describeAway, describeLeftOut } from "../pivot/query/answer.js";
+import { describeAway, describeLeftOut, describeMissing } from "../pivot/query/answer.js";
 import { addressOfPath } from "../request.js";
 import { COMPARED, addressOfPivot, pageOf, readState, writeState } from "./address.js";
 import { areOfOneVersion, askAll } from "./batch.js";
@@ -79,7 +79,8 @@ const load = async (signal, hasNewData) => {
   isSlow = answers.some(({ elapsed_ms: elapsed }) => elapsed > SLOW_MS);
   showFigures(read(answers.slice(0, queries.length)));
   lists.forEach((each, at) => each.show(answers[queries.length + at], ranked));
-  say("problem", describeLeftOut(answers[0]));
+  const marked = answers.find(({ partial }) => partial);
+  say("problem", [marked && `These numbers are partial. ${describeMissing(marked)}`, describeLeftOut(answers[0])].filter(Boolean).join(" "));
   root.dataset.ready = "";
   return { layout: withTrend(cube, layout, state.period), versions: answers[0].versions };
 };

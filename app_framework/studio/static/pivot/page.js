@@ -197,7 +197,7 @@ const refuse = (error) => {
 const showMissing = (answer) => {
   const leftOut = describeLeftOut(answer);
   partial.hidden = !answer.partial && !leftOut;
-  const missing = answer.partial ? [el("strong", {}, "These numbers are partial. "), `${describeMissing(answer)} `, action("Retry with all nodes", () => change({ ...layout, partial: false })), " "] : [];
+  const missing = answer.partial ? [el("strong", {}, "These numbers are partial. "), `${describeMissing(answer)} `, layout.partial ? action("Retry with all nodes", () => change({ ...layout, partial: false })) : "", " "] : [];
   partial.replaceChildren(...missing, leftOut);
 };
 

@@ -3,6 +3,7 @@ import { el, openForm } from "../dom.js";
 import { textCell } from "../table/clipboard.js";
 import { save, toCsv, XLSX } from "../table/export.js";
 import { compare, isNumeric, writerOf } from "../model/format.js";
+import { describeMissing } from "../query/answer.js";
 import { post } from "../query/queries.js";
 
 const ROWS_SHOWN = 200;
@@ -38,6 +39,7 @@ export const showRows = async ({ title, source }) => {
       el("tbody", {}, answer.rows.slice(0, ROWS_SHOWN).map((row) => el("tr", {}, columns.map((column) => cell(row[column.at], column)))))));
     const all = `${answer.count.toLocaleString()} row${answer.count === 1 ? "" : "s"}`;
     note.textContent = answer.count > ROWS_SHOWN ? `The first ${ROWS_SHOWN} of ${all}` : all;
+    if (answer.partial) note.append(`. These rows are partial. ${describeMissing(answer)}`);
   };
 
   // All rows are read before they are sorted, so the first ones are the first of all.

@@ -83,11 +83,11 @@ export class Follower {
     const isBack = this.tries > 0;
     this.tries = 0;
     if (message.type === "problem") this.told({ problem: message.problem, isBack });
-    else if (message.type === "view" && this.#hasMoved(message.periods)) this.told({ isBack: true });
+    else if (message.type === "view" && this.#hasMoved([message.periods, message.missing])) this.told({ isBack: true });
     else this.told({ versions: message.versions, isBack });
   }
 
-  // Relative periods move on at midnight, without a newer version.
+  // Relative periods move on at midnight, and marks come and go, without a newer version.
   #hasMoved(periods) {
     const before = this.days;
     this.days = { query: this.query, periods: JSON.stringify(periods) };

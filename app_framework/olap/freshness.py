@@ -1,0 +1,43 @@
+"""The state of a cube beside its model and its versions, for callers that keep answers.
+
+Cubes of other packages need not have the members that these functions look for.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from app_framework._internal.marks import Mark
+    from app_framework.olap.manager import Queryable
+
+
+def read_state(cube: Queryable) -> str:
+    """Return a text that changes with the model, and whenever the same versions may give other marks."""
+    return cube.fingerprint + getattr(cube, "_condition", "")
+
+
+class MarkedMembers(tuple[object, ...]):
+    """The members of a level, with the reasons why there may be others."""
+
+    missing: Sequence[Mark] = ()
+
+
+def mark_members(members: Iterable[object], missing: Sequence[Mark]) -> tuple[object, ...]:
+    """Return members with their marks."""
+    if not missing:
+        return tuple(members)
+    marked = MarkedMembers(members)
+    marked.missing = missing
+    return marked
+
+
+def list_marks(members: tuple[object, ...]) -> Sequence[Mark]:
+    """Return the marks of a list of members."""
+    return members.missing if isinstance(members, MarkedMembers) else ()
+
+
+def write_marks(missing: Sequence[Mark]) -> dict[str, object]:
+    """Return the fields that mark a JSON document, none without marks."""
+    return {"partial": True, "missing": [*missing]} if missing else {}
