@@ -27,7 +27,7 @@ from app_framework.olap.execution.row_formats import RowFormat
 _logger = logging.getLogger(__name__)
 
 BEYOND = 1_000
-"""The number of calls accepted beyond the limit of waiting messages, so that the feed can refuse and count them."""
+"""The number of calls accepted beyond the limit of waiting messages, so that a refusal can name that limit."""
 
 COLUMNS: tuple[RowFormat, ...] = ("arrow", "parquet")
 """The formats whose rows are read only while they are inserted, and only once."""
@@ -128,6 +128,7 @@ class SubjectFeed:
             concurrency_max=self._rules.messages_max + BEYOND,
             waiting_max=0,
         )
+        self._service._on_skipped = self._count_skipped
         self._task = asyncio.create_task(self._run(), name=f"feed {self.name}")
 
     async def stop(self) -> None:
@@ -144,6 +145,9 @@ class SubjectFeed:
         finally:
             if self._task is not None:
                 self._task.cancel()
+
+    def _count_skipped(self) -> None:
+        self.state.dropped += 1
 
     async def _arrive(self, call: Call) -> bytes:
         """Add a message to the waiting ones, and return the answer for its sender after the commit."""

@@ -104,7 +104,8 @@ class RemoteError(UserError):
 
     Attributes:
         subject: the subject of the request.
-        code: the error code, as in HTTP responses: NOT_LEADER, OVERLOADED, TIMEOUT, INTERNAL ….
+        code: the error code, as in HTTP responses: NOT_LEADER, OVERLOADED, TIMEOUT, INTERNAL …. Other NATS services
+            send numbers, such as ``"402"``.
         detail: the error message of the other node.
         facts: additional values of the error, such as ``leader``.
     """

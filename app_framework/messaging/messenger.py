@@ -15,10 +15,10 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable, Mapping
+import logging
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable, Mapping, Sequence
 from typing import Self
 
-from app_framework._internal.trace import TRACEPARENT, TRACESTATE, with_traceparent
 from app_framework.messaging.bus import NO_HEADERS, Bus, BusEvent, Handler, Message, Subscription
 from app_framework.messaging.direct import (
     BadTicketError,
@@ -39,12 +39,17 @@ from app_framework.messaging.rpc import (
     remaining_s,
 )
 from app_framework.messaging.service import Call, ServeHandler, Service
+from app_framework.messaging.subscriber import Subscriber
 from app_framework.security.tls import TlsFiles
 
 __all__ = ["Call", "MemoryNetwork", "Messenger", "MessengerLimits", "Reply", "Traffic"]
 
 DOWNLOAD_SUBJECT = "_AF.claim"
 CHUNK_BYTES = 256 << 10
+IDLE_POLL_S = 0.01
+CANCELLED_WITHIN_S = 1.0
+
+_logger = logging.getLogger(__name__)
 
 
 class Messenger:
@@ -77,10 +82,12 @@ class Messenger:
         self._tls = tls
         self._rpc = Rpc(bus, limits=self.limits, stamp=stamp, heard=heard)
         self._services: set[Service] = set()
+        self._subscribers: dict[Subscriber, None] = {}
         self._payloads = PayloadTransfers(tickets_max=256, ttl_s=30.0)
         self._download_subject = ""
         self._download_lock = asyncio.Lock()
         self._closed = False
+        bus.listen(self._count_losses)
 
     @property
     def connected(self) -> bool:
@@ -119,7 +126,7 @@ class Messenger:
 
         Args:
             subject: the subject. ``*`` stands for one word, ``>`` at the end for one or more words.
-            handler: the function to call. Its exceptions become ``error`` events.
+            handler: the function to call. Its exceptions are logged and counted, and become ``error`` events.
             queue: a queue group. Each message goes to only one subscription of the group.
             pending_max: the maximum number of waiting messages. Further ones are dropped with a ``slow-consumer``
                 event.
@@ -128,19 +135,10 @@ class Messenger:
             InvalidSubjectError: when the subject is invalid.
             DisconnectedError: when the connection is closed.
         """
-
-        async def receive(message: Message) -> None:
-            self._rpc.count_received(message)
-            self._rpc.report_headers(message.headers)
-            if TRACEPARENT not in message.headers:
-                await handler(message)
-                return
-            with with_traceparent(message.headers[TRACEPARENT], message.headers.get(TRACESTATE)):
-                await handler(message)
-
-        return await self.bus.subscribe(
-            subject, receive, queue=queue, pending_max=self.limits.pending_max if pending_max is None else pending_max
-        )
+        subscriber = Subscriber(self._rpc, subject, handler, lambda ended: self._subscribers.pop(ended, None))
+        await subscriber.open(queue, self.limits.pending_max if pending_max is None else pending_max)
+        self._subscribers[subscriber] = None
+        return subscriber
 
     async def request(
         self, subject: str, data: bytes = b"", *, timeout_s: float, headers: Mapping[str, str] = NO_HEADERS
@@ -315,16 +313,12 @@ class Messenger:
         """
         loop = asyncio.get_running_loop()
         until_s = loop.time() + timeout_s
-        ends = [asyncio.ensure_future(service.unsubscribe()) for service in tuple(self._services)]
-        busy: set[asyncio.Future[None]] = set()
-        if ends:
-            _, busy = await asyncio.wait(ends, timeout=timeout_s)
-        for end in busy:
-            end.cancel()
+        is_handled = await self._end_handlers(timeout_s, tuple(self._services))
         is_finished = self.direct is None or await self.direct.finish(max(0.0, until_s - loop.time()))
+        is_handled &= await self._end_handlers(max(0.1, until_s - loop.time()), tuple(self._subscribers))
         await self._stop()
         await self.bus.drain(max(0.1, until_s - loop.time()))
-        if busy or not is_finished:
+        if not (is_handled and is_finished):
             raise DeadlineExceededError("drain", timeout_s)
 
     async def close(self) -> None:
@@ -343,11 +337,53 @@ class Messenger:
         state = "connected" if self.connected else "not connected"
         return f"<Messenger {self.name!r} {self.protocol}, {state}, {len(self._services)} services>"
 
+    def _count_losses(self, event: BusEvent) -> None:
+        if event.kind == "slow-consumer":
+            self._rpc.count_loss(event.detail, "too many were waiting for their handler (messaging.max-pending)")
+            # The event names only the subject. Services that share it get the same messages, and overflow in turn.
+            if services := [each for each in self._services if each.subject == event.detail]:
+                service = min(services, key=lambda each: each._overflows)
+                service._overflows += 1
+                service._on_skipped()
+        elif event.kind == "error" and event.detail.lower().startswith("nats: permissions violation"):
+            self.traffic.errors += 1
+            _logger.error("%s. Give the user of this node the permission on the NATS servers", event.detail)
+
+    async def _wait_until_idle(self) -> None:
+        """Wait until the messages and calls that have arrived are handled."""
+        while True:
+            await asyncio.sleep(0)  # a handler whose message has just arrived begins now
+            if not any(each._is_busy for each in self._list_handlers()):
+                return
+            await asyncio.sleep(IDLE_POLL_S)
+
+    async def _end_handlers(self, timeout_s: float, handlers: Sequence[Service | Subscriber] | None = None) -> bool:
+        """End some or all subscriptions and services, and return whether they have finished in time.
+
+        The others are cancelled. The messenger can still send.
+        """
+        ending = self._list_handlers() if handlers is None else handlers
+        ends = {asyncio.ensure_future(each.unsubscribe()): each for each in ending}
+        try:
+            busy = (await asyncio.wait(ends, timeout=timeout_s))[1] if ends else set()
+            for end in busy:
+                await ends[end].stop()
+            if busy:
+                await asyncio.wait(busy, timeout=CANCELLED_WITHIN_S)
+            return not busy
+        finally:
+            for end in ends:
+                end.cancel()
+
+    def _list_handlers(self) -> list[Service | Subscriber]:
+        return [*self._services, *self._subscribers]
+
     async def _stop(self) -> None:
         self._closed = True
         for service in tuple(self._services):
             await service.stop()
         self._services.clear()
+        self._subscribers.clear()
         self._rpc.close()
         self._payloads.clear()
         if self.direct is not None:

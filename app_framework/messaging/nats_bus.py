@@ -339,6 +339,8 @@ class NatsSubscription:
 
     async def attach(self, client: NatsClient) -> None:
         """Subscribe on a client, for the first time or after a new connection."""
+        for _ in range(self._attached[1].pending_msgs if self._attached else 0):  # they end with the old client
+            self._bus._emit("slow-consumer", self.subject)
         subscription = await client.subscribe(
             self.subject,
             queue=self.queue,

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import itertools
 import logging
+import math
+import time
 from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing, suppress
 from contextvars import ContextVar
@@ -23,10 +25,10 @@ from app_framework.messaging.stream import (
     CANCEL_FRAME,
     CANCEL_HEADER,
     CANCEL_PREFIX,
-    ERROR_HEADER,
     TIMEOUT_HEADER,
     WINDOW_HEADER,
     StreamReader,
+    is_error,
     is_no_responders,
     read_error,
 )
@@ -38,7 +40,12 @@ HeaderListener = Callable[[Mapping[str, str]], None]
 Download = Callable[[bytes, float], AsyncGenerator[bytes, None]]
 """A function that downloads the payload for a ticket within a number of seconds."""
 
-_deadline_s: ContextVar[float | None] = ContextVar("deadline_s", default=None)
+STOPPING = "the node stopped before it was handled (messaging.drain-timeout)"
+LOSS_LOG_INTERVAL_S = 10.0
+"""The time in which further losses of one subject with the same reason are only counted."""
+LOSS_KINDS_MAX = 256
+
+_deadline: ContextVar[Deadline | None] = ContextVar("deadline", default=None)
 
 
 class HeaderExchange(Protocol):
@@ -146,6 +153,7 @@ class Rpc:
     open: dict[str, Receiver] = field(default_factory=dict, init=False)
     streams_open: int = field(default=0, init=False)
     _tokens: itertools.count[int] = field(default_factory=lambda: itertools.count(1), init=False)
+    _losses_logged_s: dict[tuple[str, str], float] = field(default_factory=dict, init=False)
     _inbox: str = field(default="", init=False)
     _inbox_at: int = field(default=0, init=False)
     _inbox_lock: asyncio.Lock = field(default_factory=asyncio.Lock, init=False)
@@ -158,7 +166,7 @@ class Rpc:
         message = await self._exchange(subject, data, timeout_s, headers, ours=True)
         self.report_headers(message.headers)
         if message.headers:
-            if ERROR_HEADER in message.headers:
+            if is_error(message):
                 self.traffic.errors += 1
                 raise read_error(subject, message)
             if is_no_responders(message):
@@ -239,6 +247,17 @@ class Rpc:
         """Count a received message."""
         self.traffic.messages_received += 1
         self.traffic.bytes_received += len(message.data)
+
+    def count_loss(self, subject: str, reason: str) -> None:
+        """Count and log a message that is not handled. A burst does not flood the log."""
+        self.traffic.errors += 1
+        logged_s, now_s = self._losses_logged_s, time.monotonic()
+        if now_s - logged_s.get((subject, reason), -math.inf) >= LOSS_LOG_INTERVAL_S:
+            if len(logged_s) >= LOSS_KINDS_MAX:
+                logged_s.clear()
+            logged_s[subject, reason] = now_s
+            text = "a message on %s was dropped: %s. The metric messaging.errors counts all of them"
+            logger.warning(text, subject, reason.rstrip("."))
 
     async def send(
         self, subject: str, data: bytes = b"", *, reply: str = "", headers: Mapping[str, str] = NO_HEADERS
@@ -342,14 +361,26 @@ class PendingRequest:
         self.fail(DeadlineExceededError(subject, timeout_s))
 
 
+@dataclass(slots=True)
+class Deadline:
+    """The deadline of a call. Tasks that its handler starts share it until the call has ended."""
+
+    at_s: float  # on the clock of the event loop
+
+    def lift(self) -> None:
+        """Let those tasks go on with their own time limits."""
+        self.at_s = math.inf
+
+
 def remaining_s(timeout_s: float = float("inf")) -> float:
     """Return the time limit for a call: the given one, or what is left for the current call, if that is shorter."""
-    deadline_s = _deadline_s.get()
-    if deadline_s is None:
+    deadline = _deadline.get()
+    if deadline is None:
         return timeout_s
-    return min(timeout_s, deadline_s - asyncio.get_running_loop().time())
+    return min(timeout_s, deadline.at_s - asyncio.get_running_loop().time())
 
 
-def enter_deadline(deadline_s: float) -> None:
+def enter_deadline(deadline_s: float) -> Deadline:
     """Set the deadline for all calls that the current task makes from now on, as a time of its event loop."""
-    _deadline_s.set(deadline_s)
+    _deadline.set(deadline := Deadline(deadline_s))
+    return deadline

@@ -15,15 +15,15 @@ from app_framework._internal.trace import TRACEPARENT, TRACESTATE, enter_tracepa
 from app_framework.errors import FrameworkError, UserError
 from app_framework.messaging.bus import Message, Subscription
 from app_framework.messaging.errors import MessengerError, PayloadTooLargeError
-from app_framework.messaging.rpc import Rpc, enter_deadline
+from app_framework.messaging.rpc import STOPPING, Rpc, enter_deadline
 from app_framework.messaging.stream import (
     CANCEL_HEADER,
     CANCEL_PREFIX,
-    ERROR_HEADER,
     FRAME_HEADER,
     TIMEOUT_HEADER,
     WINDOW_HEADER,
     Producer,
+    describe_error,
     facts_of,
 )
 
@@ -111,6 +111,8 @@ class Service:
         self._running: set[Job] = set()
         self._jobs: dict[str, Job] = {}
         self._is_stopped = False
+        self._on_skipped: Callable[[], object] = lambda: None  # for each message that never reaches the handler
+        self._overflows = 0  # the messages that the bus has dropped
         self._idle = asyncio.Event()
         self._idle.set()
         self._subscriptions: list[Subscription] = []
@@ -145,6 +147,7 @@ class Service:
         self._is_stopped = True
         waiting, self._waiting = self._waiting, deque()
         for job in waiting:
+            self._on_skipped()
             await self._refuse_closing(job.message)
         tasks = []
         for job in tuple(self._running):
@@ -158,14 +161,22 @@ class Service:
     def __repr__(self) -> str:
         return f"<Service {self.subject!r}, {len(self._running)} run, {len(self._waiting)} wait>"
 
+    @property
+    def _is_busy(self) -> bool:
+        """True while calls are running. Streams do not count, because they can last as long as the node."""
+        return any(not job.window_bytes for job in self._running)
+
     async def _arrive(self, message: Message) -> None:
         self._rpc.count_received(message)
         self._rpc.report_headers(message.headers)
         if self._is_stopped:
+            self._on_skipped()
             await self._refuse_closing(message)
             return
         if len(self._running) >= self._concurrency_max and len(self._waiting) >= self._waiting_max:
-            await self._refuse(message, "OVERLOADED", f"{self._waiting_max} calls wait already on {self.subject!r}")
+            self._on_skipped()
+            waiting = self._waiting_max or self._concurrency_max
+            await self._refuse(message, "OVERLOADED", f"{waiting} calls wait already on {self.subject!r}")
             return
         job = self._job(message)
         self._idle.clear()
@@ -200,6 +211,8 @@ class Service:
             following = self._waiting.popleft()
             if following.cancelled or following.call.remaining_s <= 0:
                 self._jobs.pop(following.message.reply, None)
+                self._on_skipped()
+                self._count_timeout(following)
             else:
                 self._start(following)
         if not self._running:
@@ -207,7 +220,7 @@ class Service:
 
     async def _run(self, job: Job) -> None:
         """Run the handler until its deadline or a cancellation by the caller. In both cases no answer is sent."""
-        enter_deadline(job.call.deadline_s)
+        deadline = enter_deadline(job.call.deadline_s)
         headers = job.message.headers
         if trace := headers.get(TRACEPARENT):
             enter_traceparent(trace, headers.get(TRACESTATE))
@@ -215,12 +228,20 @@ class Service:
             async with asyncio.timeout_at(job.call.deadline_s):
                 await self._answer(job)
         except TimeoutError:
-            logger.debug("%s: a call was ended at its deadline", self.subject)
+            self._count_timeout(job)
         except asyncio.CancelledError:
             if job.closing:
                 await self._refuse_closing(job.message)
             elif not job.cancelled:
                 raise
+        finally:
+            deadline.lift()
+
+    def _count_timeout(self, job: Job) -> None:
+        if job.message.reply:  # the caller has the error
+            logger.debug("%s: a call was ended at its deadline", self.subject)
+        else:
+            self._rpc.count_loss(self.subject, "it was not handled in time (messaging.request-timeout)")
 
     async def _answer(self, job: Job) -> None:
         try:
@@ -272,15 +293,16 @@ class Service:
         await self._refuse(job.message, "INTERNAL", f"{type(error).__name__} in the handler of {self.subject!r}")
 
     async def _refuse_closing(self, message: Message) -> None:
-        await self._refuse(message, "UNAVAILABLE", f"node {self._rpc.bus.name!r} is closing")
+        detail = f"node {self._rpc.bus.name!r} is closing" if message.reply else STOPPING
+        await self._refuse(message, "UNAVAILABLE", detail)
 
     async def _refuse(self, message: Message, code: str, detail: str, facts: Mapping[str, str] | None = None) -> None:
         if not message.reply:
+            self._rpc.count_loss(self.subject, detail[: self._rpc.limits.error_chars_max])
             return
         self._rpc.traffic.errors += 1
         body = {"detail": detail[: self._rpc.limits.error_chars_max], "facts": dict(facts or {})}
-        headers = self._rpc.outgoing()
-        headers[ERROR_HEADER] = code
+        headers = self._rpc.outgoing(describe_error(code, detail))
         with suppress(MessengerError):  # without a connection, the caller cannot be informed
             await self._rpc.send(message.reply, json.dumps(body).encode(), headers=headers)
 

@@ -10,6 +10,8 @@ message does no harm, and its cancellation. If the reader has disappeared, the s
 ``Af-Error``    code of an error; the payload is JSON with the message and the facts
 ``Af-Cancel``   reply subject of a cancelled request
 ==============  =====================================================================================
+
+An error also has the headers of NATS's service API, which are the only ones that other programs send and read.
 """
 
 from __future__ import annotations
@@ -22,6 +24,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from app_framework._internal.error_codes import CODES
 from app_framework.messaging.bus import Message
 from app_framework.messaging.errors import (
     DeadlineExceededError,
@@ -99,7 +102,7 @@ class StreamReader:
     def _kind(self, message: Message) -> str:
         """Return the kind of a frame, and check that its number is the next one."""
         self._rpc.report_headers(message.headers)
-        if ERROR_HEADER in message.headers:
+        if is_error(message):
             self.ended = True
             self._rpc.traffic.errors += 1
             raise read_error(self._subject, message)
@@ -225,6 +228,9 @@ TIMEOUT_HEADER = "Af-Timeout"
 WINDOW_HEADER = "Af-Window"
 FRAME_HEADER = "Af-Frame"
 ERROR_HEADER = "Af-Error"
+SERVICE_ERROR_HEADER = "Nats-Service-Error"
+SERVICE_CODE_HEADER = "Nats-Service-Error-Code"
+DESCRIPTION_CHARS_MAX = 200
 CANCEL_HEADER = "Af-Cancel"
 CANCEL_PREFIX = "_AF.cancel."
 CANCEL_FRAME = b"cancel"
@@ -242,8 +248,24 @@ def is_no_responders(message: Message) -> bool:
     return not message.data and message.headers.get("Status") == "503"
 
 
+def is_error(message: Message) -> bool:
+    """Return whether an answer is the error of a node, or of another NATS service."""
+    headers = message.headers
+    return ERROR_HEADER in headers or SERVICE_ERROR_HEADER in headers or SERVICE_CODE_HEADER in headers
+
+
+def describe_error(code: str, detail: str) -> dict[str, str]:
+    """Return the headers of an error. They are in ASCII, which all clients read; the payload has the exact text."""
+    status = code if code.isdecimal() else str(CODES.get(code, (400, ""))[0])
+    description = " ".join(detail[:DESCRIPTION_CHARS_MAX].split()).encode("ascii", "backslashreplace").decode()
+    return {ERROR_HEADER: code, SERVICE_CODE_HEADER: status, SERVICE_ERROR_HEADER: description or code}
+
+
 def read_error(subject: str, message: Message) -> RemoteError:
     """Return the error that the other node sent."""
+    if ERROR_HEADER not in message.headers:
+        detail = message.headers.get(SERVICE_ERROR_HEADER) or "the service gave no reason"
+        return RemoteError(subject, message.headers.get(SERVICE_CODE_HEADER) or "INTERNAL", str(detail))
     code = message.headers[ERROR_HEADER]
     try:
         body = json.loads(message.data)

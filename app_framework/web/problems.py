@@ -23,6 +23,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from starlette.websockets import WebSocket
 from typing_extensions import TypedDict
 
+from app_framework._internal.error_codes import CODES as CODES
 from app_framework.errors import FrameworkError, UserError, did_you_mean
 from app_framework.security import Role
 from app_framework.web.encoding import dumps, loads
@@ -33,39 +34,6 @@ if TYPE_CHECKING:
 
 Text = TypeVar("Text", str, str | None)
 PROBLEM_JSON = "application/problem+json"
-
-CODES: Mapping[str, tuple[int, str]] = {
-    "INVALID_REQUEST": (400, "Bad request"),
-    "INVALID_QUERY": (400, "Invalid query"),
-    "UNKNOWN_MEASURE": (400, "There is no such measure"),
-    "UNKNOWN_LEVEL": (400, "There is no such level"),
-    "UNKNOWN_BRANCH": (400, "There is no such branch"),
-    "INVALID_ROWS": (400, "Invalid rows"),
-    "INVALID_MODEL": (400, "Invalid model"),
-    "UNAUTHENTICATED": (401, "Authentication required"),
-    "FORBIDDEN": (403, "Forbidden"),
-    "NOT_FOUND": (404, "Not found"),
-    "UNKNOWN_CUBE": (404, "There is no such cube"),
-    "UNKNOWN_TABLE": (404, "There is no such table"),
-    "METHOD_NOT_ALLOWED": (405, "Method not allowed"),
-    "NOT_ACCEPTABLE": (406, "Not acceptable"),
-    "CONFLICT": (409, "The state has changed"),
-    "CONCURRENCY": (409, "Someone else changed it first"),
-    "ALREADY_EXISTS": (409, "Already exists"),
-    "UNKNOWN_VERSION": (410, "That version is gone"),
-    "TOO_LARGE": (413, "Too large"),
-    "UNSUPPORTED_MEDIA_TYPE": (415, "Unsupported media type"),
-    "WRONG_NODE": (421, "Another node answers this"),
-    "OVERLOADED": (429, "Too many requests"),
-    "INTERNAL": (500, "Internal server error"),
-    "SERVICE_UNAVAILABLE": (503, "Service unavailable"),
-    "NO_QUORUM": (503, "No majority"),
-    "NOT_LEADER": (503, "This node is not the leader"),
-    "UNSTABLE": (503, "The cluster is changing"),
-    "UNAVAILABLE": (503, "Service unavailable"),
-    "TIMEOUT": (504, "Timeout"),
-}
-"""Status and title by code. Codes never change their meaning. Titles are texts for people."""
 
 
 class Facts(TypedDict, total=False):
@@ -215,6 +183,8 @@ def problem_of(error: BaseException) -> Problem:
         return _of_http(error)
     code = getattr(error, "code", "INTERNAL")
     if isinstance(error, UserError) or (isinstance(error, FrameworkError) and code != "INTERNAL"):
+        if re.fullmatch("[45][0-9][0-9]", str(code)):  # the error of another NATS service
+            return Problem(code_of_status(int(code)), _mistake(error, code).detail, status=int(code))
         return _of_own(error, code)
     return Problem("INTERNAL", "Internal error. Search the node's log for this request id.")
 
