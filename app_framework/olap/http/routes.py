@@ -7,7 +7,7 @@ import json
 import logging
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from functools import partial
-from typing import Annotated, Any, NotRequired, TypeVar
+from typing import Annotated, Any, TypeVar
 from urllib.parse import quote
 
 from fastapi import APIRouter, Path, Query
@@ -284,8 +284,8 @@ CHANGE = {
     "levels": [LEVEL_OF_CHANGE],
     "left_out": Annotated[list[str], about("Levels with too many members. `levels` can name one with up to 200.")],
     "versions": dict[str, int],
-    "partial": NotRequired[bool],
-    "missing": NotRequired[Annotated[list[dict[str, Any]], about("Of a partial answer, as for a query.")]],
+    "partial?": bool,
+    "missing?": Annotated[list[dict[str, Any]], about("Of a partial answer, as for a query.")],
 }
 
 
