@@ -43,6 +43,7 @@ from app_framework.boot.config.properties import (
     Field,
     SecretStr,
 )
+from app_framework.boot.container import NodeOnlyError
 from app_framework.boot.context import ApplicationContext
 from app_framework.boot.decorators import (
     auto_configuration,
@@ -111,6 +112,7 @@ __all__ = [
     "Metrics",
     "Named",
     "NoSuchComponentError",
+    "NodeOnlyError",
     "Origin",
     "Outcome",
     "Ready",

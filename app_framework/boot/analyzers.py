@@ -7,6 +7,7 @@ from app_framework.boot.assembly import UnknownExclusionError
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.environment import Environment
 from app_framework.boot.config.errors import ConfigurationError, advise, describe
+from app_framework.boot.container import NodeOnlyError
 from app_framework.boot.definition import locate
 from app_framework.boot.failure import Analyzer, FailureAnalysis, describe_error
 from app_framework.boot.lifecycle import ComponentCreationError, StartTimeoutError
@@ -98,6 +99,16 @@ def no_such_component_failure(error: NoSuchComponentError) -> FailureAnalysis:
     return FailureAnalysis(f"{error}.", "Use a type that is provided: /actuator/beans and af conditions list all.")
 
 
+def node_only_failure(error: NodeOnlyError) -> FailureAnalysis:
+    """Explain how a script, job or command reaches what only a node has."""
+    return FailureAnalysis(
+        f"The {error}. Scripts, jobs and commands do not open its ports and files.",
+        "Ask the running node with app_framework.client: connect(address) for cubes and tables, DocumentStore for "
+        "documents.\nA messenger needs messaging.type: nats and nats.servers.\n"
+        "If this work does not use the component, receive it as Lazy[…].",
+    )
+
+
 def user_failure(error: UserError) -> FailureAnalysis:
     """Explain a user's mistake by the error's own message, which is complete."""
     return FailureAnalysis(str(error), "Fix it and restart.")
@@ -113,6 +124,7 @@ CORE_ANALYZERS: tuple[Analyzer, ...] = (
     full_disk_failure,
     invalid_source_failure,
     no_such_component_failure,
+    node_only_failure,
     user_failure,
     creation_failure,
 )

@@ -15,11 +15,12 @@ import os
 import platform
 import sys
 import traceback
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property
 from logging import getLogger
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from app_framework._internal.disk import is_full, temporary_files
 from app_framework.boot.actuator import EndpointRegistry
@@ -29,8 +30,15 @@ from app_framework.boot.management.startup import StarterLine, startup_summary
 from app_framework.boot.process_end import ProcessEnd
 from app_framework.boot.run_options import RunOptions
 from app_framework.boot.stop_signals import StopSignals
+from app_framework.boot.units.registry import UnitRegistry
 from app_framework.errors import FrameworkError
 
+if TYPE_CHECKING:
+    import click
+
+    from app_framework.boot.units.blocking import OpenApplication
+
+T = TypeVar("T")
 _logger = getLogger("app_framework.application")
 
 
@@ -61,6 +69,8 @@ class Application:
         self.sources = tuple(sources)
         self.exclude = tuple(exclude)
         self.directory = directory or _folder_of_caller()
+        self._units = UnitRegistry()
+        self._command_line: RunOptions | None = None  # the options of `af exec`, while it runs
 
     def context(
         self,
@@ -100,8 +110,41 @@ class Application:
                 overrides=overrides or {},
                 exclude=self.exclude,
                 manage_logging=manage_logging,
+                _units=self._units,
             )
         )
+
+    def open(self, arguments: Sequence[str] = (), **options: Any) -> OpenApplication:
+        """Open the application for a script or a notebook, with the same arguments as `context`.
+
+        Components are created on first use. Nothing is started: no server, `Lifecycle`, runner or schedule.
+        Migrations are checked, but not run.
+        """
+        from app_framework.boot.units.blocking import OpenApplication
+
+        if (given := self._command_line) is not None:
+            arguments = (*given.arguments, *arguments)
+            options = {"config": given.config, "profiles": given.profiles, "manage_logging": True, **options}
+        return OpenApplication(self.context(arguments, **options)._options)
+
+    @overload
+    def unit(self, function: Callable[..., Awaitable[T]], /) -> Callable[..., T]: ...
+    @overload
+    def unit(self, function: Callable[..., T], /) -> Callable[..., T]: ...
+    def unit(self, function: Callable[..., Any], /) -> Callable[..., Any]:
+        """Make each call of a function a unit of work, such as a Celery task or a command.
+
+        The result is a blocking function without the `Autowired` parameters. It uses the application that runs in
+        this process, or opens one.
+        """
+        return self._units.wrap(function, self.open)
+
+    @cached_property
+    def cli(self) -> click.Group:
+        """The application's own commands, which ``af exec`` runs. Add one with ``@app.cli.command()``."""
+        import click
+
+        return click.Group(self.name, context_settings={"help_option_names": ["-h", "--help"]})
 
     def run(
         self,
@@ -143,6 +186,7 @@ class Application:
                 arguments=tuple(each for each in given if each != "--debug"),
                 exclude=self.exclude,
                 process_end=process_end,
+                _units=self._units,
             )
         )
         signals = StopSignals(context)

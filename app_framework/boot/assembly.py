@@ -148,7 +148,7 @@ class Assembly:
         Those whose modules are not loaded are compared by the name of their type. A base class in the package of such
         a component counts as its type, too.
         """
-        if not self.late or _is_model(wanted):
+        if not self.late or is_model(wanted):
             return []
         found = [each.definition for each in self.late if not each.problem and each.definition.satisfies(wanted)]
         if isinstance(wanted, str):
@@ -198,7 +198,7 @@ def property_models(
         found.update(_models_of(definitions, _requirements(definitions, readers, Assembly())))
         marks = [mark for each in definitions for _, mark in marked_attributes(each.provided_class, ScheduledMark)]
         keys.update(dict.fromkeys(key for mark in marks for key in mark.keys))
-    found.update(dict.fromkeys(source for source in sources if _is_model(source)))
+    found.update(dict.fromkeys(source for source in sources if is_model(source)))
     shape = shape_of_models(found) if keys else Shape()
     return (*found, *(model_of_key(key) for key in keys if shape.at(segments(key)) is None))
 
@@ -313,7 +313,7 @@ def _read(
     instance_types = [name for auto in auto_configurations for name in auto.mark.instances]
     found: list[Candidate | ConfigurationSource] = []
     for source in sources:
-        if _is_model(source):
+        if is_model(source):
             continue
         try:
             found += read_sources([source], instance_types, assembly.warnings)
@@ -566,7 +566,7 @@ def _models_of(
 ) -> dict[type[ConfigProperties], None]:
     """Return the property models that components and handlers require."""
     return {
-        wanted: None for each in _parameters_of(definitions, requirements) for wanted in each.types if _is_model(wanted)
+        wanted: None for each in _parameters_of(definitions, requirements) for wanted in each.types if is_model(wanted)
     }
 
 
@@ -585,11 +585,12 @@ def _models_in_hints(target: type) -> tuple[type[ConfigProperties], ...]:
     for function in (inspect.unwrap(each) for each in members if isinstance(each, FunctionType)):
         for hint in read_annotations(function).values():
             words = re.findall(r"\w+", hint) if isinstance(hint, str) else ()
-            models += filter(_is_model, (hint, *get_args(hint), *(function.__globals__.get(word) for word in words)))
+            models += filter(is_model, (hint, *get_args(hint), *(function.__globals__.get(word) for word in words)))
     return tuple(models)
 
 
-def _is_model(candidate: object) -> TypeGuard[type[ConfigProperties]]:
+def is_model(candidate: object) -> TypeGuard[type[ConfigProperties]]:
+    """Return whether something is a class of properties with a section of its own."""
     return (
         isinstance(candidate, type) and issubclass(candidate, ConfigProperties) and candidate.config_prefix is not None
     )

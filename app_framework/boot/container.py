@@ -42,6 +42,22 @@ class NoRequestError(NotCreatedError):
         return f"component {self.name!r} is request-scoped, but was looked up outside a request"
 
 
+class NodeOnlyError(FrameworkError):
+    """Raised when a script, job or command needs a component that owns the ports, files or identity of a node.
+
+    Attributes:
+        path: the names of the components from the requested one to that of the node.
+    """
+
+    def __init__(self, path: tuple[str, ...]) -> None:
+        super().__init__(path)
+        self.path = path
+
+    def __str__(self) -> str:
+        needed_by = f" ({' -> '.join(self.path)})" if len(self.path) > 1 else ""
+        return f"component {self.path[-1]!r} exists only in a running node{needed_by}"
+
+
 @dataclass(eq=False)
 class AbsentComponentError(FrameworkError):
     """Raised when a component is required whose bean has returned None."""

@@ -16,13 +16,13 @@ import inspect
 import math
 import time
 import weakref
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 from itertools import groupby
 from logging import getLogger
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.clock import Clock, SystemClock
@@ -56,6 +56,7 @@ from app_framework.boot.run_options import RunOptions
 from app_framework.boot.schedule import configured
 from app_framework.boot.scheduler import ScheduledTask
 from app_framework.boot.starters import Installed, auto_configuration_of, discover_starters, with_included
+from app_framework.boot.units.functions import UnitFunction
 from app_framework.boot.wiring import Binding, NoSuchComponentError, Wiring, binding_of, wire
 from app_framework.errors import FrameworkError, near_matches
 
@@ -82,6 +83,8 @@ class ApplicationContext:
         is_starting: whether components are being created or started now.
         exit_code: the exit code that was requested together with a stop.
     """
+
+    _is_node = True  # False after `Application.open`
 
     def __init__(self, launch: RunOptions) -> None:
         self._options = launch
@@ -141,7 +144,7 @@ class ApplicationContext:
             defaults: list[tuple[str, Mapping[str, object]]] = [(GIVEN_IN_CODE, {"app": given})]
             defaults += [(f"defaults of {each.id}", each.mark.defaults) for each in auto if each.mark.defaults]
             models: dict[type[ConfigProperties], None] = dict.fromkeys((AppProperties, LoggingProperties))
-            models.update(dict.fromkeys(property_models(options.sources, auto)))
+            models.update(dict.fromkeys(property_models([*options.sources, *options._units.list_models()], auto)))
             environment.claim(tuple(models), defaults=defaults)
             environment.check()
         settings = environment.bind(AppProperties)
@@ -194,19 +197,14 @@ class ApplicationContext:
         settings = self.environment.bind(AppProperties)
         reserve = DiskReserve(settings.data_dir.absolute())
         trouble = reserve.release()
-        if self._options.manage_logging:
-            self._logging = LoggingSystem.of(self.environment, application=self.application_name, node=self.node_name)
-            self._logging.start()
-        for warning in self.environment.warnings:
-            _logger.warning("%s. %s", warning, warning.action)
-        for sentence in self.wiring.warnings:
-            _logger.warning("%s", sentence)
+        self._start_logging()
         if trouble:
             _logger.error("%s. Free up disk space. Until then, the node serves reads and may reject writes", trouble)
         self.events.listen(AddressBound, self._remember_address)
         self._store = ComponentStore(self.wiring)
         self._runner = self._new_runner(self.wiring, self._store)
         self.is_starting = True
+        self._options._units.add(self)
         try:
             await self._start(self._runner)
         except BaseException:
@@ -234,6 +232,15 @@ class ApplicationContext:
             _logger.exception("a listener of Stopping failed")
         await asyncio.sleep(settings.drain_delay.total_seconds())
         await self._close(f"{self.application_name} has stopped", until_s)
+
+    def _start_logging(self) -> None:
+        if self._options.manage_logging:
+            self._logging = LoggingSystem.of(self.environment, application=self.application_name, node=self.node_name)
+            self._logging.start()
+        for warning in self.environment.warnings:
+            _logger.warning("%s. %s", warning, warning.action)
+        for sentence in self.wiring.warnings:
+            _logger.warning("%s", sentence)
 
     async def _start(self, runner: LifecycleRunner) -> None:
         with self.startup.step("create"):
@@ -430,6 +437,7 @@ class ApplicationContext:
         if self._runner is not None:
             self.stop_failures += await self._runner.stop(until_s)
             self._runner = None
+        self._options._units.remove(self)
         if self._store is not None:
             self._store.forget()
         if self._options.process_end is not None:
@@ -531,6 +539,39 @@ class ApplicationContext:
             await scope.end()
         finally:
             CURRENT_WORK.set(outer)
+
+    # -- units of work ------------------------------------------------------------------------------------------
+
+    @contextlib.asynccontextmanager
+    async def unit(self) -> AsyncIterator[RequestScope]:
+        """Open a unit of work: a request scope with its own transaction, which is committed unless the block fails."""
+        await self._require(self.wiring.in_every_unit)
+        outer = contextvars.copy_context()
+        try:
+            async with self.request_scope() as scope:
+                await scope._begin_unit()
+                yield scope
+        finally:
+            for variable, value in outer.items():  # a request or unit around this one goes on with its own
+                if variable.get(None) is not value:
+                    variable.set(value)
+
+    @overload
+    async def run(self, function: Callable[..., Awaitable[T]], /, *args: Any, **kwargs: Any) -> T: ...
+    @overload
+    async def run(self, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> T: ...
+    async def run(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        """Call a function as one unit of work, with its `Autowired` parameters. Without `async`, it gets a thread."""
+        return await UnitFunction.of(function).call(self, args, kwargs)
+
+    async def _provide(self, parameter: Parameter) -> Binding:
+        """Return the components for a parameter, after creating those that only exist from their first use on."""
+        for each in parameter.types:
+            await self.begin(each)
+        return self.bind(parameter)
+
+    async def _require(self, names: Iterable[str]) -> None:
+        """Create some components with their dependencies, unless they exist. A node has them all."""
 
     # -- inspecting the application -----------------------------------------------------------------------------
 

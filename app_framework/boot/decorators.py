@@ -47,6 +47,7 @@ class BeanMark(ComponentMark):
     background: bool = False
     late: Condition | None = None
     each: str | Callable[[Environment], Iterable[str]] = ""
+    node_only: bool | Condition = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,6 +220,7 @@ def bean(
     background: bool = ...,
     late: Condition | None = ...,
     each: str | Callable[[Environment], Iterable[str]] = ...,
+    node_only: bool | Condition = ...,
 ) -> Callable[[F], F]: ...
 @overload
 def bean(target: F, /) -> F: ...
@@ -232,6 +234,7 @@ def bean(
     background: bool = False,
     late: Condition | None = None,
     each: str | Callable[[Environment], Iterable[str]] = "",
+    node_only: bool | Condition = False,
 ) -> Any:
     """Mark a factory method or function whose returned or yielded value is a component.
 
@@ -252,6 +255,8 @@ def bean(
         each: a section of the configuration, such as ``http.clients``, or a function that returns names. There is one
             component for each entry. The parameter ``name`` of the factory receives the name of the entry, by which
             other parameters select the component: ``billing: Client``, or `Named`.
+        node_only: whether it owns ports, files or the identity of a node, so that scripts, jobs and commands cannot
+            have it. With a condition that does not match, they get it without the optional components of a node.
     """
     return _decorate(
         BeanMark,
@@ -264,6 +269,7 @@ def bean(
         background=background,
         late=late,
         each=each,
+        node_only=node_only,
     )
 
 

@@ -10,6 +10,7 @@ import functools
 import inspect
 from collections.abc import Callable, Iterable
 from contextvars import ContextVar
+from dataclasses import dataclass
 from logging import getLogger
 from typing import Any, Protocol, TypeVar, cast
 
@@ -32,11 +33,25 @@ CURRENT_WORK: ContextVar[Callable[[], Work | None]] = ContextVar("current work",
 """Returns the work of the current code. It is a weak reference, because tasks may keep their context for long."""
 
 
+@dataclass(eq=False, slots=True)
+class PendingCall:
+    """A delayed call whose fate `session.commit()` or `session.rollback()` can decide before its work ends."""
+
+    func: Callable[[], object]
+    is_kept: Callable[[], bool]  # returns whether the savepoints around it were released
+    is_committed: bool = False  # whether it is made even if the work fails
+    is_dropped: bool = False
+
+    def __call__(self) -> object:
+        """Make the call, unless its changes were rolled back."""
+        return self.func() if not self.is_dropped and self.is_kept() else None
+
+
 def after_commit(method: F) -> F:
     """Delay each call of a method until the request of its caller has succeeded, with all of its components closed.
 
-    If the request fails, the call is never made. Outside of a request, it is made at once. An error of a delayed call
-    is logged, because the request has succeeded already.
+    If the request fails, the call is only made if `session.commit()` has followed it. Outside of a request or another
+    unit of work, it is made at once. An error of a delayed call is logged, because the changes are committed already.
 
     A method with one parameter is also a listener for events of its type, with or without `@on_event`.
     """
@@ -70,6 +85,8 @@ async def make_deferred(calls: Iterable[Callable[[], object]]) -> None:
             if inspect.isawaitable(answer):
                 await answer
         except Exception:
-            while isinstance(call, functools.partial):
-                call = call.args[0] if call.func is asyncio.to_thread else call.func  # noqa: PLW2901
-            _logger.exception("%s failed. The request that it has waited for remains committed", describe(call))
+            named: Any = call
+            while isinstance(named, functools.partial | PendingCall):
+                is_in_thread = named.func is asyncio.to_thread
+                named = cast(Any, named).args[0] if is_in_thread else named.func
+            _logger.exception("%s failed. The request that it has waited for remains committed", describe(named))

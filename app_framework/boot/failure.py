@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 
 _logger = getLogger(__name__)
 
+ANALYSIS_NOTE = "\nDescription:"
+"""The start of the note with which an error carries its own analysis to a script."""
+
 _FRAMEWORK = Path(__file__).resolve().parent.parent
 _LIBRARIES = tuple({sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib")})
 
@@ -94,7 +97,7 @@ def analyze_failure(
         for analyzer in analyzers:
             analysis = _analyze(analyzer, link, environment)
             if analysis is not None:
-                description = "\n".join([analysis.description, *getattr(error, "__notes__", ())])
+                description = "\n".join([analysis.description, *_read_notes(error)])
                 return FailureReport(error, replace(analysis, description=description))
     return FailureReport(error, None)
 
@@ -107,7 +110,7 @@ def describe_error(error: BaseException) -> str:
         lines += [f"  - {type(each).__name__}: {each}" for each in error.exceptions]
     if place := raised_at(error):
         lines.append(f"It was raised at {place}.")
-    return "\n".join([*lines, *getattr(error, "__notes__", ())])
+    return "\n".join([*lines, *_read_notes(error)])
 
 
 def raised_at(error: BaseException) -> str:
@@ -121,6 +124,10 @@ def error_types(analyzer: Analyzer) -> tuple[type, ...]:
     """Return the types of error that an analyzer explains: those of its first parameter."""
     hints = read_hints(analyzer, list(read_signature(analyzer).parameters)[:1])
     return tuple(map(class_of, alternatives(next(iter(hints.values()), BaseException))))
+
+
+def _read_notes(error: BaseException) -> list[str]:
+    return [note for note in getattr(error, "__notes__", ()) if not note.startswith(ANALYSIS_NOTE)]
 
 
 def _chain(error: BaseException) -> Iterator[BaseException]:

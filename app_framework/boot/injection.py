@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Generic, Literal, TypeVar
+from typing import Any, Generic, Literal, TypeVar
 
 T = TypeVar("T")
 Scope = Literal["application", "request"]
@@ -15,6 +16,20 @@ class Named:
     """Select the component of this name: ``Annotated[Clock, Named("utc")]``."""
 
     name: str
+
+
+class AutowiredMark:
+    """The metadata of ``Autowired[T]``. With FastAPI, it is inside of a `Depends`."""
+
+    __slots__ = ()
+
+
+def is_autowired(hint: Any) -> bool:
+    """Return whether a type hint, which may still be text, is ``Autowired[T]`` or an alias of it."""
+    if isinstance(text := getattr(hint, "__forward_arg__", hint), str):
+        return re.match(r"['\"]?(\w+\.)*Autowired\[", text) is not None
+    marks = getattr(getattr(hint, "__value__", hint), "__metadata__", ())
+    return any(isinstance(getattr(each, "dependency", each), AutowiredMark) for each in marks)
 
 
 class Lazy(Generic[T]):

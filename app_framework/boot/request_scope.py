@@ -16,8 +16,8 @@ from types import TracebackType
 from typing import Any, TypeVar
 
 from app_framework._internal.uninterrupted import CancelledAfterSuccessError, in_thread
-from app_framework.boot.container import CURRENT_REQUEST, ComponentStore
-from app_framework.boot.deferred_calls import make_deferred
+from app_framework.boot.container import CURRENT_REQUEST, ComponentStore, NodeOnlyError, NoRequestError
+from app_framework.boot.deferred_calls import PendingCall, make_deferred
 from app_framework.boot.definition import Definition, FactoryKind
 from app_framework.boot.wiring import Binding, Wiring
 
@@ -86,8 +86,19 @@ class RequestScope:
             if looked_up or binding.parameter.is_deferred:
                 CURRENT_REQUEST.set(self._made)
             for each in (*looked_up, name):
-                found[each] = await self._resolve(self._store.wiring.definitions[each])
+                try:
+                    found[each] = await self._resolve(self._store.wiring.definitions[each])
+                except (NoRequestError, NodeOnlyError):  # a job has no HTTP request, and may never look it up
+                    if each == name and not binding.parameter.is_deferred:
+                        raise
         return self._store.argument(binding, found.__getitem__)
+
+    async def _begin_unit(self) -> None:
+        """Become the scope of the running code, and create the components that each unit has: its transaction."""
+        CURRENT_REQUEST.set(self._made)
+        _LISTENING.set(weakref.ref(self))
+        for name in self._store.wiring.in_every_unit:
+            await self._resolve(self._store.wiring.definitions[name])
 
     def give(self, name: str, value: object) -> None:
         """Add a component that the caller has created, such as the request itself."""
@@ -102,7 +113,7 @@ class RequestScope:
     async def end(self, error: BaseException | None = None) -> None:
         """Close the components of this request in reverse order, each once, even if others fail.
 
-        If the request has succeeded, make the calls that have waited for this.
+        Then make the delayed calls: all of them after a success, and otherwise those whose changes are committed.
 
         Args:
             error: the exception that the request failed with. A component that suppresses it does not make the request
@@ -124,10 +135,13 @@ class RequestScope:
                 last = raised
         self._made.clear()
         self._is_over = True
+        calls, self._deferred = self._deferred, []
+        if last is not None:
+            calls = [each for each in calls if isinstance(each, PendingCall) and each.is_committed]
+        if calls:  # also if the client no longer waits, or the request takes too long
+            await asyncio.shield(make_deferred(calls))
         if last is not None and last is not error:
             raise last
-        if last is None and self._deferred:  # also if the client no longer waits, or the request takes too long
-            await asyncio.shield(make_deferred(self._deferred))
         if is_cancelled:
             raise asyncio.CancelledError
 

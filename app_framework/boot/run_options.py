@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from app_framework.boot.units.registry import UnitRegistry
+
 if TYPE_CHECKING:
     from app_framework.boot.process_end import ProcessEnd
 
@@ -52,3 +54,4 @@ class RunOptions:
     manage_logging: bool = True
     process_end: ProcessEnd | None = None
     data_dir: Path | None = None
+    _units: UnitRegistry = field(default_factory=UnitRegistry, compare=False)

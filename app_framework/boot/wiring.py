@@ -64,6 +64,7 @@ class Wiring:
     looked_up: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     request_listeners: tuple[str, ...] = ()  # the request-scoped components that have listeners
     warnings: tuple[str, ...] = ()  # hints and marks that do not do what they seem to do
+    in_every_unit: tuple[str, ...] = ()  # the request-scoped components whose class has `_af_begins_unit`
 
     def dependencies(self, name: str) -> tuple[str, ...]:
         """Return the names of the components that a component is created from, without lazy ones."""
@@ -104,7 +105,7 @@ def _connect(assembly: Assembly) -> tuple[Wiring, list[WiringProblem]]:
         if not any(_open_cycle(each, selections) for each in cycles):
             break
     problems: list[WiringProblem] = [*assembly.problems, *matcher.problems, *_wider_scopes(wiring), *cycles]
-    short_lived = (each for each in definitions.values() if each.scope != "application")
+    short_lived = [each for each in definitions.values() if each.scope != "application"]
     listeners = tuple(each.name for each in short_lived if marked_attributes(each.provided_class, ListenerMark))
     return Wiring(
         definitions,
@@ -113,6 +114,7 @@ def _connect(assembly: Assembly) -> tuple[Wiring, list[WiringProblem]]:
         _looked_up(wiring, has_request_listeners=bool(listeners)),
         listeners,
         tuple(dict.fromkeys((*assembly.warnings, *matcher.warnings()))),
+        tuple(each.name for each in short_lived if hasattr(each.provided_class, "_af_begins_unit")),
     ), problems
 
 

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 COMMANDS = {
     "open": LazyCommand(".commands.open", "Open data files as a pivot table in the browser."),
     "run": LazyCommand(".commands.run", "Run one node in the foreground."),
+    "exec": LazyCommand(".commands.exec", "Run a command of the application, without starting a node."),
     "node": LazyCommand(".commands.node", "Run cluster nodes."),
     "witness": LazyCommand(".commands.witness", "Run a witness, a node that votes but stores no data."),
     "cluster": LazyCommand(".commands.cluster", "Inspect and manage a running cluster."),

@@ -205,7 +205,7 @@ class ClusterAutoConfiguration:
 
         return HttpPeers(environment.bind(SslProperties).files(), certificate)
 
-    @bean(on_condition(encrypts), on_missing_component(NodeCertificate))
+    @bean(on_condition(encrypts), on_missing_component(NodeCertificate), node_only=True)
     async def node_certificate(
         self, properties: ClusterProperties, environment: Environment
     ) -> AsyncIterator[NodeCertificate]:
@@ -231,12 +231,12 @@ class ClusterAutoConfiguration:
             if files := properties.ssl.files():
                 check_company_files(files, address_of(environment).host)
 
-    @bean(on_condition(talks_over_nats), on_missing_component(NodeAddress))
+    @bean(on_condition(talks_over_nats), on_missing_component(NodeAddress), node_only=True)
     def node_address(self, environment: Environment) -> NodeAddress:
         """The address on which this node accepts connections of other nodes."""
         return address_of(environment)
 
-    @bean(on_missing_component(BACKEND))
+    @bean(on_missing_component(BACKEND), node_only=True)
     def cluster_backend(
         self,
         properties: ClusterProperties,
@@ -265,7 +265,7 @@ class ClusterAutoConfiguration:
         binary = find_binary(nats.binary)
         return EmbeddedBackend((folder / "nats").resolve(), binary, address.listening, address.host, certificate)
 
-    @bean(on_missing_component(CLUSTER_NODE), background=True)
+    @bean(on_missing_component(CLUSTER_NODE), background=True, node_only=True)
     async def cluster_node(
         self,
         properties: ClusterProperties,

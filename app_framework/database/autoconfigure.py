@@ -123,7 +123,7 @@ class TableFeeds(Lifecycle):
 class DatabaseAutoConfiguration:
     """Opens the analytic database and loads its tables."""
 
-    @bean(on_missing_component(Database), background=True)
+    @bean(on_missing_component(Database), background=True, node_only=True)
     async def database(
         self,
         properties: DatabaseProperties,

@@ -184,7 +184,7 @@ def is_wanted(context: ConditionContext) -> Outcome:
 class DistributionAutoConfiguration:
     """Provides cubes over several nodes."""
 
-    @bean
+    @bean(node_only=True)
     async def distribution(
         self,
         properties: DistributionProperties,

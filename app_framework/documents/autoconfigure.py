@@ -303,7 +303,7 @@ class DocumentsAutoConfiguration:
         """Tells the other nodes that this one can have databases."""
         return Feature.DOCUMENTS
 
-    @bean(late=UNUSED)
+    @bean(late=UNUSED, node_only=True)
     def document_databases(
         self,
         properties: DocumentsProperties,

@@ -100,6 +100,14 @@ class HandlerShutdown(Lifecycle):
                 _logger.warning(text, messenger.protocol)
 
 
+def needs_node(context: ConditionContext) -> Outcome:
+    """Match unless the messenger uses external NATS servers, which scripts and commands can reach as well."""
+    is_external = canonical_name(messenger_type(context.environment)) == "nats" and context.environment.get(
+        "nats.servers"
+    )
+    return Outcome(not is_external, f"{'found' if is_external else 'did not find'} a messenger on nats.servers")
+
+
 @auto_configuration(properties=[MessagingProperties], after=["nats", "cluster"])
 class MessagingAutoConfiguration:
     """Opens the node's messengers, one for each component of the type `Bus`."""
@@ -109,28 +117,29 @@ class MessagingAutoConfiguration:
         """The network for messengers in memory. Nodes of one process can communicate if they share it."""
         return MemoryNetwork()
 
-    @bean(on_missing_component(Messengers))
+    @bean(on_missing_component(Messengers), node_only=True)
     async def memory_bus(self, network: MemoryNetwork, context: ApplicationContext) -> AsyncIterator[MemoryBus]:
         """The connection of the messenger ``in-memory``."""
         bus = network.bus(context.node_name)
         yield bus
         await bus.close()
 
-    @bean(on_component(NatsSource), on_missing_component(Messengers))
+    @bean(on_component(NatsSource), on_missing_component(Messengers), node_only=on_condition(needs_node))
     async def nats_bus(
-        self, source: NatsSource, environment: Environment, context: ApplicationContext
+        self, source: NatsSource | None, environment: Environment, context: ApplicationContext
     ) -> AsyncIterator[NatsBus]:
-        """The connection of the messenger ``nats``."""
+        """The connection of the messenger ``nats``. A script lacks the source that belongs to a cluster node."""
         from app_framework.messaging.nats_bus import NatsBus
 
         timeout_s = environment.bind(NatsProperties).connect_timeout.total_seconds()
-        bus = await NatsBus.connect(await source.connection(), name=context.node_name, timeout_s=timeout_s)
+        connection = await source.connection() if source else environment.bind(NatsProperties).connection()
+        bus = await NatsBus.connect(connection, name=context.node_name, timeout_s=timeout_s)
         if environment.contains("nats.servers"):  # the node reports on its own servers already
             bus.listen(_log_connection)
         yield bus
         await bus.close()
 
-    @bean(on_missing_component(Messengers))
+    @bean(on_missing_component(Messengers), node_only=on_condition(needs_node))
     async def messengers(
         self,
         properties: MessagingProperties,
@@ -140,6 +149,7 @@ class MessagingAutoConfiguration:
         metrics: Metrics | None,
         address: NodeAddress | None,
         certificate: NodeCertificate | None,
+        context: ApplicationContext,
     ) -> AsyncIterator[Messengers]:
         """All messengers of the node by name. At stop, they finish their current calls."""
         wanted = messenger_type(environment)
@@ -147,7 +157,9 @@ class MessagingAutoConfiguration:
         reaching = [bus for bus in buses if protocol_of(bus) != "in-memory"]
         reaching.sort(key=lambda bus: protocol_of(bus) != canonical_name(wanted))
         tls = certificate.files if certificate is not None else None
-        direct = _direct_streams(properties.direct, environment, address, tls) if reaching else None
+        direct = (
+            _direct_streams(properties.direct, environment, address, tls) if reaching and context._is_node else None
+        )
         headers = _HeaderExchanges(exchanges)
         opened = [
             Messenger(
@@ -238,7 +250,7 @@ def nats_is_configured(context: ConditionContext) -> Outcome:
 class NatsAutoConfiguration:
     """Runs the node's own nats-server, or connects to existing ones."""
 
-    @bean(on_missing_component(NatsSource))
+    @bean(on_missing_component(NatsSource), node_only=on_condition(needs_node))
     async def nats_source(
         self, properties: NatsProperties, environment: Environment, context: ApplicationContext
     ) -> AsyncIterator[NatsSource]:

@@ -161,7 +161,7 @@ class OlapAutoConfiguration:
         import app_framework.olap.builder.cube_builder
         import app_framework.olap.model.reader  # noqa: F401
 
-    @bean(on_missing_component(Manager))
+    @bean(on_missing_component(Manager), node_only=True)
     def manager(
         self,
         properties: OlapProperties,

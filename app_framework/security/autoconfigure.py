@@ -58,7 +58,7 @@ class AuditFiles:
 class SecurityAutoConfiguration:
     """Requires authentication as soon as users or tokens are configured."""
 
-    @bean(on_property("management.audit.keep"))
+    @bean(on_property("management.audit.keep"), node_only=True)
     def audit_files(
         self, audited: AuditProperties, logs: LoggingSystem, environment: Environment
     ) -> Iterator[AuditFiles]:

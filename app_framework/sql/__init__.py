@@ -19,6 +19,7 @@ from app_framework._internal.lazy_exports import lazy_exports
 if TYPE_CHECKING:
     from app_framework.sql.database import DatabaseSettings as DatabaseSettings, SqlDatabase as SqlDatabase
     from app_framework.sql.errors import (
+        DiscardedChangesError as DiscardedChangesError,
         MigrationError as MigrationError,
         MissingMigrationsError as MissingMigrationsError,
         NoFreeConnectionError as NoFreeConnectionError,
@@ -26,7 +27,11 @@ if TYPE_CHECKING:
     )
     from app_framework.sql.following.triggers import follow as follow, unfollow as unfollow
     from app_framework.sql.migrations import Migrations as Migrations
-    from app_framework.sql.transactions import transaction as transaction, transactional as transactional
+    from app_framework.sql.transactions import (
+        rollback_only as rollback_only,
+        transaction as transaction,
+        transactional as transactional,
+    )
 
 
 __getattr__, __dir__ = lazy_exports(globals())

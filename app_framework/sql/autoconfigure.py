@@ -123,6 +123,8 @@ class SqlAutoConfiguration:
         is_source = any((each.database or MAIN) == name for each in _copied(context.environment).values())
         is_own = migrate == "on-start" and bool(_models_of(name, models) or _folder_of(name, context).is_dir())
         database = open_database(name, context.environment, creates_file=is_own or not is_source)
+        if migrate == "on-start" and not context._is_node:  # a script must not change the tables below a running node
+            migrate = "check"
         try:
             if migrate != "never" or (models and database.settings.url.get_backend_name() == "sqlite"):
                 await migrations_of(name, database, context, models)._prepare(migrate)
@@ -245,12 +247,12 @@ class SqlAutoConfiguration:
         return SqlTablesEndpoint(tables.feeds)
 
     @failure_analyzer
-    def explain_missing_migrations(self, error: MissingMigrationsError) -> FailureAnalysis:
+    def explain_missing_migrations(self, error: MissingMigrationsError, environment: Environment) -> FailureAnalysis:
         """Name the command that runs them."""
         text = f"{error}"
-        return FailureAnalysis(
-            f"{text[0].upper()}{text[1:]}.", f"Run `af migrate`, or set `{error.section}.migrate: on-start`."
-        )
+        key = f"{error.section}.migrate"
+        alternative = f", or set `{key}: on-start`" if environment.get(key) == "check" else ""
+        return FailureAnalysis(f"{text[0].upper()}{text[1:]}.", f"Run `af migrate`{alternative}.")
 
     @failure_analyzer
     def explain_failed_migration(self, error: MigrationError) -> FailureAnalysis:

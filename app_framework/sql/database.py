@@ -23,12 +23,13 @@ from sqlalchemy.pool import AsyncAdaptedQueuePool, PoolProxiedConnection
 from app_framework.sql.errors import NoFreeConnectionError, TransactionError, UnreachableDatabaseError
 from app_framework.sql.postgresql import refuse_aborted_commits
 from app_framework.sql.postgresql_address import split_parameters
+from app_framework.sql.savepoints import DATABASE, FollowedSession, count_write
 from app_framework.sql.session import SharedSession
-from app_framework.sql.session_classes import AsyncModelSession, ModelSession
+from app_framework.sql.session_classes import AsyncModelSession
 from app_framework.sql.session_makers import AsyncSessionMaker, SessionMaker
 from app_framework.sql.sqlite import READ_ONLY, WRITES_FIRST as WRITES_FIRST, SqliteFile
 from app_framework.sql.sqlite_source import require_file
-from app_framework.sql.transactions import DATABASE, Transaction, note_commit
+from app_framework.sql.transactions import Transaction, note_commit
 from app_framework.sql.waiting import spare_thread
 
 T = TypeVar("T")
@@ -110,8 +111,10 @@ class SqlDatabase:
 
     def __init__(self, settings: DatabaseSettings) -> None:
         self.settings = settings
-        self.async_session = cast(AsyncSession, SharedSession(AsyncSession, self._open_async))
-        self.session = cast(Session, SharedSession(Session, self._open))
+        self.async_session = cast(
+            AsyncSession, SharedSession(AsyncSession, self._open_async, lambda: self.async_engine)
+        )
+        self.session = cast(Session, SharedSession(Session, self._open, lambda: self.engine))
         self._is_sqlite = settings.url.get_backend_name() == "sqlite"
         self._file = SqliteFile(settings.section, settings.pool_timeout_s)
         self._bound_to: AsyncConnection | Connection | None = None
@@ -197,17 +200,19 @@ class SqlDatabase:
 
     def _open_async(self, transaction: Transaction) -> AsyncSession:
         if self._bound_to is not None:
-            return AsyncModelSession(self._shared(AsyncConnection), **self._session_options())
+            return AsyncModelSession(
+                self._shared(AsyncConnection), sync_session_class=FollowedSession, **self._session_options()
+            )
         options = self._execution_options(transaction)
         engine = self.async_engine.execution_options(**options) if options else self._async_session_engine
-        return AsyncModelSession(engine, **self._session_options())
+        return AsyncModelSession(engine, sync_session_class=FollowedSession, **self._session_options())
 
     def _open(self, transaction: Transaction) -> Session:
         if self._bound_to is not None:
-            return ModelSession(self._shared(Connection), **self._session_options())
+            return FollowedSession(self._shared(Connection), **self._session_options())
         options = self._execution_options(transaction)
         engine = self.engine.execution_options(**options) if options else self._session_engine
-        return ModelSession(engine, **self._session_options())
+        return FollowedSession(engine, **self._session_options())
 
     @cached_property
     def _async_session_engine(self) -> AsyncEngine:
@@ -268,6 +273,7 @@ class SqlDatabase:
             _note_commits(engine)
         if engine.dialect.name == "postgresql":
             refuse_aborted_commits(engine, self.settings.section)
+        event.listen(engine, "after_cursor_execute", count_write)
         _recognize_lost_servers(engine, self.settings.section)
         if self.settings.slow_s:
             _log_slow_statements(engine, self.settings)

@@ -3,6 +3,7 @@
 FrameworkError
 ├── TransactionError               code uses a session or a transaction in a way that would lose or mix work
 │   └── AbortedTransactionError    a failed statement whose error was caught has undone the transaction
+│       └── DiscardedChangesError  `close()` has discarded changes that were neither committed nor rolled back
 ├── MigrationError                 migrations cannot be written, compared or taken over
 ├── MissingMigrationsError         the start is refused, because a database lacks migrations
 └── ServiceUnavailableError
@@ -41,6 +42,13 @@ class AbortedTransactionError(TransactionError, RolledBackError):
             f"the transaction in `{self.section}` cannot be committed, because a failed statement or a rollback has "
             f"aborted it. {SAVEPOINT_ADVICE}"
         )
+
+
+class DiscardedChangesError(AbortedTransactionError):
+    """Raised instead of a commit when `session.close()` has discarded changes."""
+
+    def __str__(self) -> str:
+        return f"`close()` has discarded changes in `{self.section}`. Call `commit()` or `rollback()` before it"
 
 
 class MigrationError(FrameworkError):

@@ -1,62 +1,144 @@
-"""The savepoints of a session, followed so that calls with `@after_commit` share their fate."""
+"""The session of one transaction, whose savepoints and writes are followed so that delayed calls share their fate."""
 
 from __future__ import annotations
 
+import asyncio
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import partial
+from typing import TYPE_CHECKING, Any
 
-from sqlalchemy import event
+from sqlalchemy import Connection, event
 from sqlalchemy.orm import Session, SessionTransaction
+from typing_extensions import override
+
+if TYPE_CHECKING:
+    ModelSession = Session
+else:
+    from app_framework.sql.session_classes import ModelSession
+
+DATABASE = "app_framework.database"
+"""The key in `Session.info` with the name of the database, for messages."""
+COMMENTS = r"(?:\s|--[^\n]*\n|/\*(?s:.*?)\*/)*+"
+
+_WRITES = re.compile(
+    rf"{COMMENTS}(?:insert|update|delete|merge|replace|truncate|create|alter|drop|call|do"
+    r"|with\b(?s:.*)[()]\s*(?:insert|update|delete|merge))\b",
+    re.IGNORECASE,
+)
+_USERS = "_app_framework_sessions"
+"""The attribute of a connection with the sessions that use it, the innermost last. Only tests have several."""
 
 
 @dataclass(eq=False, slots=True)
-class _Savepoint:
-    is_released: bool = False
+class Savepoint:
+    """A savepoint of a session."""
+
+    transaction: SessionTransaction
+    writes_before: int
+    keeps_calls: bool = False  # whether the calls that were delayed inside of it are still made
 
 
-class Savepoints:
-    """The open savepoints of one session, and whether code has rolled back the session itself.
+class FollowedSession(ModelSession):
+    """The session of one transaction in one database.
 
     Attributes:
+        savepoints: the open savepoints, the innermost last.
+        writes: the number of writing statements that are neither committed nor rolled back.
         is_rolled_back: whether a transaction of the session has ended without a commit.
+        turn: the lock with which tasks use the session one after the other.
+        entered_with_changes: for each open ``with session:``, whether there were uncommitted changes before it.
+        commit_with: carries out `commit`, also for code that has found the session through `object_session`.
     """
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self.savepoints: list[Savepoint] = []
+        self.writes = 0
         self.is_rolled_back = False
-        self._open: list[_Savepoint] = []
-        self._whole = _Savepoint()
-        event.listen(session, "after_transaction_create", self._after_begin)
-        event.listen(session, "after_commit", self._after_commit)
-        event.listen(session, "after_transaction_end", self._after_end)
+        self.turn = asyncio.Lock()
+        self.entered_with_changes: list[bool] = []
+        self.commit_with: Callable[[FollowedSession], None] = Session.commit
+        self._is_committed = False
+        self._users: list[FollowedSession] = []
 
-    def guard(self, call: Callable[[], object]) -> Callable[[], object]:
-        """Return a call that does nothing unless all savepoints that are open now have been released."""
-        if not self._open:
-            return call
-        guarded = _GuardedCall(call)
-        guarded.savepoints = (*getattr(call, "savepoints", ()), *self._open)
-        return guarded
+    @override
+    def commit(self) -> None:
+        self.commit_with(self)
 
-    def _after_begin(self, _session: Session, transaction: SessionTransaction) -> None:
-        if transaction.nested:
-            self._open.append(_Savepoint())
+    def set_savepoint(self) -> Savepoint:
+        """Flush, and begin a savepoint."""
+        # SQLAlchemy would refuse it inside of a `with session.begin_nested():` that `commit()` has just ended.
+        block, self._trans_context_manager = self._trans_context_manager, None
+        try:
+            self.begin_nested()
+        finally:
+            self._trans_context_manager = block
+        return self.savepoints[-1]
 
-    def _after_commit(self, _session: Session) -> None:
-        (self._open[-1] if self._open else self._whole).is_released = True
+    def release(self, savepoint: Savepoint) -> None:
+        """Release a savepoint with those inside of it."""
+        self.release_after(savepoint)
+        savepoint.transaction.commit()
 
-    def _after_end(self, _session: Session, transaction: SessionTransaction) -> None:
-        if transaction.nested and self._open:
-            self._open.pop()
-        elif transaction.parent is None:
-            self.is_rolled_back |= not self._whole.is_released
-            self._whole = _Savepoint()
+    def release_after(self, savepoint: Savepoint | None) -> None:
+        """Release the savepoints inside of one, or all."""
+        while self.savepoints and self.savepoints[-1] is not savepoint:
+            self.savepoints[-1].transaction.commit()
+
+    def roll_back_to(self, savepoint: Savepoint | None) -> None:
+        """Undo a savepoint with those inside of it, or everything, on purpose: the work can still succeed."""
+        while self.savepoints and (savepoint is None or savepoint in self.savepoints):
+            self.savepoints[-1].transaction.rollback()
+        if savepoint is None:
+            was_rolled_back = self.is_rolled_back
+            self.rollback()
+            self.is_rolled_back = was_rolled_back
+
+    def has_changes(self, since: Savepoint | None) -> bool:
+        """Return whether a rollback to a savepoint, or to the last commit, would lose something."""
+        if not self.is_active or self.writes > (since.writes_before if since else 0):
+            return True
+        return bool(self.new or self.deleted or any(map(self.is_modified, self.dirty)))
 
 
-class _GuardedCall(partial[object]):
-    """A `partial`, so that the log can still name the function."""
+def count_write(connection: Connection, _cursor: object, statement: str, *_: object) -> None:
+    """Count a statement for the session that has sent it, if it writes. This is a listener for engines."""
+    if (users := vars(connection).get(_USERS)) and _WRITES.match(statement):
+        users[-1].writes += 1
 
-    savepoints: tuple[_Savepoint, ...]
 
-    def __call__(self, /, *args: object, **kwargs: object) -> object:
-        return super().__call__(*args, **kwargs) if all(each.is_released for each in self.savepoints) else None
+# Listeners of the class are set up once. Those of an instance would cost each request more than a statement.
+
+
+@event.listens_for(FollowedSession, "after_begin")
+def _after_connect(session: FollowedSession, transaction: SessionTransaction, connection: Connection) -> None:
+    if transaction.parent is None:
+        session._users = vars(connection).setdefault(_USERS, [])
+        session._users.append(session)
+
+
+@event.listens_for(FollowedSession, "after_transaction_create")
+def _after_begin(session: FollowedSession, transaction: SessionTransaction) -> None:
+    if transaction.nested:
+        session.savepoints.append(Savepoint(transaction, session.writes))
+
+
+@event.listens_for(FollowedSession, "after_commit")
+def _after_commit(session: FollowedSession) -> None:
+    if session.savepoints:
+        session.savepoints[-1].keeps_calls = True
+    else:
+        session._is_committed = True
+
+
+@event.listens_for(FollowedSession, "after_transaction_end")
+def _after_end(session: FollowedSession, transaction: SessionTransaction) -> None:
+    if transaction.nested and session.savepoints:
+        if not (ended := session.savepoints.pop()).keeps_calls:
+            session.writes = ended.writes_before
+    elif transaction.parent is None:
+        session.is_rolled_back |= not session._is_committed
+        session._is_committed, session.writes = False, 0
+        if session in session._users:
+            session._users.remove(session)

@@ -26,6 +26,7 @@ from sqlalchemy.pool import ConnectionPoolEntry, PoolProxiedConnection, PoolRese
 from sqlalchemy.util import await_only
 
 from app_framework.sql.errors import AbortedTransactionError, BusyDatabaseError
+from app_framework.sql.savepoints import COMMENTS
 from app_framework.sql.transactions import current_owners, may_write, note_commit, note_conflict
 from app_framework.sql.waiting import spare_thread
 
@@ -35,11 +36,10 @@ WRITES_FIRST = "app_framework_writes_first"
 """Our option for transactions that lock an SQLite file at their beginning, so that they never see an outdated state."""
 
 _USE = "app_framework.sqlite"
-_COMMENTS = r"(?:\s|--[^\n]*\n|/\*(?s:.*?)\*/)*+"
 READS = re.compile(
-    rf"{_COMMENTS}(?:select|values|explain|with(?!(?s:.*)\b(?:insert|update|delete|replace)\b))\b", re.IGNORECASE
+    rf"{COMMENTS}(?:select|values|explain|with(?!(?s:.*)\b(?:insert|update|delete|replace)\b))\b", re.IGNORECASE
 )
-_SAVEPOINT = re.compile(rf"{_COMMENTS}(?:savepoint|release|rollback\s+(?:transaction\s+)?to)\b", re.IGNORECASE)
+_SAVEPOINT = re.compile(rf"{COMMENTS}(?:savepoint|release|rollback\s+(?:transaction\s+)?to)\b", re.IGNORECASE)
 
 
 @dataclass(eq=False, slots=True)

@@ -20,24 +20,21 @@ from logging import getLogger
 from types import TracebackType
 from typing import Any, TypeAlias, TypeVar, cast, overload
 
-from sqlalchemy.exc import DBAPIError, IllegalStateChangeError, ResourceClosedError
+from sqlalchemy.exc import DBAPIError, IllegalStateChangeError
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from app_framework._internal.uninterrupted import CancelledAfterSuccessError, in_thread, uninterrupted
 from app_framework.boot.deferred_calls import CURRENT_WORK, make_deferred
 from app_framework.errors import RepeatRequestError
-from app_framework.sql.errors import AbortedTransactionError, BusyDatabaseError, TransactionError
-from app_framework.sql.postgresql import refuse_aborted
-from app_framework.sql.savepoints import Savepoints
+from app_framework.sql.checkpoints import Checkpoints, flush
+from app_framework.sql.errors import AbortedTransactionError, BusyDatabaseError, DiscardedChangesError, TransactionError
+from app_framework.sql.savepoints import DATABASE, FollowedSession
 
 F = TypeVar("F", bound=Callable[..., Any])
 AnySession: TypeAlias = AsyncSession | Session
 
 _logger = getLogger(__name__)
-
-DATABASE = "app_framework.database"
-"""The key in `Session.info` with the name of the database, for messages."""
 
 REPEATABLE = {"40001", "40P01"}
 """The SQLSTATE of errors after which a transaction can be repeated: serialization failure and deadlock."""
@@ -56,6 +53,7 @@ class Transaction:
     Args:
         read_only: whether the databases refuse changes.
         outer: the work that this one is a part of.
+        is_unit: whether it is that of a unit of work, in which `session.commit()` is final.
 
     Attributes:
         is_over: whether code can no longer use it, because it is being committed, or has ended.
@@ -64,7 +62,7 @@ class Transaction:
         has_commits: whether changes were committed while it was running, for example with `new=True`.
     """
 
-    def __init__(self, *, read_only: bool = False, outer: Transaction | None = None) -> None:
+    def __init__(self, *, read_only: bool = False, outer: Transaction | None = None, is_unit: bool = False) -> None:
         self.whole: Transaction = outer.whole if outer is not None else self
         self.read_only = read_only
         self.is_over = False
@@ -75,9 +73,9 @@ class Transaction:
         self._owners = (object(), *current_owners()) if outer is None else ()
         self._outer = outer
         self._sessions: dict[object, AnySession] = {}  # of the whole, in the order of their first use
-        self._followed: dict[AnySession, Savepoints] = {}  # of the whole
+        self._followed: list[FollowedSession] = []  # of the whole: the same, without `AsyncSession` around them
         self._innermost: Transaction = self  # of the whole: the part that is running now
-        self._savepoints: list[tuple[AnySession, Any]] = []  # of a part
+        self.checkpoints: Checkpoints = Checkpoints(self.whole._followed, is_unit=is_unit)
         self._outer_work = CURRENT_WORK.get()
         self._deferred: list[Callable[[], object]] = []
         self._has_ended = False
@@ -86,23 +84,29 @@ class Transaction:
         """Return the session of a database. The first call opens it, and it ends with the transaction."""
         sessions = self.whole._sessions
         if key not in sessions:
-            session = sessions[key] = opened(self.whole)
-            self.whole._followed[session] = Savepoints(_blocking(session))
+            sessions[key] = opened(self.whole)
+            self.whole._followed.append(followed := blocking_session(sessions[key]))
+            followed.commit_with = self.whole._commit_innermost
         return sessions[key]
+
+    def control(self, ending: Callable[[Checkpoints, FollowedSession], None], session: FollowedSession) -> None:
+        """Carry out `commit()`, `rollback()` or `close()` of a session for the code in this transaction or part."""
+        if self.whole._innermost is not self:
+            raise TransactionError("another task is running a part of this transaction. Wait for it first")
+        ending(self.checkpoints, session)
+
+    def _commit_innermost(self, session: FollowedSession) -> None:
+        if self.is_over:
+            raise TransactionError("the transaction of this session has ended")
+        self._innermost.checkpoints.commit(session)
 
     def defer(self, call: Callable[[], object]) -> bool:
         """Make a call after the commit. False if there is none to wait for any more."""
         if not self._has_ended:
-            self._deferred.append(self.guard(call))
+            self._deferred.append(self.checkpoints.guard(call))
             return True
         outer = self._outer_work() if self._outer is not None else None
         return outer is not None and outer.defer(call)
-
-    def guard(self, call: Callable[[], object]) -> Callable[[], object]:
-        """Return a call that does nothing if a savepoint that is open now has been rolled back."""
-        for savepoints in tuple(self.whole._followed.values()):
-            call = savepoints.guard(call)
-        return call
 
     async def begin(self) -> None:
         """Begin. A part costs a savepoint only in databases that the transaction has used already.
@@ -121,7 +125,8 @@ class Transaction:
         try:
             for session in self._usable():
                 if session.in_transaction():
-                    self._savepoints.append((session, await _call(session, session.begin_nested)))
+                    start = await _run(session, FollowedSession.set_savepoint)
+                    self.checkpoints.starts[blocking_session(session)] = start
         except BaseException:
             self.whole._innermost = self._outer
             raise
@@ -133,6 +138,13 @@ class Transaction:
             TransactionError: when a part is still running. Then nothing is committed.
             CancelledAfterSuccessError: when the caller was cancelled meanwhile.
         """
+        if error is None and self.checkpoints.is_rollback_only:
+            self.checkpoints.drop_calls()
+            error = TransactionError("`rollback_only()` was called")  # it is never raised
+        elif error is None and self.checkpoints.discarded_in:
+            with suppress(CancelledAfterSuccessError):  # this is not a success
+                await self.end(discarded := DiscardedChangesError(self.checkpoints.discarded_in))
+            raise discarded
         work = self._end_whole(error) if self._outer is None else self._end_part(self._outer, error)
         if _on_event_loop():
             await uninterrupted(asyncio.create_task(work, name="end of a transaction"))
@@ -157,7 +169,7 @@ class Transaction:
         for session in self._sessions.values():
             if failure is None:
                 try:
-                    await _call(session, session.commit)
+                    await _run(session, Session.commit)
                     committed.append(session.info.get(DATABASE, ""))
                 except BaseException as raised:
                     failure = raised
@@ -201,8 +213,9 @@ class Transaction:
     async def _complete(self) -> None:
         """Send all changes of this part to the databases, so that it fails here and not with the whole transaction."""
         await self._prepare(self._usable(), flushes=True)
-        for session, savepoint in self._savepoints:
-            await _call(session, savepoint.commit)
+        for session in self._usable():
+            if (savepoint := self.checkpoints.find_outermost(blocking_session(session))) is not None:
+                await _run(session, FollowedSession.release, savepoint)
 
     async def _prepare(self, sessions: list[AnySession], *, flushes: bool) -> None:
         """Check that sessions can be committed, and send their changes if asked to.
@@ -211,26 +224,14 @@ class Transaction:
             AbortedTransactionError: when one was rolled back, for example because of an error that was caught.
         """
         for session in sessions:
-            if not session.is_active or self.whole._followed[session].is_rolled_back:
+            if not session.is_active or blocking_session(session).is_rolled_back:
                 raise AbortedTransactionError(session.info[DATABASE])
             if flushes and session.in_transaction():
-                send = session.run_sync if isinstance(session, AsyncSession) else lambda work: work(session)  # noqa: B023
-                await _call(session, functools.partial(send, _flush))
+                await _run(session, flush)
 
     async def _undo(self) -> None:
-        for session, savepoint in self._savepoints:
-            with suppress(ResourceClosedError):  # its commit has failed, and undone it already
-                await _call(session, savepoint.rollback)
-        for session in self._begun_here():
-            savepoints = self.whole._followed[session]
-            was_rolled_back = savepoints.is_rolled_back
-            await _call(session, session.rollback)
-            savepoints.is_rolled_back = was_rolled_back  # nothing but this part is lost
-
-    def _begun_here(self) -> list[AnySession]:
-        """Return the sessions that began inside of this part. They need no savepoint: there is nothing else to keep."""
-        before = [session for session, _ in self._savepoints]
-        return [session for session in self._usable() if session not in before]
+        for session in self._usable():
+            await _run(session, FollowedSession.roll_back_to, self.checkpoints.starts.get(blocking_session(session)))
 
     async def _make_deferred(self) -> None:
         calls, self._deferred = self._deferred, []
@@ -349,16 +350,29 @@ def transaction(*, new: bool = False, read_only: bool = False) -> TransactionBlo
     return TransactionBlock(new=new, read_only=read_only)
 
 
+def rollback_only() -> None:
+    """Let the innermost block, or else the unit of work, end with a rollback instead of a commit, without an error.
+
+    Raises:
+        TransactionError: when there is neither.
+    """
+    if (running := current_transaction()) is None:
+        raise TransactionError("`rollback_only()` is called outside of a transaction")
+    running.checkpoints.is_rollback_only = True
+
+
 class RequestTransaction:
-    """The transaction of a request. Calls with `@after_commit` wait for the whole request.
+    """The transaction of a request or another unit of work. Calls with `@after_commit` wait for the whole unit.
 
     Args:
         may_write: whether the request is expected to write.
         is_repeatable: whether it can be repeated if it writes against that expectation, and meets another writer.
     """
 
+    _af_begins_unit = True
+
     def __init__(self, *, may_write: bool = True, is_repeatable: bool = False) -> None:
-        self._transaction = Transaction()
+        self._transaction = Transaction(is_unit=True)
         self._transaction.may_write = may_write
         self._is_repeatable = is_repeatable
         self._request = CURRENT_WORK.get()
@@ -374,7 +388,7 @@ class RequestTransaction:
         """Make a call when the request has succeeded, unless a savepoint that is open now is rolled back."""
         request = self._request()
         return request is not None and request.defer(
-            call if self._transaction.is_over else self._transaction.guard(call)
+            call if self._transaction.is_over else self._transaction.checkpoints.guard(call)
         )
 
     async def end(self, error: BaseException | None) -> None:
@@ -395,7 +409,8 @@ class RequestTransaction:
             raise
 
     def _must_repeat(self) -> bool:
-        return self._is_repeatable and self._transaction.conflict is not None and not self._transaction.has_commits
+        has_effects = self._transaction.has_commits or self._transaction.checkpoints.has_committed_calls
+        return self._is_repeatable and self._transaction.conflict is not None and not has_effects
 
 
 @overload
@@ -465,13 +480,9 @@ def _is_repeatable(error: DBAPIError) -> bool:
     return isinstance(error, BusyDatabaseError) or getattr(error.orig, "sqlstate", None) in REPEATABLE
 
 
-def _blocking(session: AnySession) -> Session:
-    return session.sync_session if isinstance(session, AsyncSession) else session
-
-
-def _flush(session: Session) -> None:
-    refuse_aborted(session.connection(), session.info[DATABASE])
-    session.flush()
+def blocking_session(session: AnySession) -> FollowedSession:
+    """Return the session of a transaction without the `AsyncSession` around it."""
+    return cast(FollowedSession, session.sync_session if isinstance(session, AsyncSession) else session)
 
 
 def _on_event_loop() -> bool:
@@ -479,10 +490,18 @@ def _on_event_loop() -> bool:
 
 
 async def _call(session: AnySession, method: Callable[[], Any]) -> Any:
-    """Call a method of a session or of its savepoint. On the event loop, one that blocks runs in a thread."""
+    """Call a method of a session. On the event loop, one that blocks runs in a thread."""
     if isinstance(session, AsyncSession):
         return await method()
     return await in_thread(method, copy_context(), "transaction") if _on_event_loop() else method()
+
+
+async def _run(session: AnySession, work: Callable[..., Any], *arguments: object) -> Any:
+    """Call a blocking function with a session of either kind, when no other task is using it."""
+    if isinstance(session, AsyncSession):
+        async with blocking_session(session).turn:
+            return await session.run_sync(work, *arguments)
+    return await _call(session, functools.partial(work, session, *arguments))
 
 
 async def _close(session: AnySession) -> None:

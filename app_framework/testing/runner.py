@@ -71,6 +71,7 @@ class ContextRunner:
             data_dir=_NOWHERE,
             packaged=application.directory,
             exclude=application.exclude,
+            _units=application._units,
             auto=None,
         )
 

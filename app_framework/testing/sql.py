@@ -8,14 +8,15 @@ def runner():
 
 from __future__ import annotations
 
+import asyncio
 import os
 import secrets
 import shutil
 import subprocess
 import tempfile
 import unittest
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Coroutine, Iterator
+from contextlib import ContextDecorator, contextmanager
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -121,11 +122,11 @@ def fresh_database(address: str) -> Iterator[str]:
         server.dispose()
 
 
-@contextmanager
-def rolled_back(context: ApplicationContext, *, blocking: bool = False) -> Iterator[ApplicationContext]:
+def rolled_back(context: ApplicationContext, *, blocking: bool = False) -> _RolledBack:
     """Let a running application write into one transaction of each database, and roll it back at the end of the block.
 
-    Commits of the application become savepoints, so it behaves as usual, one request at a time.
+    Commits of the application become savepoints, so it behaves as usual, one request at a time. In an async test,
+    write ``async with``.
 
     Args:
         context: the application.
@@ -134,18 +135,51 @@ def rolled_back(context: ApplicationContext, *, blocking: bool = False) -> Itera
     Raises:
         FrameworkError: when the application runs scheduled tasks, which would write into the same transaction.
     """
-    from app_framework.sql import SqlDatabase
+    return _RolledBack(context, blocking)
 
-    if context.scheduled_tasks() and context.environment.bind(SchedulingProperties).enabled:
-        raise FrameworkError(
-            "scheduled tasks would write into the transaction of the test. Set scheduling.enabled to false, and call "
-            "their methods in the test"
-        )
-    databases = context.all(SqlDatabase)
-    try:
-        for each in databases:
-            context.call(each.begin_test(blocking=blocking))
-        yield context
-    finally:
-        for each in databases:
-            context.call(each.end_test())
+
+class _RolledBack(ContextDecorator):
+    def __init__(self, context: ApplicationContext, blocking: bool) -> None:
+        self._context = context
+        self._blocking = blocking
+
+    def __enter__(self) -> ApplicationContext:
+        if self._context._loop is not None and asyncio._get_running_loop() is self._context._loop:
+            raise FrameworkError("this test runs on the application's event loop: write `async with rolled_back(…)`")
+        self._context.call(self._begin())
+        return self._context
+
+    def __exit__(self, *_: object) -> None:
+        self._context.call(self._end())
+
+    async def __aenter__(self) -> ApplicationContext:
+        await self._run_on_its_loop(self._begin())
+        return self._context
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._run_on_its_loop(self._end())
+
+    async def _run_on_its_loop(self, work: Coroutine[Any, Any, None]) -> None:
+        is_here = asyncio.get_running_loop() is self._context._loop
+        await (asyncio.create_task(work) if is_here else asyncio.to_thread(self._context.call, work))
+
+    async def _begin(self) -> None:
+        from app_framework.sql import SqlDatabase
+
+        context = self._context
+        if context.scheduled_tasks() and context.environment.bind(SchedulingProperties).enabled:
+            raise FrameworkError(
+                "scheduled tasks would write into the transaction of the test. Set scheduling.enabled to false, and "
+                "call their methods in the test"
+            )
+        self._databases = context.all(SqlDatabase)
+        try:
+            for each in self._databases:
+                await each.begin_test(blocking=self._blocking)
+        except BaseException:
+            await self._end()
+            raise
+
+    async def _end(self) -> None:
+        for each in self._databases:
+            await each.end_test()

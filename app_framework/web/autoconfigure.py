@@ -167,7 +167,7 @@ class WebAutoConfiguration(RequestComponents):
         """Runs the lifespans of the application's routers."""
         return RouterLifespans(context, app)
 
-    @bean(on_missing_component(WebApp))
+    @bean(on_missing_component(WebApp), node_only=True)
     def web_app(
         self,
         context: ApplicationContext,
@@ -254,7 +254,7 @@ class WebAutoConfiguration(RequestComponents):
         assert properties.ssl.certificate is not None, "the condition of this component"
         return CertificateHealth(properties.ssl.certificate)
 
-    @bean(on_property("server.enabled", match_if_missing=True), on_missing_component(WebServer))
+    @bean(on_property("server.enabled", match_if_missing=True), on_missing_component(WebServer), node_only=True)
     def web_server(
         self,
         app: WebApp,

@@ -22,6 +22,8 @@ from app_framework.boot.autowiring.annotations import read_signature
 from app_framework.boot.autowiring.forms import resolve_quoted
 from app_framework.boot.autowiring.parameters import read_parameter
 from app_framework.boot.definition import describe, locate
+from app_framework.boot.injection import AutowiredMark
+from app_framework.errors import FrameworkError
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
@@ -45,15 +47,18 @@ if TYPE_CHECKING:
 else:
 
     class Autowired:
-        """A parameter of a request handler: ``greeter: Autowired[Greeter]``."""
+        """A parameter of a request handler or another unit of work: ``greeter: Autowired[Greeter]``."""
 
         def __class_getitem__(cls, wanted: Any) -> Any:
-            from fastapi import Depends
+            try:
+                from fastapi import Depends
+            except ModuleNotFoundError:  # jobs and commands need no web server
+                return Annotated[wanted, AutowiredMark()]
 
             return Annotated[wanted, Depends(Resolver(wanted))]
 
 
-class Resolver:
+class Resolver(AutowiredMark):
     """Finds what one parameter of a handler receives. FastAPI calls it as a dependency.
 
     Args:
@@ -77,7 +82,13 @@ class Resolver:
     async def resolve(self, connection: HTTPConnection, *, after_yield: bool | None = None) -> Any:
         """Do the same for a caller that may know whether a dependency uses the component after its `yield`."""
         scope = connection.scope
-        components: HandlerComponents = scope[REQUEST_CONTEXT].state.components
+        try:
+            components: HandlerComponents = scope[REQUEST_CONTEXT].state.components
+        except KeyError:
+            raise FrameworkError(
+                f"Autowired[{describe(self.wanted)}] needs a running application, but this request went straight to "
+                "FastAPI. Use asgi_app(app) in its place, as in TestClient(asgi_app(app)), or test with ContextRunner"
+            ) from None
         found = components.found[self] if self in components.found else await components.find(self, scope, after_yield)
         return as_seen_by(connection, found) if hasattr(found, "seen_by") else found
 

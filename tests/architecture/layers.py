@@ -114,7 +114,7 @@ WITH_LATE_CIRCLES = ("boot", "olap", "web")
 LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "alembic": ("sql",),
     "anyio": ("web", "sql.waiting", "testing.simulation.machine"),
-    "click": ("cli",),
+    "click": ("cli", "boot.application"),
     "dependency_injector": ("boot.container",),
     "duckdb": ("database.engine.duckdb", "sql_endpoint"),
     "fastapi": ("web", "*.http", "login", "mcp", "sql_endpoint", "studio"),

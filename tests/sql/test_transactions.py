@@ -402,16 +402,6 @@ def test_nothing_is_committed_while_a_part_is_running(context: ApplicationContex
     assert (names(context), stock.mails) == ([], [])
 
 
-@pytest.mark.parametrize("name", ["commit", "rollback", "close"])
-def test_the_session_does_not_end_the_transaction(context: ApplicationContext, name: str) -> None:
-    async def work() -> None:
-        async with transaction():
-            await getattr(context[AsyncSession], name)()
-
-    with pytest.raises(TransactionError, match=f"not with `{name}`"):
-        context.call(work())
-
-
 def test_a_session_without_a_transaction_says_what_to_write(context: ApplicationContext) -> None:
     with pytest.raises(TransactionError, match="Mark the method with @transactional, or write `async with"):
         context.call(context[Stock].session.scalar(text("SELECT 1")))
