@@ -24,6 +24,7 @@ from app_framework.boot.autowiring.methods import InvalidListenerError, method_p
 from app_framework.boot.autowiring.names import DuplicateName, add_namesake, add_under_free_name
 from app_framework.boot.autowiring.parameters import Parameter, read_parameter
 from app_framework.boot.autowiring.selection import best_fitting
+from app_framework.boot.autowiring.spring_habits import find_spring_habits
 from app_framework.boot.conditions import Condition, ConditionContext, Outcome, in_order
 from app_framework.boot.config.properties import ConfigProperties
 from app_framework.boot.config.property_source import segments
@@ -241,9 +242,10 @@ def assemble(
     for auto in order_auto_configurations([*waiting, *_find_companions(assembly, auto_configurations)]):
         _decide_auto_configuration(auto, assembly, context)
     assembly.requirements = _requirements(assembly.definitions.values(), assembly.requirement_readers, assembly)
-    for definition in assembly.definitions.values():
-        if not is_ours(definition):
-            assembly.warnings += idle_marks_of_component(definition)
+    own = [each for each in assembly.definitions.values() if not is_ours(each)]
+    for definition in own:
+        assembly.warnings += idle_marks_of_component(definition)
+    assembly.warnings += find_spring_habits(own)
     _bind_properties(assembly, environment)
     if assembly.late and any(map(assembly.late_ones, (*_required_types(assembly), *(overrides or ())))):
         complete = assembly.with_late(environment)

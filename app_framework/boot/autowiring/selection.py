@@ -9,6 +9,7 @@ from app_framework.boot.autowiring.forms import is_alias, is_collection, is_plai
 from app_framework.boot.autowiring.matching import Fit
 from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.definition import Definition, Definitions, type_name
+from app_framework.boot.injection import Named
 
 
 @dataclass(slots=True)
@@ -66,7 +67,26 @@ def select(
     if selection.is_ambiguous and parameter.has_default and all(map(selection.is_dispensable, selection.found)):
         reason = f"keeps its default, because several components fit: {_names(selection.found)}. Select one with Named"
         return ComponentChoice(selection.parameter, [], [*selection.warnings, reason])
+    if parameter.has_default and selection.found and _is_accidental(selection):
+        wanted = type_name(selection.parameter.type)
+        selection.warnings.append(
+            f"receives {_names(selection.found)} instead of its default, only because both are of the type {wanted}. "
+            f"If that is intended, write Annotated[{wanted}, Named({selection.found[0].selector!r})]. Otherwise give "
+            "the bean a type of its own with NewType, or move the value into a ConfigProperties class"
+        )
     return selection
+
+
+def _is_accidental(selection: ComponentChoice) -> bool:
+    """Return whether a parameter for a value, such as a text or a path, receives a bean that it does not name."""
+    parameter = selection.parameter
+    module = getattr(parameter.type, "__module__", "").partition(".")[0]
+    is_value = is_plain_value(parameter.type) or module in ("datetime", "decimal", "pathlib", "uuid")
+    return is_value and not any(
+        each.is_called(parameter.qualifier or parameter.name)
+        or any(isinstance(label, Named) or label in each.labels for label in parameter.labels)
+        for each in selection.found
+    )
 
 
 def best_fitting(candidates: Sequence[Definition], wanted: object) -> list[Definition]:
