@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from logging import getLogger
 from typing import Any, Protocol, TypeVar, cast
 
+from app_framework._internal.error_monitors import report_error
 from app_framework.boot.autowiring.annotations import read_signature
 from app_framework.boot.decorators import ListenerMark, mark, mark_of
 from app_framework.boot.definition import describe
@@ -84,7 +85,8 @@ async def make_deferred(calls: Iterable[Callable[[], object]]) -> None:
             answer = call()
             if inspect.isawaitable(answer):
                 await answer
-        except Exception:
+        except Exception as error:
+            report_error(error)
             named: Any = call
             while isinstance(named, functools.partial | PendingCall):
                 is_in_thread = named.func is asyncio.to_thread

@@ -13,6 +13,7 @@ from logging import getLogger
 from typing import Protocol
 
 from app_framework._internal.clock import Clock
+from app_framework._internal.error_monitors import report_error
 from app_framework.boot.decorators import ScheduledMark
 from app_framework.boot.events import Events, Ready
 from app_framework.boot.lifecycle import Lifecycle
@@ -200,6 +201,7 @@ class Scheduler(Lifecycle):
                 if inspect.isawaitable(answer):  # also that of an `async def` behind an ordinary decorator
                     await answer
         except Exception as error:
+            report_error(error)
             task.failures += 1
             task.last_error = error_text(error)
             is_known = task.last_error == before  # the log has its traceback already

@@ -12,6 +12,7 @@ from enum import StrEnum
 from logging import getLogger
 
 from app_framework._internal.clock import Clock
+from app_framework._internal.error_monitors import report_error
 from app_framework.boot.decorators import BackgroundTaskMark
 from app_framework.boot.events import Events, Ready
 from app_framework.boot.lifecycle import Lifecycle
@@ -196,6 +197,7 @@ class TaskSupervisor(Lifecycle):
                 task.failures_in_a_row = 0
             is_known = task.failures_in_a_row > 0 and task.last_error == error_text(error)  # its traceback was logged
             task.last_error = error_text(error)
+            report_error(error)
             task.failures += 1
             task.failures_in_a_row += 1
             if self._failures is not None:

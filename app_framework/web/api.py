@@ -8,6 +8,7 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import fastapi
 from fastapi import APIRouter, FastAPI
 from fastapi.exceptions import RequestValidationError
 from fastapi.routing import iter_route_contexts
@@ -17,8 +18,9 @@ from starlette.middleware import Middleware
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import BaseRoute, Match, Router, WebSocketRoute
-from starlette.types import Scope
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from app_framework._internal.error_monitors import find_recording_span
 from app_framework.boot import ApplicationContext
 from app_framework.boot.actuator import RouteMapping
 from app_framework.boot.definition import describe
@@ -31,7 +33,13 @@ from app_framework.web.application.route_tree import serves_frontend
 from app_framework.web.autowired import REQUEST_CONTEXT, HandlerComponents
 from app_framework.web.exception_handlers import ExceptionHandlers
 from app_framework.web.problems import Mistake, Problem, ProblemPages, explained, problem_of
-from app_framework.web.request_middleware import BehindMiddleware, MiddlewareSettings, RequestMiddleware
+from app_framework.web.request_middleware import (
+    ANSWERED,
+    BehindMiddleware,
+    MiddlewareSettings,
+    RequestMiddleware,
+    route_template,
+)
 from app_framework.web.request_scope import direct_wiring
 from app_framework.web.request_scope.router_layer import wrap_routers
 from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, NodeRoutes, usable
@@ -73,7 +81,9 @@ def build_api(
     handlers = ExceptionHandlers(context)
     # OpenTelemetry needs FastAPI's own routing.
     shortcuts = [] if telemetry else usable(direct, [*sources.routers, *routers])
-    api = _Api(
+    # Instrumentation replaces `fastapi.FastAPI`, possibly after this module was imported.
+    kind = _Api if issubclass(_Api, fastapi.FastAPI) else type("_Api", (_Api, fastapi.FastAPI), {})
+    api: _Api = kind(
         title=context.application_name,
         version=str(context.environment.get("app.version") or UNVERSIONED),
         telemetry={"tracing": telemetry, "metrics": telemetry, "logs": False},
@@ -96,6 +106,8 @@ def build_api(
             **{error: handler for error, handler in handlers.by_type.items() if error is not Exception},
         },
     )
+    if getattr(api, "_is_instrumented_by_opentelemetry", False):
+        api.add_middleware(_SpanNames)
     api.state.components = HandlerComponents(context)
     api.state.exception_handlers = handlers
     api.state.describe_node = partial(describe_node, context)
@@ -158,6 +170,25 @@ class _SharedMount(BaseRoute):
         return (match, inner) if has_files else (Match.NONE, {})
 
 
+class _SpanNames:
+    """Names spans after the routes of the node and of mounted applications, which instrumentation cannot see."""
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        span = find_recording_span()
+
+        async def name_and_send(message: Message) -> None:
+            if message["type"] == "http.response.start" and (route := route_template(scope)).startswith("/"):
+                span.update_name(f"{scope['method']} {route}")
+                span.set_attribute("http.route", route)
+            await send(message)
+
+        is_unnamed = getattr(span, "name", "") == scope.get("method")
+        await self._app(scope, receive, name_and_send if is_unnamed else send)
+
+
 class _Api(FastAPI):
     """The FastAPI of a node.
 
@@ -173,6 +204,18 @@ class _Api(FastAPI):
         from app_framework.web.application.descriptions import Descriptions
 
         return Descriptions(self, self.owners, self.settings)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Stop an answered error behind the wrappers of FastAPI, such as Sentry's. The server would log it again."""
+        answered: list[Exception] = []
+        scope[ANSWERED] = answered
+        try:
+            await super().__call__(scope, receive, send)
+        except Exception as error:
+            if error not in answered:
+                raise
+        finally:
+            answered.clear()  # its traceback refers to the scope
 
     def openapi(self) -> dict[str, Any]:
         if self.openapi_schema is None:

@@ -288,7 +288,7 @@ class AsgiApplication:
 
 def asgi_app(application: Application) -> AsgiApplication:
     """Return an ASGI application for a server outside of the framework."""
-    return AsgiApplication(lambda: application.context(properties={"server.enabled": False}))
+    return AsgiApplication(lambda: application.context(properties={"server.enabled": False}, manage_logging=True))
 
 
 @dataclass(eq=False, repr=False)

@@ -29,11 +29,12 @@ from starlette.requests import ClientDisconnect, HTTPConnection, Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
+from app_framework._internal.error_monitors import record_in_span, report_error
 from app_framework._internal.trace import with_traceparent
 from app_framework.boot import ApplicationContext, RequestScope
 from app_framework.boot.deferred_calls import CURRENT_WORK
 from app_framework.boot.failure import raised_at
-from app_framework.boot.management.log_context import request_log_context, reset_request_log_context
+from app_framework.boot.management.log_context import change_request_id, request_log_context, reset_request_log_context
 from app_framework.errors import FrameworkError, NoSuchNameError, ServiceUnavailableError, UserError
 from app_framework.security import (
     ANYONE,
@@ -82,6 +83,9 @@ _logger = logging.getLogger(__name__)
 
 UNANSWERED = 499
 """The status in log and metrics if the client disconnected before the answer."""
+
+ANSWERED = "app_framework.answered"
+"""The key of the ASGI scope with a list for the unexpected error, which is raised again after its answer."""
 
 HANDLERS = "exception_handlers"
 """The name in the state of an ASGI application under which the `ExceptionHandlers` are stored."""
@@ -212,6 +216,8 @@ class RequestContext:
         state: that of the node's ASGI application, which a mounted one hides in the scope.
         wrong_password: the failed login of a request that was passed on without a user.
         cors_headers: the headers for pages of other sites, unless middleware of the application adds its own.
+        request_headers: the headers as they arrived.
+        former_id: the id that log lines had before the answer brought one of the application.
         written: facts about a change of data for the audit log, such as the number of rows.
     """
 
@@ -226,6 +232,7 @@ class RequestContext:
         "destination",
         "due_s",
         "error",
+        "former_id",
         "is_complete",
         "is_long_poll",
         "login",
@@ -233,6 +240,7 @@ class RequestContext:
         "principal",
         "reads",
         "refusal",
+        "request_headers",
         "request_id",
         "scope",
         "scoped",
@@ -246,6 +254,8 @@ class RequestContext:
 
     def __init__(self, request_id: bytes, send: Send, headers: Iterable[tuple[bytes, bytes]] = ()) -> None:
         self.request_id = request_id
+        self.former_id = b""
+        self.request_headers: object = None
         self.status = 0
         self.is_complete = False
         self.deadline: asyncio.Timeout | None = None
@@ -285,7 +295,15 @@ class RequestContext:
         """
         if message["type"] == "http.response.start":
             self.status = message["status"]
-            headers = self._headers = message["headers"] = [*message.get("headers", ()), *self._tail]
+            headers = self._headers = message["headers"] = [*message.get("headers", ())]
+            for name, _ in headers:
+                if name.lower() == b"x-request-id":
+                    self.former_id = self.request_id
+                    self.adopt_id(headers)
+                    headers += self._tail[1:]
+                    break
+            else:
+                headers += self._tail
             if self.cors_headers and all(name != b"access-control-allow-origin" for name, _ in headers):
                 headers += self.cors_headers
             if self.deadline is not None and self.deadline.when() is not None and not self.deadline.expired():
@@ -293,6 +311,13 @@ class RequestContext:
         elif message["type"] == "http.response.body" and not message.get("more_body"):
             self.is_complete = True
         await self._send(message)
+
+    def adopt_id(self, headers: Iterable[tuple[bytes, bytes]]) -> None:
+        """Use the id that the application has put into the headers of the request or of the answer."""
+        given = next((value for name, value in headers if name.lower() == b"x-request-id"), b"")
+        if _WELL_FORMED_ID.match(given):
+            self.request_id, self._tail = given, ((b"x-request-id", given), *self._tail[1:])
+            change_request_id(given.decode())
 
     def add_header(self, name: str, value: str) -> None:
         """Add a header to the answer, also to that of an error."""
@@ -426,7 +451,7 @@ class RequestMiddleware:
         headers = _read_headers(scope)
         context = self._begin(scope, headers, send)
         token = request_log_context(request_id=context.request_id.decode(), **_trace(headers))
-        context.scope = scope
+        context.scope, context.request_headers = scope, scope["headers"]
         reference = ref(context)
         _current.set(reference)
         CURRENT_WORK.set(reference)
@@ -463,6 +488,9 @@ class RequestMiddleware:
             context.stop_watching()
             if error is not context.error or not context.is_complete:  # unless it was answered behind middleware
                 await self._fail(scope, receive, context, error, context._send_now)
+            if ANSWERED in scope and context.error is error and problem_of(error).code == "INTERNAL":
+                scope[ANSWERED].append(error)
+                raise
         finally:
             context.stop_watching()
             context.scope = None
@@ -698,6 +726,7 @@ class RequestMiddleware:
             access.limit_suggestions(error, scope["method"], routed_path(scope))
         problem = explained(problem_of(error), scope)
         if problem.code == "INTERNAL":
+            record_in_span(error)  # the span ends with the answer, before the error is raised again
             self._log_defect(scope, error)
         elif _is_refusal(error):
             # The mistake of a client may quote its data, which does not belong in the log.
@@ -732,6 +761,7 @@ class RequestMiddleware:
         try:
             return await handler(Request(scope, receive), error)
         except Exception as failure:
+            report_error(failure)
             self._log_defect(scope, failure)
             return None
 
@@ -755,6 +785,8 @@ class RequestMiddleware:
             settings.timer.record(elapsed_s, scope["method"], route_template(scope), str(status), outcome)
         if settings.access_log and _access.isEnabledFor(logging.INFO):
             why = f": {context.refusal}" if context.refusal and status not in REFUSALS else ""  # those are audited
+            if context.former_id and context.former_id != context.request_id:
+                why += f" (earlier lines have the id {context.former_id.decode()})"
             _access.info("%s %s %d %.1f ms%s", scope["method"], _shown_path(scope), status, elapsed_s * 1e3, why)
 
     def _audit(self, scope: Scope, method: str, path: str, context: RequestContext) -> None:

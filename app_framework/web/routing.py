@@ -49,7 +49,8 @@ class NodeRoutes(BaseRoute):
 
     def matches(self, scope: Scope) -> tuple[Match, Scope]:
         """Match by the owner of the request, whatever its path is."""
-        return Match.FULL if scope[REQUEST_CONTEXT].destination.is_node else Match.NONE, {}
+        context = scope.get(REQUEST_CONTEXT)  # instrumentation asks before the request middleware has run
+        return Match.FULL if context is not None and context.destination.is_node else Match.NONE, {}
 
     async def handle(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""

@@ -61,6 +61,12 @@ def request_log_context(
     return _REQUEST.set({name: value for name, value in given.items() if value})
 
 
+def change_request_id(request_id: str) -> None:
+    """Give the current request another id, in all of its tasks."""
+    if isinstance(fields := _REQUEST.get(), dict):
+        fields["request_id"] = request_id
+
+
 def reset_request_log_context(token: Token[Mapping[str, str] | None]) -> None:
     """Undo `request_log_context` in the same task."""
     _REQUEST.reset(token)

@@ -11,6 +11,7 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Protocol
 
+from app_framework.boot.management.log_console import is_customised, writes_to_console
 from app_framework.boot.management.log_context import LogOwner, current_log_owner
 from app_framework.boot.management.log_format import TRACE
 from app_framework.boot.management.log_repeats import RepeatFilter, flush_repeats
@@ -145,13 +146,13 @@ class LogProcess:
                 logging.getLogger(name or None).setLevel(self._levels_before.pop(name))
 
     def _take_over(self) -> None:
-        """Remove the plain console handlers of root and uvicorn for now, because each line would appear twice."""
+        """Remove the console handlers of root and uvicorn for now, because each line would appear twice."""
         for name in _FOREIGN:
             logger = logging.getLogger(name or None)
-            aside: list[logging.Handler] = [
-                handler for handler in logger.handlers if type(handler) is logging.StreamHandler
-            ]
-            if not aside and (logger.propagate or not name):
+            aside = [handler for handler in logger.handlers if writes_to_console(handler)]
+            if name and any(map(is_customised, aside)):  # those of root come back inside of a `KeptHandler`
+                continue
+            if not aside and (logger.propagate or name in ("", "uvicorn.access")):  # `--no-access-log` stays in force
                 continue
             self._handlers_before[name] = (aside, logger.propagate)
             for handler in aside:
@@ -173,6 +174,14 @@ def join_logging(member: LogMember) -> LogProcess:
         process = next((each.process for each in _running()), None) or LogProcess()
         process.enter(member)
         return process
+
+
+def list_customised_consoles() -> list[logging.Handler]:
+    """Return the console handlers of the root logger that have a class, format or filter of their own."""
+    with _lock:
+        process = next((each.process for each in _running()), None)
+        handlers = process._handlers_before.get("", ([], True))[0] if process else logging.getLogger().handlers
+        return [each for each in handlers if writes_to_console(each) and is_customised(each)]
 
 
 def current_log_member() -> LogMember | None:

@@ -9,6 +9,7 @@ is restored.
 from __future__ import annotations
 
 import logging
+import os
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -19,6 +20,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TextIO
 
 from app_framework._internal.progress import clear
+from app_framework.boot.management.log_console import KeptHandler
 from app_framework.boot.management.log_context import LogOwner, current_log_owner, set_log_owner
 from app_framework.boot.management.log_format import LEVELS, StructuredFormat, level_name, make_formatter, parse_level
 from app_framework.boot.management.log_process import (
@@ -27,6 +29,7 @@ from app_framework.boot.management.log_process import (
     current_log_member,
     existing_loggers,
     join_logging,
+    list_customised_consoles,
     process_level,
 )
 from app_framework.boot.management.log_repeats import flush_repeats
@@ -122,7 +125,7 @@ class LoggingSystem:
         settings = environment.bind(LoggingProperties)
         return cls(
             LogOwner(application, "" if node == application else node, str(environment.get("app.version") or "")),
-            levels={**QUIET_LIBRARIES, **settings.levels()},
+            levels={**QUIET_LIBRARIES, **_read_server_levels(environment), **settings.levels()},
             groups=settings.group,
             redactor=Redactor(known_secrets(environment)),
             console=settings.structured.format.console,
@@ -139,7 +142,7 @@ class LoggingSystem:
             LogFileError: when the file cannot be opened.
         """
         if self._process is None:
-            self._handlers = [self._console_handler(), *self._file_handlers()]
+            self._handlers = [*self._console_handlers(), *self._file_handlers()]
             self._process = join_logging(self)
         set_log_owner(self.owner)
 
@@ -256,10 +259,14 @@ class LoggingSystem:
                 found[member] = level
         return found
 
-    def _console_handler(self) -> logging.Handler:
+    def _console_handlers(self) -> list[logging.Handler]:
+        """Return the console handlers that the process has customised, or else ours."""
+        formatter = make_formatter(self._console, self.owner, self.redactor)
+        if customised := list_customised_consoles():
+            return [KeptHandler(each, formatter if self._console else None, self.redactor) for each in customised]
         handler = _ConsoleHandler()
-        handler.setFormatter(make_formatter(self._console, self.owner, self.redactor))
-        return handler
+        handler.setFormatter(formatter)
+        return [handler]
 
     def _file_handlers(self) -> list[logging.Handler]:
         """Return a handler for the log file, or none if no file is configured."""
@@ -300,7 +307,40 @@ class _LogFile(logging.FileHandler):
 
 
 class _SizedFile(_LogFile, RotatingFileHandler):
-    """Begins another file when one is full."""
+    """Begins another file when one is full. Workers and commands share the file, and any of them may do that."""
+
+    def shouldRollover(self, record: logging.LogRecord) -> int:  # noqa: N802 (its own name for it)
+        """Return whether the file is full, after following a rotation by another process."""
+        self._follow_rotation()
+        if self.stream is not None and self.stream.seekable():
+            self.stream.seek(0, os.SEEK_END)
+        return super().shouldRollover(record)
+
+    def doRollover(self) -> None:  # noqa: N802 (its own name for it)
+        """Rotate the files, unless another process comes first."""
+        if sys.platform == "win32" or self.stream is None:
+            super().doRollover()
+            return
+        import fcntl
+
+        with os.fdopen(os.dup(self.stream.fileno()), "ab") as full:
+            fcntl.flock(full, fcntl.LOCK_EX)
+            try:
+                if not self._follow_rotation():
+                    super().doRollover()
+            finally:
+                fcntl.flock(full, fcntl.LOCK_UN)
+
+    def _follow_rotation(self) -> bool:
+        """Open the file again if its name now belongs to another one, and return whether it did."""
+        if self.stream is None:
+            return False
+        with suppress(FileNotFoundError):
+            if os.path.samestat(Path(self.baseFilename).stat(), os.fstat(self.stream.fileno())):
+                return False
+        rotated, self.stream = self.stream, self._open()
+        rotated.close()
+        return True
 
 
 class _DailyFile(_LogFile, TimedRotatingFileHandler):
@@ -345,6 +385,20 @@ def current_logging_system() -> LoggingSystem | None:
     """Return the running logging of the application for which the current code runs."""
     member = current_log_member()
     return member if isinstance(member, LoggingSystem) else None
+
+
+def _read_server_levels(environment: Environment) -> dict[str, int]:
+    """Return the levels with which an external uvicorn keeps its own messages, and its access log instead of ours."""
+    configured = environment.bind(LoggingProperties).levels()
+    server, access = logging.getLogger("uvicorn.error"), logging.getLogger("uvicorn.access")
+    is_external = environment.get("server.enabled") is False and server.level
+    if not is_external or not (server.handlers or logging.getLogger("uvicorn").handlers) or "web" in configured:
+        return {}
+    levels = {} if environment.contains("server.access-log") else {"app_framework.web.access": logging.WARNING}
+    if "uvicorn" not in configured:
+        lowest = configured.get("", logging.NOTSET)
+        levels |= {each.name: max(each.level, lowest) for each in ((server, access) if levels else (server,))}
+    return levels
 
 
 def _inner(name: str) -> str:

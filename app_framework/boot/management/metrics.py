@@ -118,10 +118,16 @@ class Metrics:
         return self._registry
 
     def prometheus_text(self) -> tuple[str, str]:
-        """Return the metrics in the text format of Prometheus, and its media type."""
-        from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
+        """Return the metrics in the text format of Prometheus, and its media type.
 
-        return generate_latest(self.registry).decode(), CONTENT_TYPE_LATEST
+        They include the default registry of `prometheus_client`, except for names that the application has itself.
+        """
+        from prometheus_client import CONTENT_TYPE_LATEST, REGISTRY, generate_latest
+
+        own = list(self.registry.collect())
+        taken = {name for each in own for name in _list_names(each)}
+        others = [each for each in REGISTRY.collect() if taken.isdisjoint(_list_names(each))]
+        return generate_latest(_Collector(lambda: [*own, *others])).decode(), CONTENT_TYPE_LATEST
 
     def _families(self) -> list[Metric]:
         meters = sorted(self._meters.items())
@@ -202,6 +208,10 @@ def _family(meter: Meter, tags: Mapping[str, str], *, is_counter: bool) -> Metri
     for sample in meter.samples():
         family.add_metric([*sample.labels.values(), *tags.values()], sample.value)
     return family
+
+
+def _list_names(family: Metric) -> list[str]:
+    return [family.name, *(each.name for each in family.samples)]
 
 
 def _cumulative(bounds: Sequence[float], counts: Sequence[int]) -> list[tuple[str, float]]:

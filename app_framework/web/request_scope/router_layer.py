@@ -80,6 +80,8 @@ class RouterLayer:
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send, context: RequestContext) -> None:
         context.scope = scope  # middleware may have copied it
+        if scope["headers"] is not context.request_headers:  # middleware may have given the request an id
+            context.adopt_id(scope["headers"])
 
         async def send_or_hold(message: Message) -> None:
             if context.scoped is not None:
