@@ -89,7 +89,10 @@ lock: .make/uv/bin/uv ## resolve requirements.lock again (newer versions: make l
 		--constraint requirements.lock $(addprefix --no-emit-package ,$(NOT_FOR_PEERS)) \
 		--generate-hashes --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
 		--quiet --output-file benchmarks/requirements.lock $(ARGS)
-	@! grep -nE 'https?://|file:' requirements.lock benchmarks/requirements.lock
+	@.make/uv/bin/uv pip compile pyproject.toml tests/starters/libraries.in --extra web --extra sql \
+		--universal --python-version 3.11 --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
+		--quiet --output-file tests/starters/libraries.lock $(ARGS)
+	@! grep -nE 'https?://|file:' requirements.lock benchmarks/requirements.lock tests/starters/libraries.lock
 
 release: $(READY) ## build the wheels of the framework and its starters into dist/
 	@rm -rf dist

@@ -72,9 +72,9 @@ class Installation:
             "PYTHONPYCACHEPREFIX": str(_share_bytecode(folder)),
         }
 
-    def add(self, *arguments: str) -> None:
-        """Run `pip install` with these arguments."""
-        python, lock = self.commands / "python", ROOT / "requirements.lock"
+    def add(self, *arguments: str, lock: Path = ROOT / "requirements.lock") -> None:
+        """Run `pip install` with these arguments, and the versions of a lock."""
+        python = self.commands / "python"
         _run_uv("pip", "install", f"--python={python}", f"--constraint={lock}", "--link-mode=hardlink", *arguments)
 
     def run(self, folder: Path, *command: str, code: int = 0, environ: Mapping[str, str] | None = None) -> str:
