@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import warnings
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from threading import Event, Lock, Timer
@@ -32,6 +33,9 @@ from app_framework.engines.translation import (
 if TYPE_CHECKING:
     import pyarrow as pa
     from pyspark.sql import SparkSession
+
+# The client warns whenever one of its modules is imported. Cells are read as Arrow, without pandas.
+warnings.filterwarnings("ignore", "PySpark does not yet fully support pandas", FutureWarning)
 
 T = TypeVar("T")
 SILENCE_S = 30

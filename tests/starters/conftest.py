@@ -51,7 +51,8 @@ def spark_url(installer: Installer, tmp_path_factory: pytest.TempPathFactory) ->
     with serving(command, port, folder):
         table = f"CREATE TABLE orders USING parquet AS SELECT * FROM VALUES {ORDERS} AS sold(country, amount)"
         session = f"from pyspark.sql import SparkSession; SparkSession.builder.remote('sc://127.0.0.1:{port}').create()"
-        installer.install("spark").run(folder, "python", "-c", f"{session}.sql({table!r}).collect()")
+        (folder / "fill.py").write_text(f"{session}.sql({table!r}).collect()")  # the client fails with `python -c`
+        installer.install("spark").run(folder, "python", "fill.py")
         yield f"spark://127.0.0.1:{port}"
 
 
