@@ -113,10 +113,12 @@ def describe_error(error: BaseException) -> str:
     return "\n".join([*lines, *_read_notes(error)])
 
 
-def raised_at(error: BaseException) -> str:
+def raised_at(error: BaseException, *, in_libraries: bool = True) -> str:
     """Return the line that raised an error, ``orders.py:12 (read)``. It is empty for errors within the framework."""
     frames = [frame for frame in traceback.extract_tb(error.__traceback__) if not _is_ours(frame.filename)]
-    own = [frame for frame in frames if not frame.filename.startswith(_LIBRARIES)] or frames
+    own = [frame for frame in frames if not frame.filename.startswith(_LIBRARIES)]
+    # Libraries also generate code, whose file is called `<string>` or the like.
+    own = (own or frames) if in_libraries else [frame for frame in own if not frame.filename.startswith("<")]
     return f"{Path(own[-1].filename).name}:{own[-1].lineno} ({own[-1].name})" if own else ""
 
 

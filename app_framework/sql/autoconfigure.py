@@ -24,8 +24,9 @@ from app_framework.boot import (
     on_condition,
 )
 from app_framework.boot.container import CURRENT_REQUEST
+from app_framework.boot.failure import raised_at
 from app_framework.database.properties import DatabaseProperties, SourceProperties
-from app_framework.errors import RepeatRequestError
+from app_framework.errors import RepeatRequestError, ServiceUnavailableError
 from app_framework.sql.properties import MAIN, SECTION, SqlProperties, section_of
 
 if TYPE_CHECKING:
@@ -265,6 +266,11 @@ class SqlAutoConfiguration:
     def explain_refusal(self, error: SQLAlchemyError, environment: Environment) -> FailureAnalysis:
         """Show the reason of the database or its driver, and where the databases are configured."""
         reason = str(getattr(error, "orig", None) or error).strip().rstrip(".")
+        if error.code != ServiceUnavailableError.code and (place := raised_at(error, in_libraries=False)):
+            return FailureAnalysis(
+                f"A statement at {place} failed: {reason}.",
+                "Correct the statement or its values, or run `af migrate` if a table is outdated.",
+            )
         origin = environment.origin(SECTION)
         return FailureAnalysis(
             f"A relational database of `{SECTION}` ({origin}) could not be used: {reason}.",

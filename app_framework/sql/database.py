@@ -298,6 +298,8 @@ class _Pool(QueuePool):
 class _AsyncPool(_Pool, AsyncAdaptedQueuePool):
     """The same for connections with `async`."""
 
+    __module__ = QueuePool.__module__
+
 
 def _note_commits(engine: Engine) -> None:
     @event.listens_for(engine, "commit")

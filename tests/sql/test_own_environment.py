@@ -149,6 +149,9 @@ def test_another_schema_has_to_be_named(project: Project) -> None:
         project.call("upgrade")
     project.write("migrate(GIVEN, 'CREATE SCHEMA IF NOT EXISTS a; SET search_path = a', version_table_schema='a')")
     assert (project.call("upgrade"), project.call("missing")) == (["first"], [])
+    project.write(f"migrate({project.own!r}, version_table_schema='public')")
+    with pytest.raises(MigrationError, match=r"the schema public, but sql\.url uses a"):
+        project.call("downgrade", "base", address=f"{project.own}&options=-csearch_path%3Da")
 
 
 def test_versions_are_found_without_the_script(project: Project) -> None:

@@ -131,6 +131,13 @@ def restock(item: str, session: Autowired[Session], shop: Autowired[ShopProperti
 
 
 @app.cli.command()
+@app.unit
+def stopped(session: Autowired[Session], supplier: Autowired[Supplier]) -> None:
+    session.execute(INSERT, {"item": "tea"})
+    signal.raise_signal(signal.SIGTERM)
+
+
+@app.cli.command()
 async def forgotten() -> None: ...
 
 
@@ -271,10 +278,15 @@ def test_exit_code_0_of_a_command_means_committed() -> None:
     assert "ValueError: sold out\n  It was raised at test_units.py:" in failed.output
 
 
+def test_a_terminated_command_rolls_back_and_closes_its_components() -> None:
+    assert (execute("stopped").exit_code, ask(), happened) == (143, [], ["connected", "closed"])
+
+
 def test_mistakes_around_commands_are_explained() -> None:
     assert "restock" in execute().output
     assert "Add @app.unit" in execute("forgotten").output
     assert "Did you mean: brand" in execute("--shop.brnd=x", "restock", "tea").output
+    assert "(restock) failed: no such table" in execute("--sql.url=sqlite:///empty.db", "restock", "tea").output
     Path("migrations").mkdir()
     Path("migrations/first.py").write_text("revision, down_revision = 'first', None")
     refused = execute("restock", "tea").output

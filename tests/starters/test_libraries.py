@@ -111,6 +111,24 @@ def test_typer_and_forked_workers_run_beside_the_node(installation: Installation
     assert (read_items(folder), set(folder.glob("*.open"))) == (expected, of_node)
 
 
+FORKING = """
+import multiprocessing
+from app_framework import Application, Autowired, Environment
+app = Application()
+@app.unit
+def show(environment: Autowired[Environment]):
+    print(environment.get("app.name"))
+with app.open(["--app.name=rehearsal"]):
+    child = multiprocessing.get_context("fork").Process(target=show)
+    child.start()
+    child.join()
+"""
+
+
+def test_a_forked_process_has_the_settings_of_its_parent(installer: Installer, tmp_path: Path) -> None:
+    assert installer.install("sql").run(tmp_path, "python", "-c", FORKING).endswith("rehearsal\n")
+
+
 def test_a_command_needs_no_web_server(installer: Installer, tmp_path: Path) -> None:
     write_files("run-jobs-and-commands.md", tmp_path)
     words = ("af", "exec", "--sql.url=sqlite:///shop.db", "restock", "tea")

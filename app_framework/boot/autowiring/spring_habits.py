@@ -36,12 +36,9 @@ def find_spring_habits(definitions: Sequence[Definition]) -> Iterator[str]:
 
 
 def _find_autowired_attributes(definition: Definition) -> Iterator[str]:
-    classes = [each for each in definition.provided_class.__mro__ if each.__module__ != "builtins"]
-    for cls in classes:
-        module = getattr(sys.modules.get(cls.__module__), "__dict__", {})
-        for name, written in read_annotations(cls).items():
-            hint = module.get(written, written) if isinstance(written, str) else written  # the name of an alias
-            if is_autowired(hint) and not _is_assigned(name, definition):
+    for cls in definition.provided_class.__mro__[:-1]:
+        for name, hint in _read_autowired_hints(cls).items():
+            if not _is_assigned(name, definition):
                 text = getattr(hint, "__forward_arg__", hint)
                 is_text = isinstance(text, str)
                 wanted = (
@@ -51,6 +48,16 @@ def _find_autowired_attributes(definition: Definition) -> Iterator[str]:
                     f"the attribute `{name}: Autowired[{wanted}]` of {describe(cls)} ({locate(cls)}) is not injected. "
                     f"Take it in the constructor, `def __init__(self, {name}: {wanted})`, or add @dataclass"
                 )
+
+
+def _read_autowired_hints(cls: type) -> dict[str, Any]:
+    aliases = getattr(sys.modules.get(cls.__module__), "__dict__", {})
+    try:
+        written = read_annotations(cls).items()
+        hints = {name: aliases.get(each, each) if isinstance(each, str) else each for name, each in written}
+        return {name: each for name, each in hints.items() if is_autowired(each)}
+    except Exception:  # the class may be a library's, such as a proxy whose `__annotations__` is a property
+        return {}
 
 
 def _is_assigned(name: str, definition: Definition) -> bool:

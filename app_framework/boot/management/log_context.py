@@ -57,6 +57,8 @@ def request_log_context(
     Returns:
         a token for `reset_request_log_context`.
     """
+    if request_id and not (trace_id or span_id):  # nearly every request
+        return _REQUEST.set({"request_id": request_id})
     given = {"request_id": request_id, "trace_id": trace_id, "span_id": span_id}
     return _REQUEST.set({name: value for name, value in given.items() if value})
 

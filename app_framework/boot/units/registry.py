@@ -9,6 +9,7 @@ import os
 import threading
 import weakref
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from app_framework.boot.assembly import is_model
@@ -82,10 +83,10 @@ class UnitRegistry:
     @contextlib.contextmanager
     def _use_context(self, open_one: Callable[[], OpenApplication]) -> Iterator[ApplicationContext]:
         with self._lock:
+            self._watch_forks()
             running = [each for each, pid in list(self._contexts.items()) if pid == os.getpid()]
             if not running:
-                self._watch_forks()
-                self._opened = open_one()
+                self._opened = self._open_like_parent() or open_one()
                 running = [self._opened._context]
             self._calls += 1
         try:
@@ -93,6 +94,14 @@ class UnitRegistry:
         finally:
             with self._lock:
                 self._calls -= 1
+
+    def _open_like_parent(self) -> OpenApplication | None:
+        """In a forked process, open the application with the settings that it had before the fork."""
+        from app_framework.boot.units.blocking import OpenApplication
+
+        if inherited := list(self._contexts):
+            return OpenApplication(replace(inherited[-1]._options, process_end=None, manage_logging=False))
+        return None
 
     def _watch_forks(self) -> None:
         """Keep connections out of forked workers. One that inherits an open SQLite file loses track of its locks."""

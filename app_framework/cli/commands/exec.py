@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import contextlib
 import inspect
+import signal
+import sys
+import threading
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import click
 
+from app_framework._internal.error_monitors import report_error
 from app_framework.cli.failures import CommandError, NotPreparedError
 from app_framework.cli.selection import MAIN_MODULE, TAKES_SETTINGS, Selection, selecting
 
@@ -56,6 +61,7 @@ def command(selection: Selection) -> None:
     except (click.ClickException, click.Abort, click.exceptions.Exit, CommandError, BrokenPipeError):
         raise
     except Exception as error:
+        report_error(error)
         with contextlib.suppress(Exception):  # for the analyzers and the secrets; it may be what has failed
             context.prepare()
         raise NotPreparedError(context.failure(error), context.redactor()) from error
@@ -64,8 +70,19 @@ def command(selection: Selection) -> None:
         application._units.close_if_idle()
 
 
+@contextlib.contextmanager
+def _exiting_on_signals() -> Iterator[None]:
+    """Let Ctrl+C and SIGTERM roll back the unit and close the components, instead of ending the process at once."""
+    with contextlib.ExitStack() as handlers:
+        if threading.current_thread() is threading.main_thread():
+            for each in (signal.SIGINT, signal.SIGTERM):
+                stop = signal.default_int_handler if each == signal.SIGINT else lambda number, _: sys.exit(128 + number)
+                handlers.callback(signal.signal, each, signal.signal(each, stop))
+        yield
+
+
 def _invoke(application: Application, words: list[str]) -> None:
-    with application.cli.make_context("af exec", words) as own:
+    with _exiting_on_signals(), application.cli.make_context("af exec", words) as own:
         result = application.cli.invoke(own)
     if inspect.iscoroutine(result):
         result.close()

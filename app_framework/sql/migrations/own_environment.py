@@ -128,11 +128,12 @@ class _Guard:
     def _check_migration(self, migration: MigrationContext, connection: Connection) -> None:
         if _identify(connection) != self._identity:
             self._refuse_database(connection)
-        is_deliberate = connection is self._connection or migration.version_table_schema
+        # An address with a schema of its own may be a copy of the one that the script names.
+        is_deliberate = connection is self._connection or (migration.version_table_schema and self._schema == "public")
         if not is_deliberate and (schema := _read_schema(connection)) != self._schema:
             self._refuse(
                 f"the project's env.py would migrate the schema {schema}, but {self._environment.section}.url uses "
-                f"{self._schema}. Give both the same search_path, or pass version_table_schema to context.configure"
+                f"{self._schema}. Give both the same search_path"
             )
         self._checked = migration
         self._environment.version_table = {

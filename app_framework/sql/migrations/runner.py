@@ -282,7 +282,12 @@ class Migrations:
         """Return the latest migrations that the database has."""
         if self._own.may_rename_version_table():
             self._call(_run_environment, self._config(connection), fn=lambda *_: [], dont_mutate=True)
-        return MigrationContext.configure(connection, opts=self._own.version_table).get_current_heads()
+        alembic = getLogger(MigrationContext.__module__)  # it would describe its dialect before each command's output
+        alembic.addFilter(quiet := lambda record: record.funcName != "__init__")
+        try:
+            return MigrationContext.configure(connection, opts=self._own.version_table).get_current_heads()
+        finally:
+            alembic.removeFilter(quiet)
 
     def _require_effect(self, remaining: object) -> None:
         """Refuse to report success while steps remain, as after an `env.py` that uses a driver directly."""
