@@ -139,11 +139,13 @@ class HeadRequests:
         self._app = app
         self._owners = owners
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve one request."""
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        """Serve one request. Those with other methods do not pay for another coroutine."""
         if scope.get("method") != "HEAD" or self._owners.handles_head(scope, scope[REQUEST_CONTEXT].destination):
-            await self._app(scope, receive, send)
-            return
+            return self._app(scope, receive, send)
+        return self._serve_head(scope, receive, send)
+
+    async def _serve_head(self, scope: Scope, receive: Receive, send: Send) -> None:
         answer = _Head(send)
         # The metrics read the route from the outer scope, so it gets what the router finds.
         inner = {**scope, "method": "GET"}
