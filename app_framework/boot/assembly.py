@@ -279,16 +279,19 @@ def _requirements(
     for each in definitions:
         cls, seen = each.provided_class, set()
         for name, mark in marked_attributes(cls, MethodMark):
-            if (name, mark.given) in seen:  # it has several schedules
+            if (name, mark.given, mark.is_unit) in seen:  # it has several schedules
                 continue
-            seen.add((name, mark.given))
+            seen.add((name, mark.given, mark.is_unit))
             try:
                 if isinstance(mark, ListenerMark):
                     read_event_type(cls, name)
                 found += method_requirements(each, cls, name, mark)
+                for wanted in mark.requires:
+                    asker = f"{mark.decorator} on {each.name}.{name}"
+                    found.append(Requirement(wanted, asker, str(locate(getattr(cls, name)))))
             except (UnresolvableHintError, InvalidListenerError) as error:
                 place = str(locate(getattr(cls, name)))
-                if each.scope == "application":
+                if each.scope == "application" or mark.is_unit:
                     assembly.problems.append(InvalidMethod(place, error))
                 else:
                     assembly.warnings.append(f"the mark at {place} has no effect: {error}")
@@ -303,8 +306,9 @@ def method_requirements(component: Definition, cls: type, name: str, mark: Metho
     method = getattr(cls, name)
     hints = read_hints(method, [each.name for each in parameters], cls)
     asker, place = f"method {component.name}.{name}", str(locate(method))
+    owner = None if mark.is_unit else component
     return [
-        Requirement(hints.get(each.name), asker, place, each.name, each.default is not each.empty, component)
+        Requirement(hints.get(each.name), asker, place, each.name, each.default is not each.empty, owner)
         for each in parameters
     ]
 

@@ -96,10 +96,16 @@ class MethodMark:
 
     Attributes:
         given: the number of parameters after ``self`` that receive something else.
+        is_unit: whether each call is a unit of work, so that it can have request-scoped components.
+        requires: the types of the components without which the method would never be called.
+        decorator: the name of a starter's decorator, for warnings.
     """
 
     __slots__ = ()
     given: ClassVar[int] = 0
+    is_unit: ClassVar[bool] = False
+    requires: ClassVar[tuple[type, ...]] = ()
+    decorator: ClassVar[str] = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,6 +24,7 @@ from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.properties import DatabaseProperties
 from app_framework.feeds.properties import FeedProperties, FeedsProperties
 from app_framework.messaging.messengers import Messengers
+from app_framework.messaging.properties import MessagingProperties
 
 if TYPE_CHECKING:
     from app_framework.feeds.directory import DirectoryFeed
@@ -86,11 +87,14 @@ class FeedsAutoConfiguration:
         database: Database,
         messengers: Messengers | None,
         metrics: Metrics | None,
+        environment: Environment,
     ) -> Feeds:
         """Create the configured feeds."""
-        from app_framework.feeds.declaration_checks import problems_of
+        from app_framework.feeds.declaration_checks import find_missing_keys, problems_of
 
         problems = problems_of(properties.feeds, database.tables, messengers)
+        keyless = [name for name, table in database.tables.items() if not table.key]
+        problems += find_missing_keys(properties.feeds, keyless, _list_forwarded(environment))
         if messengers is None:
             problems += _without_messengers(properties.feeds)
         if problems:
@@ -111,13 +115,24 @@ class FeedsAutoConfiguration:
     @configuration_check
     def check_feeds(self, environment: Environment) -> None:
         """Find the mistakes in the configured feeds that can be found without opening a table."""
-        from app_framework.feeds.declaration_checks import problems_of
+        from app_framework.feeds.declaration_checks import find_missing_keys, problems_of
 
         # Without configured tables, the application may provide its own database, whose tables are not known here.
         tables = environment.bind(DatabaseProperties).tables or None
-        problems = problems_of(environment.bind(FeedsProperties).feeds, tables)
+        feeds = environment.bind(FeedsProperties).feeds
+        keyless = [name for name, table in (tables or {}).items() if not table.key]
+        problems = [*problems_of(feeds, tables), *find_missing_keys(feeds, keyless, _list_forwarded(environment))]
         if problems:
             raise ModelError(problems)
+
+
+def _list_forwarded(environment: Environment) -> list[str]:
+    """Return the subjects to which this application forwards durable events."""
+    return (
+        list(environment.bind(MessagingProperties).subjects.values())
+        if environment.contains("messaging.subjects")
+        else []
+    )
 
 
 def _without_messengers(feeds: Mapping[str, FeedProperties]) -> list[ModelProblem]:

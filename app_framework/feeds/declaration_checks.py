@@ -12,10 +12,12 @@ from app_framework.database.model.source import shown
 from app_framework.errors import near_matches
 from app_framework.messaging.errors import InvalidSubjectError
 from app_framework.messaging.messengers import Messengers, UnknownMessengerError
-from app_framework.messaging.subject import check_pattern, check_queue
+from app_framework.messaging.subject import check_pattern, check_queue, matches
 
 if TYPE_CHECKING:
     from app_framework.feeds.properties import FeedProperties
+
+NEEDS_KEY = "needs a `key` for durable events, because an event that is sent again would add a second row."
 
 
 def problems_of(
@@ -45,6 +47,15 @@ def problems_of(
         else:
             problems += _subject_problems(path, feed, messengers)
     return problems
+
+
+def find_missing_keys(
+    feeds: Mapping[str, FeedProperties], keyless: Collection[str], forwarded: Collection[str]
+) -> Iterator[ModelProblem]:
+    """Yield a mistake for each feed that would write durable events into a table without a key."""
+    for name, feed in feeds.items():
+        if feed.table in keyless and any(matches(feed.subject or "", subject) for subject in forwarded):
+            yield ModelProblem(("feeds", name, "table"), "MISSING_KEY", f"table {feed.table!r} {NEEDS_KEY}")
 
 
 def _directory_problems(path: tuple[str, ...], feed: FeedProperties) -> Iterator[ModelProblem]:

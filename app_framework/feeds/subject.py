@@ -13,15 +13,18 @@ from collections import deque
 from contextlib import suppress
 from dataclasses import dataclass
 
+from app_framework._internal.recent import RecentValues
 from app_framework.database.database import Database
 from app_framework.database.errors import InvalidRowsError, TooManyCommitsError
 from app_framework.database.model.changes import Insert, OnError
 from app_framework.database.model.schema import TableSchema
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 from app_framework.feeds.batch import CommittedMessage, MessageResult, PendingMessage, decoded, inserts_of
+from app_framework.feeds.declaration_checks import NEEDS_KEY
 from app_framework.feeds.feed import FeedState
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
+from app_framework.messaging.typed.headers import ID_CHARS_MAX, ID_HEADER, TYPE_HEADER
 from app_framework.olap.execution.row_formats import RowFormat
 
 _logger = logging.getLogger(__name__)
@@ -33,6 +36,8 @@ COLUMNS: tuple[RowFormat, ...] = ("arrow", "parquet")
 """The formats whose rows are read only while they are inserted, and only once."""
 
 RETRY_S = 0.05
+EVENTS_KEPT = 50_000
+"""The number of durable events whose repetition is recognized by its id."""
 
 
 @dataclass(eq=False)
@@ -110,6 +115,8 @@ class SubjectFeed:
         self._bytes = 0
         self._changed = asyncio.Event()
         self._hurried = False
+        self._has_event = False  # whether a durable event waits, whose sender holds back the next ones
+        self._events = RecentValues[str, asyncio.Future[MessageResult]](EVENTS_KEPT)
         self._ended = False
         self._service: Service | None = None
         self._task: asyncio.Task[None] | None = None
@@ -150,7 +157,22 @@ class SubjectFeed:
         self.state.dropped += 1
 
     async def _arrive(self, call: Call) -> bytes:
-        """Add a message to the waiting ones, and return the answer for its sender after the commit."""
+        """Return the answer for the sender of a message after its commit."""
+        if TYPE_HEADER not in call.headers or ID_HEADER not in call.headers:
+            return await self._answer(self._enqueue(call).outcome)
+        if not self._schema.key:
+            self.state.refused += 1
+            self.state.last_refusal = f"table {self.table!r} {NEEDS_KEY}"
+            raise UserError(self.state.last_refusal)
+        # The key makes a repetition harmless, unless it arrives after a later event for the same row.
+        event = call.headers[ID_HEADER][:ID_CHARS_MAX]
+        outcome = self._events.get(event)
+        if outcome is None or (outcome.done() and isinstance(outcome.result(), Exception)):
+            outcome = self._events.keep(event, self._enqueue(call).outcome)
+            self._has_event = True
+        return await self._answer(outcome)
+
+    def _enqueue(self, call: Call) -> PendingMessage:
         rules = self._rules
         if len(call.data) > rules.bytes_max:
             self.state.dropped += 1
@@ -166,12 +188,15 @@ class SubjectFeed:
         self._bytes += len(call.data)
         self._note_waiting()
         self._changed.set()
+        return message
+
+    async def _answer(self, pending: asyncio.Future[MessageResult]) -> bytes:
         # The sender may cancel its request. The message is committed nevertheless.
-        outcome = await asyncio.shield(message.outcome)
+        outcome = await asyncio.shield(pending)
         if isinstance(outcome, Exception):
             raise outcome
         answer = {"table": self.table, "rows": outcome.rows, "version": outcome.version}
-        if rules.on_error == "reject":
+        if self._rules.on_error == "reject":
             answer["rejected"] = outcome.rejected
         return json.dumps(answer).encode()
 
@@ -183,6 +208,7 @@ class SubjectFeed:
                 self._changed.clear()
                 continue
             await self._gather()
+            self._has_event = False
             batch = [message for message, _ in zip(self._waiting, range(self._rules.rows_max), strict=False)]
             try:
                 taken = await self._commit_first(batch)
@@ -196,7 +222,7 @@ class SubjectFeed:
     async def _gather(self) -> None:
         """Wait until there are enough messages for a commit, or the first one has waited for the maximum time."""
         until_s = self._waiting[0].arrived_s + self._rules.delay_max_s
-        while not self._hurried and len(self._waiting) < self._rules.rows_max:
+        while not (self._hurried or self._has_event) and len(self._waiting) < self._rules.rows_max:
             left_s = until_s - time.monotonic()
             if left_s <= 0:
                 return

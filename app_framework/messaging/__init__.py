@@ -1,5 +1,7 @@
 """Communication between nodes: messages, requests with a deadline and streamed answers, in memory or over NATS.
 
+`message`, `on_message` and `Messages` are for typed messages and durable events. The `Messenger` sends bytes:
+
 async def greet(call: Call) -> bytes:
     return b"hello " + call.data
 
@@ -62,6 +64,12 @@ if TYPE_CHECKING:
     )
     from app_framework.messaging.server_config import NatsServerSettings as NatsServerSettings
     from app_framework.messaging.service import Call as Call, Service as Service
+    from app_framework.messaging.typed.declarations import Delivery as Delivery, on_message as on_message
+    from app_framework.messaging.typed.message_type import (
+        InvalidMessageError as InvalidMessageError,
+        message as message,
+    )
+    from app_framework.messaging.typed.messages import Messages as Messages
 
 
 __getattr__, __dir__ = lazy_exports(globals())

@@ -108,7 +108,14 @@ def needs_node(context: ConditionContext) -> Outcome:
     return Outcome(not is_external, f"{'found' if is_external else 'did not find'} a messenger on nats.servers")
 
 
-@auto_configuration(properties=[MessagingProperties], after=["nats", "cluster"])
+@auto_configuration(
+    properties=[MessagingProperties],
+    includes=[
+        "app_framework.messaging.typed.autoconfigure:MessagesAutoConfiguration",
+        "app_framework.outbox.autoconfigure:OutboxAutoConfiguration",
+    ],
+    after=["nats", "cluster"],
+)
 class MessagingAutoConfiguration:
     """Opens the node's messengers, one for each component of the type `Bus`."""
 

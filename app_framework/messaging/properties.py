@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from datetime import timedelta
 from typing import Annotated
 
 from pydantic import AfterValidator, model_validator
@@ -10,6 +11,8 @@ from pydantic import AfterValidator, model_validator
 from app_framework.boot import ConfigPath, ConfigProperties, DataSize, Duration, Environment, Field, SecretStr
 from app_framework.boot.config.properties import HostAddress
 from app_framework.messaging.connection import DEFAULT_PORT, NatsConnection
+from app_framework.messaging.errors import InvalidSubjectError
+from app_framework.messaging.subject import check_subject
 from app_framework.security.properties import SslProperties
 
 _URL = re.compile(r"((?:nats|tls)://)?([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(?::(\d{1,5}))?/?\Z")
@@ -32,6 +35,19 @@ def _server(url: str) -> str:
     return f"{scheme or 'nats://'}{host}:{port or DEFAULT_PORT}"
 
 
+def _subject(text: str) -> str:
+    try:
+        return check_subject(text)
+    except InvalidSubjectError:
+        raise ValueError("must be a subject: words joined by dots, without spaces or wildcards") from None
+
+
+def _stream(name: str) -> str:
+    if not re.fullmatch(r"[^\s.*>/\\\x00-\x1f\x7f]{1,255}", name):
+        raise ValueError("must be the name of a stream, such as ORDERS, not one of its subjects")
+    return name
+
+
 class DirectProperties(ConfigProperties):
     """Direct connections for large payloads."""
 
@@ -52,6 +68,29 @@ class DirectProperties(ConfigProperties):
     )
     max_tickets: int = Field(default=256, ge=1, description="Maximum number of payloads that wait for their download.")
     ticket_lifetime: Duration = Field(default="30s", description="Time within which a download must begin.")
+
+
+class DurableProperties(ConfigProperties):
+    """The delivery of durable events."""
+
+    concurrency: int = Field(
+        default=4,
+        ge=1,
+        le=1024,
+        description="Number of events that a process delivers at once to one listener or receiver.",
+    )
+    timeout: Duration = Field(
+        default="30s",
+        gt=timedelta(0),
+        le=timedelta(days=7),
+        description="Timeout for one attempt. The events of a process that has crashed wait a fifth longer.",
+    )
+    poll_interval: Duration = Field(
+        default="1s", gt=timedelta(0), description="Interval at which the events of other processes are looked for."
+    )
+    keep_ids: Duration = Field(
+        default="14d", gt=timedelta(0), description="How long repetitions of a received event are recognized."
+    )
 
 
 class MessagingProperties(ConfigProperties, prefix="messaging"):
@@ -89,6 +128,24 @@ class MessagingProperties(ConfigProperties, prefix="messaging"):
     )
     drain_timeout: Duration = Field(default="5s", description="How long to wait for running calls at shutdown.")
     direct: DirectProperties = Field(default=DirectProperties(), description="Direct connections for large payloads.")
+    forward: dict[str, tuple[Annotated[str, AfterValidator(_subject)], ...]] = Field(
+        default_factory=dict,
+        description="Subjects of the events that each receiver gets durably. A receiver is the `app.name` of another "
+        "service, or an entry of `subjects`.",
+    )
+    subjects: dict[str, Annotated[str, AfterValidator(_subject)]] = Field(
+        default_factory=dict, description="Subject of each receiver in `forward` that is a JetStream stream or a feed."
+    )
+    streams: tuple[Annotated[str, AfterValidator(_stream)], ...] = Field(
+        default=(), description="JetStream streams whose events go to the durable listeners."
+    )
+    durable: DurableProperties = Field(default=DurableProperties(), description="Delivery of durable events.")
+
+    @model_validator(mode="after")
+    def _known_receivers(self) -> MessagingProperties:
+        for name in sorted(self.subjects.keys() - self.forward.keys()):
+            raise ValueError(f"must list the events for {name!r} in forward, because it is an entry of subjects")
+        return self
 
 
 class NatsProperties(ConfigProperties, prefix="nats"):

@@ -62,8 +62,9 @@ class Subscriber:
             else:
                 await self._handler(message)
         except asyncio.CancelledError:
-            self._rpc.count_loss(self.subject, STOPPING if self._is_stopped else "its handler was cancelled")
-            if not self._is_stopped or task is None or task.uncancel():  # after `stop`, the task counts the rest
+            is_stopped = bool(self._is_stopped)  # it may have changed meanwhile
+            self._rpc.count_loss(self.subject, STOPPING if is_stopped else "its handler was cancelled")
+            if not is_stopped or task is None or task.uncancel():  # after `stop`, the task goes on to count the rest
                 raise
         except Exception:
             self._rpc.traffic.errors += 1

@@ -61,9 +61,9 @@ class ProtectedData:
         if not self.allows(principal, method, path):
             raise _refusal(principal, method, path)
 
-    def check_endpoint(self, principal: Principal | None, method: str, path: str, endpoint: str) -> None:
-        """Refuse a request to an actuator endpoint that describes all data. See `check`."""
-        if self.restricting_cubes(principal) and not self._is_opened(method, path, {endpoint}):
+    def check_endpoint(self, principal: Principal | None, method: str, path: str, endpoint: str | None) -> None:
+        """Refuse a request to an actuator endpoint that describes all data. Without its id, no rule opens it."""
+        if self.restricting_cubes(principal) and not (endpoint and self._is_opened(method, path, {endpoint})):
             raise _refusal(principal, method, path)
 
     def allows(self, principal: Principal | None, method: str, path: str) -> bool:

@@ -61,6 +61,7 @@ class NodeRules(_SelectedRules):
         reach_of: returns what a rule can open. It is first called with a request, when all routes are known.
         defaults: the rules that starters bring for their routes. Those of the application override them.
         declarations: the data that these routes use.
+        admin_paths: paths at and below which only a rule with their last step can admit others than administrators.
     """
 
     def __init__(
@@ -69,16 +70,22 @@ class NodeRules(_SelectedRules):
         reach_of: Callable[[AccessRule], Reach],
         defaults: Iterable[AccessRule] = (),
         declarations: DataDeclarations | None = None,
+        admin_paths: Iterable[str] = (),
     ) -> None:
         super().__init__(rules, (each for each in rules._given if each.owner != "application"), defaults)
         self._all = _SelectedRules(self, self._given)
         self._built_in = _SelectedRules(self, ())
         self._reach_of = reach_of
+        self._admin_rules = {path.rpartition("/")[2]: AccessRule(f"{path}/**", Role.ADMIN) for path in admin_paths}
         self.protected = ProtectedData(rules.protected.rules, rules.protected._tables, _RulesOfNode(self), declarations)
 
     def needs(self, method: str, path: str) -> Needs:
         """Return the role that a request needs."""
         needs = self._all.needs(method, path)
+        for step, closed in self._admin_rules.items():
+            if closed.leads(method, routed := path.removesuffix("\n")):
+                naming = (each for each in self._own if each.names(step) and each.leads(method, routed))
+                needs = _stricter(needs, next(naming, closed).needs)
         return _stricter(needs, self._opening(method, path).needs(method, path)) if self._by_reach else needs
 
     def restriction(self, method: str, path: str) -> Needs:

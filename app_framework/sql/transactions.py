@@ -60,6 +60,7 @@ class Transaction:
         may_write: whether it is expected to write, so that it takes SQLite's write lock before it reads.
         conflict: the error with which SQLite has refused a write.
         has_commits: whether changes were committed while it was running, for example with `new=True`.
+        check_commit: called before each commit of the whole, which it can refuse with an error.
     """
 
     def __init__(self, *, read_only: bool = False, outer: Transaction | None = None, is_unit: bool = False) -> None:
@@ -69,6 +70,7 @@ class Transaction:
         self.may_write = not read_only
         self.conflict: BusyDatabaseError | None = None
         self.has_commits = False
+        self.check_commit: Callable[[Transaction], None] = lambda _: None
         self._enclosing = _running() if outer is None else None  # the transaction around one with `new=True`
         self._owners = (object(), *current_owners()) if outer is None else ()
         self._outer = outer
@@ -93,11 +95,14 @@ class Transaction:
         """Carry out `commit()`, `rollback()` or `close()` of a session for the code in this transaction or part."""
         if self.whole._innermost is not self:
             raise TransactionError("another task is running a part of this transaction. Wait for it first")
+        if ending is Checkpoints.commit:
+            self.whole.check_commit(self.whole)
         ending(self.checkpoints, session)
 
     def _commit_innermost(self, session: FollowedSession) -> None:
         if self.is_over:
             raise TransactionError("the transaction of this session has ended")
+        self.check_commit(self)
         self._innermost.checkpoints.commit(session)
 
     def defer(self, call: Callable[[], object]) -> bool:
@@ -161,6 +166,7 @@ class Transaction:
             )
         if failure is None:
             try:
+                self.check_commit(self)
                 # The commit of a single database finds the same. With several, none may be committed before.
                 await self._prepare(list(self._sessions.values()), flushes=len(self._sessions) > 1)
             except BaseException as raised:

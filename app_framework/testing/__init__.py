@@ -30,6 +30,7 @@ if TYPE_CHECKING:
         RunningQuestion as RunningQuestion,
     )
     from app_framework.testing.golden import GoldenFiles as GoldenFiles, GoldenMismatchError as GoldenMismatchError
+    from app_framework.testing.message_tester import MessageTester as MessageTester
     from app_framework.testing.results import (
         CubeResult as CubeResult,
         ResultMismatchError as ResultMismatchError,

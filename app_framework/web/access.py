@@ -119,7 +119,7 @@ class AccessCheck:
         """Whether cube rules keep the sender from some data. They do not keep administrators."""
         return bool(self._protected.restricting_cubes(self._principal))
 
-    def check_endpoint(self, method: str, path: str, endpoint: str) -> None:
+    def check_endpoint(self, method: str, path: str, endpoint: str | None) -> None:
         """Refuse a request of a restricted user to an actuator endpoint that describes all data."""
         self._protected.check_endpoint(self._principal, method, path, endpoint)
 

@@ -136,7 +136,9 @@ def _writer(registry: EndpointRegistry, endpoint_id: str) -> Handler:
 
 def _check_restricted(request: Request, method: str, endpoint: Endpoint) -> None:
     """Refuse a user whom a cube rule restricts at an endpoint that describes data."""
-    if endpoint.reveals_data or endpoint.id in _REVEALING_ENDPOINTS:
+    if endpoint.needs_admin:
+        access_of(request).check_endpoint(method, routed_path(request.scope), None)
+    elif endpoint.reveals_data or endpoint.id in _REVEALING_ENDPOINTS:
         access_of(request).check_endpoint(method, routed_path(request.scope), endpoint.id)
 
 

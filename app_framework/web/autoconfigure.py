@@ -219,6 +219,7 @@ class WebAutoConfiguration(RequestComponents):
             owners.reach_of,
             defaults=[rule for each in routes for rule in each.access_rules],
             declarations=DataDeclarations([DATA_USE, *(each.data_use for each in routes)]),
+            admin_paths=[f"{registry.base_path}/{each.id}" for each in registry.exposed if each.needs_admin],
         )
         if authenticator is not None:
             _warn_of_incomplete_rules(rules)

@@ -20,7 +20,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     ("cluster", "olap"),
     ("feeds", "inference", "storage"),
     ("documents", "distribution", "sql"),
-    ("engines", "tables", "verify"),
+    ("engines", "outbox", "tables", "verify"),
     ("login", "mcp", "sql_endpoint", "studio"),
     ("cli", "testing"),
 )
@@ -43,6 +43,7 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
     "tables": ("backup", "cluster", "database", "documents", "messaging", "storage"),
     "distribution": ("backup", "cluster", "database", "messaging", "olap", "security"),
     "sql": ("database",),
+    "outbox": ("messaging", "sql"),
     "engines": ("database", "olap"),
     "verify": ("database", "distribution", "olap"),
     "backup": (),
@@ -62,12 +63,13 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
         "inference",
         "mcp",
         "olap",
+        "outbox",
         "security",
         "sql",
         "studio",
         "web",
     ),
-    "testing": (*DOMAIN, "client", "sql", "verify", "web"),
+    "testing": (*DOMAIN, "client", "outbox", "sql", "verify", "web"),
 }
 """The imports that each package may have, beside ROOTS. CONNECTING_FILES and BUILT_ON_BOOT may also import `boot`."""
 
@@ -77,7 +79,7 @@ HTTP_MAY_IMPORT = ("boot", "security", "web")
 UPWARD = {"database.http": "olap", "backup.http": "cluster", "backup.storage": "database"}
 """The only imports of a higher layer: for rows and filters, for requests to other nodes, and for buckets."""
 
-BUILT_ON_BOOT = ("sql", "web", "login", "mcp", "sql_endpoint", "studio", "cli", "testing")
+BUILT_ON_BOOT = ("messaging.typed", "sql", "outbox", "web", "login", "mcp", "sql_endpoint", "studio", "cli", "testing")
 """Packages of which every module may import `boot`."""
 
 ALONE = ("client",)
@@ -142,8 +144,17 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "sql_endpoint",
         "engines",
     ),
-    "sqlalchemy": ("sql", "cli.commands.migrate", "testing.sql"),
-    "pydantic": ("boot", "web", "*.http", "studio", "distribution", "*.properties", "client.documents.models"),
+    "sqlalchemy": ("sql", "outbox", "cli.commands.migrate", "testing.sql"),
+    "pydantic": (
+        "boot",
+        "messaging.typed",
+        "web",
+        "*.http",
+        "studio",
+        "distribution",
+        "*.properties",
+        "client.documents.models",
+    ),
     "pydantic_core": ("boot", "web"),
     "pytest": ("testing.pytest_plugin", "testing.pytest_shrinking"),
     "sqlglot": ("engines",),
@@ -156,6 +167,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "cluster",
         "documents",
         "login",
+        "outbox",
         "security",
         "sql",
         "tables",
@@ -205,7 +217,7 @@ def may_import(module: Module, target: str, when: When = "at once") -> bool:
     if target == UPWARD.get(part) or (part.endswith(".http") and target in HTTP_MAY_IMPORT):
         return True
     if target == "boot":
-        return module.package in BUILT_ON_BOOT or module.connects_to_boot
+        return module.package in BUILT_ON_BOOT or part in BUILT_ON_BOOT or module.connects_to_boot
     return target in MAY_IMPORT[module.package]
 
 

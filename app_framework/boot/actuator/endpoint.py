@@ -136,12 +136,15 @@ class Endpoint(ABC):
         selectors: the names of the path parameters that may follow the id (``name``); None if there are none.
         writable: whether it has a write operation.
         reveals_data: whether its answers describe data, so that users whom a cube rule restricts are refused.
+        needs_admin: whether its answers contain data, such as payloads. No access rule opens it through a wildcard,
+            only one with its id in the path, and none opens it to users whom a cube rule restricts.
     """
 
     id: ClassVar[str]
     selectors: ClassVar[str | None] = None
     writable: ClassVar[bool] = False
     reveals_data: ClassVar[bool] = False
+    needs_admin: ClassVar[bool] = False
 
     @abstractmethod
     def read(self, request: EndpointRequest) -> EndpointResponse | Awaitable[EndpointResponse]:

@@ -88,7 +88,7 @@ def _idle_reason(mark: object, definition: Definition) -> str:
     if isinstance(mark, RequirementReaderMark | ConfigurationCheckMark) and definition.owner is None:
         return "" if mark_of(target, AutoConfigurationMark) else "its class is not an @auto_configuration"
     if isinstance(mark, MethodMark | FunctionMark) and not isinstance(mark, ListenerMark):
-        is_short_lived = definition.scope != "application"
+        is_short_lived = definition.scope != "application" and not getattr(mark, "is_unit", False)
         return "its component is request-scoped. Move it into another component" if is_short_lived else ""
     return ""
 
@@ -96,7 +96,7 @@ def _idle_reason(mark: object, definition: Definition) -> str:
 def _repeated(target: object) -> Iterator[str]:
     effective = effective_marks(target)
     for mark in marks_of(target):
-        if mark not in effective and type(mark) in _DECORATORS:
+        if mark not in effective and _name_decorator(mark):
             yield _warning(target, mark, "another one is applied above it. Remove one of them")
 
 
@@ -109,7 +109,7 @@ def _hidden_function(member: object) -> types.FunctionType | None:
         is_wrapper = member.__code__.co_flags & inspect.CO_VARARGS or "<locals>" in member.__qualname__
         inner = [_content(cell) for cell in member.__closure__] if is_wrapper else []
     marked = (each for each in inner if inspect.isfunction(each))
-    return next((each for each in marked if type(next(iter(marks_of(each)), None)) in _DECORATORS), None)
+    return next((each for each in marked if _name_decorator(next(iter(marks_of(each)), None))), None)
 
 
 def _content(cell: types.CellType) -> object:
@@ -128,6 +128,10 @@ def _hidden_warning(function: types.FunctionType) -> str:
     return _warning(function, marks_of(function)[0], reason)
 
 
+def _name_decorator(mark: object) -> str:
+    return _DECORATORS.get(type(mark), mark.decorator if isinstance(mark, MethodMark) else "")
+
+
 def _warning(target: object, mark: object, reason: str) -> str:
-    decorator = _DECORATORS.get(type(mark), "the mark")
+    decorator = _name_decorator(mark) or "the mark"
     return f"{decorator} on {describe(target)} ({locate(target)}) has no effect, because {reason}"

@@ -46,7 +46,7 @@ _DATABASE = click.option("--database", metavar="NAME", help="Use this entry of s
 @_DATABASE
 def run(selection: Selection, database: str | None) -> None:
     """Apply pending migrations."""
-    done = _with_migrations(selection, database, lambda migrations: migrations.upgrade())
+    done = _with_migrations(selection, database, lambda migrations: migrations.upgrade(), prepares_outbox=True)
     click.echo("\n".join(f"done: {each}" for each in done) or "No migrations to apply.")
 
 
@@ -126,7 +126,9 @@ def adopt(selection: Selection, database: str | None) -> None:
     click.echo("All migrations are marked as applied.")
 
 
-def _with_migrations(selection: Selection, name: str | None, work: Callable[[Migrations], Awaitable[T]]) -> T:
+def _with_migrations(
+    selection: Selection, name: str | None, work: Callable[[Migrations], Awaitable[T]], *, prepares_outbox: bool = False
+) -> T:
     """Call a function with the migrations of a database, without starting the application."""
     if importlib.util.find_spec("alembic") is None:
         action = f"Install the starter: {install_command('app-framework-starter-sql')}"
@@ -138,6 +140,7 @@ def _with_migrations(selection: Selection, name: str | None, work: Callable[[Mig
     from sqlalchemy import MetaData
     from sqlalchemy.exc import SQLAlchemyError
 
+    from app_framework.outbox.tables import prepare_tables
     from app_framework.sql.autoconfigure import migrations_of, open_database
     from app_framework.sql.errors import MigrationError
     from app_framework.sql.migrations.runner import describe_failure
@@ -152,7 +155,14 @@ def _with_migrations(selection: Selection, name: str | None, work: Callable[[Mig
     async def run() -> T:
         database = open_database(name or MAIN, context.environment)
         try:
-            return await work(migrations_of(name or MAIN, database, context, models))
+            result = await work(migrations_of(name or MAIN, database, context, models))
+            if (
+                prepares_outbox
+                and (name or MAIN) == MAIN
+                and any(each.owner == "outbox" for each in context.definitions.values())
+            ):
+                await prepare_tables(database)  # the user of the running application may not have the right
+            return result
         finally:
             await database.close()
 

@@ -21,6 +21,7 @@ from alembic.runtime.migration import MigrationContext
 from sqlalchemy import URL, Connection, Engine, event
 
 from app_framework.sql.errors import MigrationError
+from app_framework.sql.migrations.reflection import OUTBOX_TABLES
 from app_framework.sql.postgresql_address import convert_for_libpq
 from app_framework.sql.sqlite import READS
 
@@ -136,6 +137,7 @@ class _Guard:
                 f"{self._schema}. Give both the same search_path"
             )
         self._checked = migration
+        _hide_outbox(migration)
         self._environment.version_table = {
             "version_table": migration.version_table,
             "version_table_schema": migration.version_table_schema,
@@ -155,6 +157,14 @@ class _Guard:
     def _refuse(self, reason: str) -> NoReturn:
         self.refusal = MigrationError(reason)
         raise self.refusal
+
+
+def _hide_outbox(migration: MigrationContext) -> None:
+    """Keep Alembic from proposing to drop the tables of durable events."""
+    include = migration.opts.get("include_name") or (lambda *_: True)
+    migration.opts["include_name"] = lambda name, kind, parents: (
+        not (kind == "table" and name in OUTBOX_TABLES) and include(name, kind, parents)
+    )
 
 
 def _before_statement(connection: Connection, _cursor: object, statement: str, *_: object) -> None:

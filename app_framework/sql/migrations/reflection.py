@@ -32,6 +32,8 @@ from app_framework.sql.migrations.sql_text import (
 from app_framework.sql.migrations.sqlite_definition import Clause, TableDefinition
 
 VERSION_TABLE = "alembic_version"
+OUTBOX_TABLES = ("af_deliveries", "af_received", "af_outbox_versions")
+"""The tables of durable events. Migrations leave them alone, also those of an application that only shares them."""
 
 _RELATIONS = """
 SELECT relname, relkind IN ('r', 'p') AND NOT relispartition
@@ -62,7 +64,7 @@ def reflect_tables(
     These are views, partitions, virtual tables, the tables of extensions, and inheriting tables without a model.
     """
     tables: list[TableStructure] = []
-    others: set[tuple[str | None, str]] = {(None, VERSION_TABLE)}
+    others: set[tuple[str | None, str]] = {(None, name) for name in (VERSION_TABLE, *OUTBOX_TABLES)}
     with warnings.catch_warnings(action="ignore", category=SAWarning):  # about types that SQLAlchemy does not know
         if connection.dialect.name == SQLITE:
             tables += _reflect_sqlite(connection, others)

@@ -1,0 +1,125 @@
+"""`af messages`: shows the backlogs and dead letters of durable events, and retries or discards dead letters."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import Any
+
+import click
+
+from app_framework.cli.cluster_call import CommandRefusedError, cluster_call, problem_of
+from app_framework.cli.connection import Connection, connecting, use_configured_node
+from app_framework.cli.lazy import CommandGroup
+from app_framework.cli.output import DEBUG, OUTPUT, as_json, say, table
+
+HELP = """List waiting events, and retry or discard dead letters.
+
+Without a command, `af messages` lists them. It needs the role admin, and `messages` in
+management.endpoints.web.exposure.include.
+
+Exit codes: 0 done, 1 refused, 3 unreachable.
+"""
+CELL_CHARS_MAX = 100
+
+
+class _Commands(CommandGroup):
+    """Lists the events if no command is named."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        is_named = args and (not args[0].startswith("-") or args[0] in ctx.help_option_names)
+        return super().parse_args(ctx, args if is_named or ctx.resilient_parsing else ["list", *args])
+
+
+command = _Commands("messages", help=HELP)
+_BASE_PATH = click.option(
+    "--base-path", metavar="PATH", default="/actuator", help="Path of the actuator, if it was changed."
+)
+_CHOSEN = click.argument("chosen", metavar="ID|TARGET")
+
+
+@command.command("list")
+@connecting
+@_BASE_PATH
+@click.option("--after", metavar="ID", type=click.IntRange(0), default=0, help="List the dead letters after this one.")
+@OUTPUT
+@DEBUG
+def list_events(connection: Connection, base_path: str, after: int, output: str) -> None:
+    """List the backlog of each target, and the first dead letters."""
+    report = _call(connection, base_path, f"?after={after}")
+    if output == "json":
+        click.echo(as_json(report))
+        return
+    click.echo(table(("TARGET", "WAITING", "OLDEST", "DEAD", "ERROR"), map(_describe_target, report["targets"])))
+    if letters := report["dead"]:
+        fields = ("id", "target", "type", "key", "attempts", "error")
+        rows = ([_shorten(each[name]) for name in fields] for each in letters)
+        click.echo(f"\nDead letters:\n{table([name.upper() for name in fields], rows)}")
+        if sum(each["dead"] for each in report["targets"]) > len(letters):
+            say(f"For later ones, add --after {letters[-1]['id']}")
+
+
+@command.command("show")
+@click.argument("letter", metavar="ID", type=click.IntRange(0))
+@connecting
+@_BASE_PATH
+@DEBUG
+def show(connection: Connection, letter: int, base_path: str) -> None:
+    """Show a dead letter with its error and payload, as JSON."""
+    click.echo(as_json(_call(connection, base_path, f"/{letter}")))
+
+
+@command.command("retry")
+@_CHOSEN
+@connecting
+@_BASE_PATH
+@DEBUG
+def retry(connection: Connection, chosen: str, base_path: str) -> None:
+    """Deliver a dead letter again, or all those of a target."""
+    count = _call(connection, base_path, body={"retry": chosen})["retried"]
+    click.echo(f"Retrying {count:,} event{'' if count == 1 else 's'}.")
+
+
+@command.command("discard")
+@_CHOSEN
+@connecting
+@_BASE_PATH
+@DEBUG
+def discard(connection: Connection, chosen: str, base_path: str) -> None:
+    """Delete a dead letter, or all those of a target.
+
+    Later events of the same key are then delivered. Of a target that the application no longer has, the waiting events
+    are deleted, too.
+    """
+    count = _call(connection, base_path, body={"discard": chosen})["discarded"]
+    click.echo(f"Discarded {count:,} event{'' if count == 1 else 's'}.")
+
+
+def _call(connection: Connection, base_path: str, suffix: str = "", body: object = None) -> Any:
+    path = "/" + f"{base_path.strip('/')}/messages{suffix}".lstrip("/")
+    connection = use_configured_node(connection, click.get_current_context().params)
+    try:
+        with cluster_call(), connection.client() as client:
+            return client.get_json(path, here=True) if body is None else client.post_json(path, body, here=True)
+    except CommandRefusedError as error:
+        problem = problem_of(error.__cause__ or error)
+        if problem is not None and problem.detail.startswith(("there is no dead letter", "there is no target")):
+            error.action = "List them: af messages"
+        elif problem is not None and problem.code == "NOT_FOUND":
+            error.action = (
+                "Add `messages` to management.endpoints.web.exposure.include. Only applications with a durable "
+                "listener or messaging.forward have this endpoint."
+            )
+        raise
+
+
+def _describe_target(target: Mapping[str, Any]) -> list[str]:
+    age = str(timedelta(seconds=round(target["oldestAgeSeconds"]))) if target["waiting"] else "-"
+    error = target["error"] if target["known"] else "the application has no such target"
+    return [target["name"], f"{target['waiting']:,}", age, f"{target['dead']:,}", _shorten(error)]
+
+
+def _shorten(value: object) -> str:
+    """Return a value as one line, without the control characters that a payload may have put into it."""
+    text = "-" if value is None else "".join(each if each.isprintable() else " " for each in str(value))
+    return text if len(text) <= CELL_CHARS_MAX else f"{text[: CELL_CHARS_MAX - 1]}…"

@@ -1,0 +1,153 @@
+"""Creates `Messages`, and subscribes the methods with `@on_message` if the application has any."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from app_framework._internal.installation import install_command
+from app_framework._internal.lazy_exports import lazy_exports
+from app_framework.boot import (
+    ApplicationContext,
+    ConditionContext,
+    Environment,
+    FailureAnalysis,
+    Outcome,
+    auto_configuration,
+    bean,
+    configuration_check,
+    failure_analyzer,
+    on_component,
+    on_condition,
+)
+from app_framework.boot.config.errors import ConfigProblem, ConfigurationError
+from app_framework.boot.decorators import marked_attributes
+from app_framework.boot.definition import Definition, Definitions
+from app_framework.boot.events import Started
+from app_framework.errors import FrameworkError, near_matches
+from app_framework.messaging.messenger import Messenger
+from app_framework.messaging.messengers import canonical_name
+from app_framework.messaging.properties import MessagingProperties, messenger_type
+from app_framework.messaging.typed.declarations import (
+    Declaration,
+    Delivery,
+    ListenerError,
+    MessageMark,
+    describe_mistake,
+    read_declarations,
+)
+from app_framework.messaging.typed.message_type import DECLARED_SUBJECTS
+from app_framework.messaging.typed.messages import EventStore, Messages
+
+if TYPE_CHECKING:
+    from app_framework.messaging.typed.listeners import Listeners
+
+__getattr__, __dir__ = lazy_exports(globals())
+
+
+def list_marks(definitions: Iterable[Definition]) -> list[MessageMark]:
+    """Return the options of all methods with `@on_message`."""
+    return [mark for each in definitions for _, mark in marked_attributes(each.provided_class, MessageMark)]
+
+
+def has_listeners(context: ConditionContext) -> Outcome:
+    """Match if a component has a method with `@on_message`."""
+    found = bool(list_marks(context.definitions))
+    return Outcome(found, f"found {'a' if found else 'no'} method with @on_message")
+
+
+def needs_node(_: ConditionContext) -> Outcome:
+    """Never match, so that scripts get the component, without a messenger if that belongs to the node."""
+    return Outcome(False, "durable events need no messenger")
+
+
+# It comes late, because the components of any starter may have listeners.
+@auto_configuration(on_component(Messenger), order=1_000)
+class MessagesAutoConfiguration:
+    """Publishes typed messages, and calls their listeners."""
+
+    @bean(node_only=on_condition(needs_node))
+    async def typed_messages(
+        self, context: ApplicationContext, messenger: Messenger | None, store: EventStore | None
+    ) -> Messages:
+        """The publisher of typed messages."""
+        declarations = _check(context.environment, context._assembly.definitions)
+        heard = {each.kind.subject for each in declarations if not each.options.durable}
+        messages = Messages(messenger, context.events, store, heard)
+        if heard and context._is_node:
+            messages._held = []
+        context.events.listen(Started, lambda _: _refuse_hidden_listeners(context))
+        return messages
+
+    @bean(on_condition(has_listeners), node_only=True)
+    def message_listeners(
+        self, context: ApplicationContext, messages: Messages, messenger: Messenger, properties: MessagingProperties
+    ) -> Listeners:
+        """The subscriptions of the methods with `@on_message`."""
+        from app_framework.messaging.typed.listeners import Listeners
+
+        declarations = read_declarations(context.definitions.values())
+        return Listeners(declarations, context, messages, messenger, properties.drain_timeout.total_seconds())
+
+    @bean(on_condition(has_listeners), scope="request")
+    def message_delivery(self) -> Delivery:
+        """The event of a durable listener, which is given to its unit of work."""
+        raise FrameworkError("a Delivery exists only while a durable listener is running")
+
+    @configuration_check
+    def check_listeners(self, environment: Environment, definitions: Definitions) -> None:
+        """Check the methods with `@on_message`, and the settings that name messages."""
+        _check(environment, definitions)
+
+    @failure_analyzer
+    def explain_listeners(self, error: ListenerError) -> FailureAnalysis:
+        """Show each mistake with its file and line."""
+        mistakes, cures = zip(*error.problems, strict=True)
+        return FailureAnalysis("\n".join(mistakes), "\n".join(dict.fromkeys(cures)))
+
+
+def _check(environment: Environment, definitions: Definitions) -> list[Declaration]:
+    """Return the marked methods, or raise the mistakes in them and in the settings."""
+    properties = environment.bind(MessagingProperties)
+    if not (properties.forward or properties.streams or list_marks(definitions.values())):
+        return []
+    cure = ""
+    if not definitions.providing(EventStore):
+        cure = "Set sql.url, for example to sqlite:///app.db"
+        if not environment.contains("sql.url"):
+            cure += f". It needs the starter sql: {install_command('app-framework-starter-sql')}"
+    declarations = read_declarations(definitions.values(), cure)
+    problems = []
+
+    def refuse(key: str, mistake: str, action: str, near: tuple[str, ...] = ()) -> None:
+        problems.append(ConfigProblem("bad-value", f"{key} {mistake}", environment.origin(key), near, action, key=key))
+
+    if properties.forward and cure:
+        refuse("messaging.forward", "needs SQLite or PostgreSQL, where events wait for their receivers", f"{cure}.")
+    for subject in sorted({each for listed in properties.forward.values() for each in listed} - DECLARED_SUBJECTS):
+        action = "Write the subject as in @message, and let the application import that class."
+        mistake = f"names {subject!r}, which is not the subject of a message class"
+        refuse("messaging.forward", mistake, action, near_matches(subject, DECLARED_SUBJECTS))
+    if properties.streams and not any(each.options.durable for each in declarations):
+        refuse("messaging.streams", "is only read for durable listeners", 'Add one: @on_message(durable="NAME").')
+    is_nats = canonical_name(messenger_type(environment)) == "nats"
+    if properties.streams and not (is_nats and environment.contains("nats.servers")):
+        refuse("messaging.streams", "needs servers with JetStream", "Set messaging.type: nats and nats.servers.")
+    if problems:
+        raise ConfigurationError(problems)
+    return declarations
+
+
+def _refuse_hidden_listeners(context: ApplicationContext) -> None:
+    """Refuse listeners that the declared type of a bean does not show. Publishers in scripts could not know them."""
+    declared = {each.provided_class for each in context.definitions.values()}
+    problems = []
+    for name in context.wiring.order:
+        cls = type(context.store.get(name))
+        if cls not in declared and name not in context.overridden:
+            known = dict(marked_attributes(context.definitions[name].provided_class, MessageMark))
+            mistake, cure = f"is hidden by the return type of the bean {name!r}", f"Declare it as `-> {cls.__name__}`"
+            hidden = (method for method, _ in marked_attributes(cls, MessageMark) if method not in known)
+            problems += [describe_mistake(cls, method, mistake, cure) for method in hidden]
+    if problems:
+        raise ListenerError(problems)

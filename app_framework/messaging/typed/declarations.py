@@ -1,0 +1,214 @@
+"""`@on_message`: reads and checks the marked methods, without creating their components."""
+
+from __future__ import annotations
+
+import inspect
+import math
+import re
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from types import NoneType
+from typing import Any, TypeVar, overload
+
+from pydantic import PydanticUserError
+
+from app_framework.boot.assembly import method_requirements
+from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_hints
+from app_framework.boot.autowiring.forms import alternatives, unwrap
+from app_framework.boot.autowiring.methods import method_parameters
+from app_framework.boot.decorators import MethodMark, mark, marked_attributes
+from app_framework.boot.definition import Definition, locate
+from app_framework.errors import FrameworkError
+from app_framework.messaging.typed.message_type import JsonCodec, MessageType, find_message_type
+from app_framework.messaging.typed.messages import Messages
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+ATTEMPTS = 10
+BACKOFF_S = 1.0
+_NAME = re.compile(r"[^\W\d][\w.-]{0,99}")
+
+
+@overload
+def on_message(method: F, /) -> F: ...
+@overload
+def on_message(
+    *, durable: str | None = ..., attempts: int = ..., backoff: float = ..., every_node: bool = ...
+) -> Callable[[F], F]: ...
+def on_message(
+    method: Any = None,
+    /,
+    *,
+    durable: str | None = None,
+    attempts: int = ATTEMPTS,
+    backoff: float = BACKOFF_S,
+    every_node: bool = False,
+) -> Any:
+    """Mark a component's method that receives the messages of its first parameter's type, which may be a union.
+
+    Each call is a unit of work, and further parameters receive components. A method without `async` runs in a thread.
+    With a return type other than None, the method answers `Messages.request`.
+
+    Args:
+        method: the method, when used without parentheses.
+        durable: the name under which its events wait in the database of `sql.url` until it has succeeded. Methods with
+            the same name share one order. Without a name, it gets each message at most once.
+        attempts: the number of failed attempts after which a durable event becomes a dead letter.
+        backoff: the seconds before the second attempt. The pause doubles each time, up to ten minutes.
+        every_node: whether each node and worker of the application gets the message, and not just one.
+    """
+    record = MessageMark(durable, attempts, backoff, every_node)
+    if isinstance(method, str | type):
+        raise TypeError("@on_message takes no subject or class. The type of the method's first parameter decides")
+    return mark(method, record) if method is not None else lambda function: mark(function, record)
+
+
+@dataclass(frozen=True, slots=True)
+class Delivery:
+    """The event that a durable listener is handling. The listener can receive it as a parameter.
+
+    Args:
+        id: the id of the event. It is the same in each attempt, so other systems can recognize a repetition by it.
+        attempt: the number of this attempt, from 1.
+    """
+
+    id: str
+    attempt: int
+
+
+@dataclass(frozen=True, slots=True)
+class MessageMark(MethodMark):
+    """Mark of a method that receives messages."""
+
+    given = 1
+    decorator = "@on_message"
+    is_unit = True
+    requires = (Messages,)
+
+    durable: str | None
+    attempts: int
+    backoff_s: float
+    every_node: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Declaration:
+    """A marked method with one of the types that it receives."""
+
+    component: Definition
+    method: str
+    options: MessageMark
+    kind: MessageType
+    answer: JsonCodec | None  # None unless it is a request handler
+
+    @property
+    def name(self) -> str:
+        """The name in logs, metrics and queue groups."""
+        return f"{self.component.name}.{self.method}"
+
+
+@dataclass(eq=False)
+class ListenerError(FrameworkError):
+    """Raised when methods with `@on_message` have mistakes."""
+
+    problems: list[tuple[str, str]]  # each mistake with its file and line, and its cure
+
+    def __str__(self) -> str:
+        return "\n".join(f"{mistake} {cure}" for mistake, cure in self.problems)
+
+
+class _MistakeError(Exception):
+    """Raised with the mistake of one method, and its cure."""
+
+
+def read_declarations(definitions: Iterable[Definition], database_cure: str = "") -> list[Declaration]:
+    """Return the marked methods of all components.
+
+    Args:
+        definitions: the components.
+        database_cure: the way to get a database for durable listeners; empty if there is one.
+
+    Raises:
+        ListenerError: with all mistakes.
+    """
+    found: list[Declaration] = []
+    problems = []
+    for component in definitions:
+        for method, options in marked_attributes(component.provided_class, MessageMark):
+            try:
+                _check_options(options, database_cure)
+                for each in _read_method(component, method, options):
+                    _refuse_rivals(each, found)
+                    found.append(each)
+            except _MistakeError as error:
+                problems.append(describe_mistake(component.provided_class, method, *error.args))
+    if problems:
+        raise ListenerError(problems)
+    return found
+
+
+def describe_mistake(cls: type, method: str, mistake: str, cure: str) -> tuple[str, str]:
+    """Return an entry of `ListenerError.problems`."""
+    return f"{locate(getattr(cls, method))}: {cls.__name__}.{method} {mistake}.", f"{cure}."
+
+
+def _check_options(options: MessageMark, database_cure: str) -> None:
+    if options.durable is None:
+        if (options.attempts, options.backoff_s) != (ATTEMPTS, BACKOFF_S):
+            raise _MistakeError("has `attempts` or `backoff`, but only durable listeners retry", 'Add durable="NAME"')
+    elif not isinstance(options.durable, str) or not _NAME.fullmatch(options.durable):
+        cure = "Write a name such as durable=\"invoices\": a letter, then up to 99 letters, digits, '.', '_' or '-'"
+        raise _MistakeError(f"has durable={options.durable!r}", cure)
+    elif options.every_node:
+        raise _MistakeError("is durable, so only one node handles each event", "Remove `every_node` or `durable`")
+    elif not isinstance(options.attempts, int) or options.attempts < 1:
+        raise _MistakeError(f"has attempts={options.attempts!r}", "Write a whole number of 1 or more")
+    elif not isinstance(options.backoff_s, int | float) or not 0 <= options.backoff_s < math.inf:
+        raise _MistakeError(f"has backoff={options.backoff_s!r}", "Write a number of seconds, 0 or more")
+    elif database_cure:
+        raise _MistakeError("is durable, which needs SQLite or PostgreSQL", database_cure)
+
+
+def _read_method(component: Definition, name: str, options: MessageMark) -> list[Declaration]:
+    cls = component.provided_class
+    method = getattr(cls, name)
+    if inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method):
+        raise _MistakeError("is a generator", "Return one answer, or stream it with `Messenger.serve`")
+    first = [each.name for each in method_parameters(cls, name)[:1] if each.kind is not each.KEYWORD_ONLY]
+    try:
+        hints = dict(read_hints(method, [*first, "return"], cls))
+    except UnresolvableHintError as error:
+        mistake = f"has a type hint that cannot be resolved at run time: {error.reason}"
+        raise _MistakeError(mistake, "Import the class outside of `if TYPE_CHECKING:`") from None
+    returned = hints.pop("return", None)
+    members = [unwrap(each)[0] for hint in hints.values() for each in alternatives(unwrap(hint)[0])]
+    kinds = [kind for each in members if (kind := find_message_type(each))]
+    if not kinds or len(kinds) < len(members):
+        cure = 'Give that parameter the type of a pydantic model or dataclass with @message("its.subject")'
+        raise _MistakeError("does not take a message as its first parameter", cure)
+    answer = None if returned in (None, NoneType) else JsonCodec(returned)
+    if answer and (options.durable or options.every_node):
+        option = "durable" if options.durable else "every_node"
+        raise _MistakeError(f"answers requests, so it cannot have `{option}`", "Remove the option, or return None")
+    required = method_requirements(component, cls, name, options)
+    if not options.durable and any(Delivery in each.parameter.types for each in required):
+        raise _MistakeError("takes a Delivery, which only durable listeners have", 'Add durable="NAME"')
+    for codec in filter(None, (*kinds, answer)):
+        try:
+            codec.adapter.rebuild()
+        except (PydanticUserError, NameError) as error:
+            mistake = f"uses a type that has no JSON form: {str(error).splitlines()[0].partition('. ')[0]}"
+            raise _MistakeError(mistake, "Use types that pydantic can validate") from None
+    return [Declaration(component, name, options, kind, answer) for kind in kinds]
+
+
+def _refuse_rivals(new: Declaration, earlier: list[Declaration]) -> None:
+    subject = new.kind.subject
+    for other in (each for each in earlier if each.kind.subject == subject):
+        if other.name == new.name:
+            raise _MistakeError(f"takes two classes with the subject {subject!r}", "Give each its own subject")
+        if new.answer and other.answer:
+            raise _MistakeError(f"answers {subject!r}, and so does {other.name}", "Remove one of them")
+        if new.options.durable and new.options.durable == other.options.durable:
+            mistake = f"has durable={new.options.durable!r} for {subject!r}, and so has {other.name}"
+            raise _MistakeError(mistake, "Give each its own name")

@@ -1,0 +1,148 @@
+"""Calls the methods with `@on_message`: one unit of work for each message."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import logging
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import AbstractContextManager, suppress
+from functools import partial
+from typing import Any
+from urllib.parse import quote
+
+from app_framework._internal.error_monitors import report_error
+from app_framework._internal.trace import TRACEPARENT
+from app_framework.boot import ApplicationContext, Lifecycle
+from app_framework.boot.assembly import method_requirements
+from app_framework.boot.autowiring.factories import by_keywords
+from app_framework.boot.autowiring.methods import method_parameters
+from app_framework.boot.autowiring.parameters import Parameter
+from app_framework.boot.request_scope import RequestScope
+from app_framework.boot.units.functions import call_in_thread
+from app_framework.boot.wiring import Binding
+from app_framework.messaging.bus import Message
+from app_framework.messaging.messenger import Messenger
+from app_framework.messaging.service import Call
+from app_framework.messaging.spans import Spans
+from app_framework.messaging.typed.declarations import Declaration
+from app_framework.messaging.typed.headers import REPEATED_HEADER
+from app_framework.messaging.typed.message_type import InvalidMessageError
+from app_framework.messaging.typed.messages import Messages
+
+_logger = logging.getLogger(__name__)
+_spans = Spans("app_framework.messaging")
+
+PHASE = 970
+"""Listeners start after the databases and before the web server, and stop in reverse."""
+CHAIN_S = 1.0
+"""The time at a stop in which listeners still hear what other listeners publish."""
+
+
+class Listener:
+    """A marked method, bound to the components that it needs."""
+
+    def __init__(self, declaration: Declaration, context: ApplicationContext) -> None:
+        self.name, self.kind, self.options = declaration.name, declaration.kind, declaration.options
+        self.answer = declaration.answer
+        component, self._method = declaration.component, declaration.method
+        cls = component.provided_class
+        self._owner = Binding(Parameter("self", cls), (component.name,))
+        self._parameters = method_parameters(cls, self._method, 1)
+        required = method_requirements(component, cls, self._method, self.options)
+        self._bindings = [each for each in (context.bind(one.parameter) for one in required) if each.is_given]
+        self._span = f"process {self.kind.subject}"
+        self._attributes = {"messaging.destination.name": self.kind.subject, "messaging.consumer.group.name": self.name}
+
+    def begin_span(self, headers: Mapping[str, str]) -> AbstractContextManager[object]:
+        """Return the span of one call, which is a child of the publisher's."""
+        return _spans.begin(self._span, "server", self._attributes, caller=headers.get(TRACEPARENT))
+
+    async def call(self, message: object, scope: RequestScope) -> Any:
+        """Call the method in a unit of work, and return its result."""
+        method = getattr(await scope.value_of(self._owner), self._method)
+        is_async = inspect.iscoroutinefunction(method)
+        if self._bindings:
+            components = {each.parameter.name: await scope.value_of(each) for each in self._bindings}
+            method = partial(by_keywords(method, self._parameters), **components)
+        if is_async:
+            return await method(message)
+        result = await call_in_thread(partial(method, message))
+        return await result if inspect.isawaitable(result) else result
+
+
+def bind_listeners(declarations: Iterable[Declaration], context: ApplicationContext) -> list[Listener]:
+    """Return the listeners of a node whose components exist. A bean that has returned None has none."""
+    return [Listener(each, context) for each in declarations if each.component.name not in context.store.absent]
+
+
+class Listeners(Lifecycle):
+    """Subscribes the request handlers, and the listeners that are not durable."""
+
+    phase = PHASE
+
+    def __init__(
+        self,
+        declarations: Iterable[Declaration],
+        context: ApplicationContext,
+        messages: Messages,
+        messenger: Messenger,
+        drain_timeout_s: float,
+    ) -> None:
+        self.observers: list[Callable[[Exception], None]] = []  # tests learn of failures here
+        self._declarations = [each for each in declarations if not each.options.durable]
+        self._context, self._messages, self._messenger = context, messages, messenger
+        self._drain_timeout_s = drain_timeout_s
+        self._subscriptions: list[Any] = []
+
+    async def start(self) -> None:
+        """Subscribe. The nodes of one application form a queue group for each method."""
+        messenger = self._messenger
+        for each in bind_listeners(self._declarations, self._context):
+            subject = each.kind.subject
+            if each.answer:  # one group for all applications, because a request has one answer
+                self._subscriptions.append(await messenger.serve(subject, partial(self._answer, each), queue=subject))
+            else:
+                queue = "" if each.options.every_node else quote(f"{self._context.application_name}.{each.name}")
+                self._subscriptions.append(await messenger.subscribe(subject, partial(self._hear, each), queue=queue))
+        await self._messages._send_held(messenger)
+
+    async def stop(self) -> None:
+        """Handle the messages that have arrived, and unsubscribe."""
+        chain_s = min(CHAIN_S, self._drain_timeout_s / 2)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(chain_s):
+                await self._messenger._wait_until_idle()
+        await self._messenger._end_handlers(self._drain_timeout_s - chain_s, self._subscriptions)
+
+    def list_busy(self) -> list[str]:
+        """Return the subjects whose messages are being handled."""
+        return [each.subject for each in self._subscriptions if each._is_busy]
+
+    async def _hear(self, listener: Listener, arrived: Message) -> None:
+        if REPEATED_HEADER in arrived.headers:
+            return
+        try:
+            # A task of its own, so that context variables do not reach the next message.
+            await asyncio.create_task(self._answer(listener, arrived))
+        except Exception as error:
+            for observe in self.observers:
+                observe(error)
+            if isinstance(error, InvalidMessageError):
+                self._messenger._rpc.count_loss(arrived.subject, f"{listener.name} has refused it, because {error}")
+            else:
+                self._messenger.traffic.errors += 1
+                report_error(error)
+                _logger.exception("%s failed. It is not durable, so it does not get the message again", listener.name)
+
+    async def _answer(self, listener: Listener, arrived: Message | Call) -> bytes:
+        with listener.begin_span(arrived.headers):
+            message = listener.kind.decode(arrived.data)
+            async with self._context.unit() as scope:
+                result = await listener.call(message, scope)
+                if listener.answer is not None:
+                    self._messages._check_size(answer := listener.answer.encode(result))  # before the commit
+                    return answer
+        if result is not None:
+            _logger.warning("the result of %s is ignored. To answer requests, give it a return type", listener.name)
+        return b""

@@ -1,0 +1,269 @@
+"""`Messages`: publishes typed messages when the work of the caller is committed, and sends typed requests."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import logging
+import uuid
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Generator
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, NoReturn, TypeVar
+
+from app_framework._internal.trace import TRACEPARENT, TRACESTATE, current_traceparent, current_tracestate
+from app_framework.boot.deferred_calls import CURRENT_WORK
+from app_framework.boot.events import Events
+from app_framework.errors import FrameworkError
+from app_framework.messaging.errors import MessengerError, PayloadTooLargeError
+from app_framework.messaging.messenger import Messenger
+from app_framework.messaging.typed.headers import ID_HEADER
+from app_framework.messaging.typed.message_type import MessageType, find_codec, find_message_type
+
+T = TypeVar("T")
+_logger = logging.getLogger(__name__)
+
+HEADER_BYTES = 2_048
+"""The space in a message that is kept for its id, type and trace."""
+MESSAGE_BYTES_MAX = 1 << 20
+"""The limit where no messenger has one: the default of NATS."""
+
+
+class Messages:
+    """Publishes messages and sends requests whose classes have `@message`. Components receive it as a parameter."""
+
+    def __init__(
+        self, messenger: Messenger | None, events: Events, store: EventStore | None, heard: Collection[str]
+    ) -> None:
+        self._messenger, self._events, self._store = messenger, events, store
+        self._heard = heard  # the subjects of the application's listeners that are not durable
+        self._loop = asyncio.get_running_loop()
+        self._held: list[Envelope] | None = None  # messages of components that start before the listeners
+        self._observers: list[Callable[[object], None]] = []
+
+    def publish(self, message: object) -> Awaitable[None]:
+        """Publish a message if the current request or transaction succeeds, and at once if there is none.
+
+        Write ``await messages.publish(…)``. In a thread, such as that of a route without `async`, leave out `await`.
+        Methods with `@on_event` get the message, too, before this returns.
+
+        Raises:
+            TypeError: when its class has no `@message`, or a field has a value of the wrong type.
+            PayloadTooLargeError: when it is larger than the messenger allows.
+        """
+        running = asyncio._get_running_loop()
+        if running is self._loop or (running is None and not self._loop.is_running() and not self._loop.is_closed()):
+            return self._publish(message)  # the loop of a simulated node rests while the test prepares a call
+        if running is not None:
+            return asyncio.to_thread(self._publish_in_thread, message)
+        self._publish_in_thread(message)
+        return _Finished()
+
+    async def request(self, message: object, answer: type[T], *, timeout_s: float | None = None) -> T:
+        """Send a message to its request handler at once, and return the answer.
+
+        Args:
+            message: the request.
+            answer: the type of the answer, such as ``Price`` or ``list[Price]``.
+            timeout_s: the time limit; by default `messaging.request-timeout`.
+
+        Raises:
+            RemoteError: when the handler has refused or failed. `Messenger.request` lists the other errors.
+            InvalidMessageError: when the answer does not have this type.
+        """
+        kind = _read_type(message)
+        messenger = self._require_messenger(kind.subject)
+        timeout_s = messenger.limits.serve_timeout_s if timeout_s is None else timeout_s
+        reply = await self._on_loop(messenger.request(kind.subject, kind.encode(message), timeout_s=timeout_s))
+        hint: Any = answer
+        result: T = find_codec(hint).decode(reply.data)
+        return result
+
+    def request_sync(self, message: object, answer: type[T], *, timeout_s: float | None = None) -> T:
+        """Do the same as `request` in a function without `async`."""
+        if asyncio._get_running_loop() is self._loop:
+            raise FrameworkError("`request_sync` would block the event loop. Write `await messages.request(…)`")
+        return self._wait_for(self.request(message, answer, timeout_s=timeout_s))
+
+    async def accept(self, id: str, subject: str, payload: bytes) -> None:  # noqa: A002
+        """Store an event from another broker for the durable listeners. Acknowledge it there when this has returned.
+
+        Args:
+            id: the id of the event. A repetition within `messaging.durable.keep-ids` is ignored.
+            subject: the subject in the `@message` of its class.
+            payload: its JSON. If it is invalid, the event becomes a dead letter.
+
+        Raises:
+            UserError: when no durable listener has this subject, the id is empty, or the payload is too large.
+        """
+        if self._store is None:
+            raise FrameworkError(f'{subject!r} has no listener with @on_message(durable="…") in this application')
+        self._check_size(payload)
+        await self._on_loop(self._store.accept(id, subject, payload))
+
+    def __repr__(self) -> str:
+        return f"<Messages over {self._messenger.protocol if self._messenger else 'SQL only'}>"
+
+    async def _publish(self, message: object) -> None:
+        envelope = self._wrap(message)
+        if envelope.id and self._store is not None:
+            await self._store.add(envelope)
+        await self._events.publish(message)
+        if not self._defer(envelope):
+            await self._send(envelope)
+
+    def _publish_in_thread(self, message: object) -> None:
+        envelope = self._wrap(message)
+        if envelope.id and self._store is not None:
+            self._store.add_in_thread(envelope)
+        for kind, listener in list(self._events._listeners):  # those without `async` may use the caller's `Session`
+            if isinstance(message, kind) and inspect.isawaitable(answer := listener(message)):
+                self._wait_for(answer)
+        if not self._defer(envelope):
+            self._wait_for(self._send(envelope))
+
+    def _wrap(self, message: object) -> Envelope:
+        """Encode a message, and refuse it now if it could not be sent after the commit."""
+        kind = _read_type(message)
+        envelope = Envelope(message, kind, kind.encode(message), read_trace())
+        self._check_size(envelope.payload)
+        if self._store is not None and self._store.keeps(kind.subject):
+            envelope.id = uuid.uuid4().hex
+        else:
+            self._require_messenger(kind.subject)
+        return envelope
+
+    def _check_size(self, payload: bytes) -> None:
+        whole = self._messenger.bus.message_bytes_max if self._messenger else MESSAGE_BYTES_MAX
+        if len(payload) > (limit := max(whole - HEADER_BYTES, whole // 2)):
+            raise PayloadTooLargeError(len(payload), limit)
+
+    def _require_messenger(self, subject: str) -> Messenger:
+        if self._messenger is None:
+            raise FrameworkError(
+                f"{subject!r} cannot be sent from a script, job or command, which has no messenger. Set "
+                "messaging.type: nats and nats.servers. Only durable events need neither"
+            )
+        return self._messenger
+
+    def _defer(self, envelope: Envelope) -> bool:
+        work = CURRENT_WORK.get()()
+        return work is not None and work.defer(partial(self._send_committed, envelope))
+
+    async def _send_committed(self, envelope: Envelope) -> None:
+        await self._on_loop(self._send(envelope, is_committed=True))  # a block in a thread ends on a loop of its own
+
+    async def _send(self, envelope: Envelope, *, is_committed: bool = False) -> None:
+        for observe in self._observers:
+            observe(envelope.message)
+        subject = envelope.kind.subject
+        if envelope.id and self._store is not None:
+            self._store.wake(subject)
+            if self._store.broadcasts(subject):
+                return
+        if self._messenger is None:
+            if subject in self._heard:
+                _logger.warning("%s reaches only durable listeners from here. The others need nats.servers", subject)
+        elif self._held is not None and len(self._held) < self._messenger.limits.pending_max:
+            self._held.append(envelope)
+        else:
+            await self._broadcast(self._messenger, envelope, is_committed=is_committed)
+
+    async def _broadcast(self, messenger: Messenger, envelope: Envelope, *, is_committed: bool) -> None:
+        subject = envelope.kind.subject
+        if self._held is not None and subject in self._heard and len(self._held) >= messenger.limits.pending_max:
+            messenger._rpc.count_loss(subject, "too many were published before the start (messaging.max-pending)")
+        headers = {**envelope.trace, ID_HEADER: envelope.id} if envelope.id else envelope.trace
+        try:
+            await messenger.publish(subject, envelope.payload, headers=headers)
+        except MessengerError as error:
+            if not (is_committed or envelope.id):  # otherwise, the caller would repeat work that is done
+                raise
+            messenger._rpc.count_loss(subject, str(error))
+
+    async def _send_held(self, messenger: Messenger) -> None:
+        while self._held:
+            held, self._held = self._held, []
+            for envelope in held:
+                await self._broadcast(messenger, envelope, is_committed=True)
+        self._held = None
+
+    def _on_loop(self, work: Coroutine[Any, Any, T]) -> Awaitable[T]:
+        if asyncio.get_running_loop() is self._loop:
+            return work
+        return asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self._loop))
+
+    def _wait_for(self, work: Awaitable[T]) -> T:
+        async def run() -> T:
+            return await work
+
+        return asyncio.run_coroutine_threadsafe(run(), self._loop).result()
+
+
+@dataclass(slots=True)
+class Envelope:
+    """A published message."""
+
+    message: object
+    kind: MessageType
+    payload: bytes
+    trace: dict[str, str]  # the headers that continue the trace of the publisher
+    id: str = ""  # only durable events have one
+
+
+class EventStore(ABC):
+    """The storage of durable events."""
+
+    @abstractmethod
+    def keeps(self, subject: str) -> bool:
+        """Return whether events have a durable listener, or are forwarded."""
+
+    @abstractmethod
+    def broadcasts(self, subject: str) -> bool:
+        """Return whether events are forwarded on their own subject, where all other listeners hear them, too."""
+
+    @abstractmethod
+    async def add(self, envelope: Envelope) -> None:
+        """Store an event in the current transaction, or in a new one."""
+
+    @abstractmethod
+    def add_in_thread(self, envelope: Envelope) -> None:
+        """Do the same for a caller without `async`."""
+
+    @abstractmethod
+    async def accept(self, event: str, subject: str, payload: bytes) -> None:
+        """Commit an event from elsewhere, unless it has arrived before."""
+
+    @abstractmethod
+    def wake(self, subject: str) -> None:
+        """Begin to deliver events that were just committed."""
+
+
+def read_trace() -> dict[str, str]:
+    """Return the headers of the current trace."""
+    if not (parent := current_traceparent()):
+        return {}
+    return {TRACEPARENT: parent, TRACESTATE: state} if (state := current_tracestate()) else {TRACEPARENT: parent}
+
+
+def _read_type(message: object) -> MessageType:
+    if (kind := find_message_type(type(message))) is None:
+        raise TypeError(f'{type(message).__name__} is not a message. Mark the class with @message("its.subject")')
+    return kind
+
+
+class _Finished(Coroutine[Any, Any, None]):
+    """The result of work that a thread has done itself. It may be dropped, or passed on to `context.call`."""
+
+    def __await__(self) -> Generator[Any, None, None]:
+        yield from ()
+
+    def send(self, _: object, /) -> NoReturn:
+        raise StopIteration
+
+    def throw(self, error: Any, *_: Any) -> NoReturn:
+        raise error
+
+    def close(self) -> None:
+        pass

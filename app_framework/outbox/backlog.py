@@ -1,0 +1,109 @@
+"""The view of operators: backlogs and dead letters, and retrying or discarding the latter."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any
+
+import sqlalchemy as sa
+
+from app_framework.outbox.queue import unpark_next
+from app_framework.outbox.tables import deliveries
+
+LETTERS_SHOWN = 100
+PAYLOAD_BYTES_SHOWN = 1_000
+ABANDONED_AFTER_S = 60.0
+
+_row = deliveries.c
+_IS_DEAD = _row.dead_since.is_not(None)
+
+
+@dataclass(frozen=True, slots=True)
+class Backlog:
+    """The deliveries of one target."""
+
+    waiting: int = 0  # all but the dead letters
+    dead: int = 0
+    active: int = 0  # those that are ready or claimed. The rest waits for these, or for dead letters
+    oldest_s: float | None = None  # the time at which the oldest waiting one was stored
+    error: str | None = None  # that of one which will be tried again
+
+    @property
+    def age_s(self) -> float:
+        """The age of the oldest waiting event."""
+        return 0.0 if self.oldest_s is None else max(0.0, time.time() - self.oldest_s)
+
+
+def count_backlogs(connection: sa.Connection, application: str) -> dict[str, Backlog]:
+    """Return the backlog of each target that has one."""
+    count = sa.func.count
+    query = sa.select(
+        _row.target,
+        count().filter(~_IS_DEAD),
+        count(_row.dead_since),
+        count(_row.due) + count(_row.claimed_until),
+        sa.func.min(_row.created).filter(~_IS_DEAD),
+        sa.func.max(_row.error).filter(~_IS_DEAD),
+    )
+    found = connection.execute(query.where(_row.application == application).group_by(_row.target))
+    return {target: Backlog(*numbers) for target, *numbers in found}
+
+
+def list_former_names(connection: sa.Connection, application: str, targets: Collection[str]) -> list[str]:
+    """Return the other applications that have left events for the same targets, as after a change of `app.name`."""
+    is_left = (
+        (_row.application != application) & _row.target.in_(targets) & (_row.due < time.time() - ABANDONED_AFTER_S)
+    )
+    return list(connection.scalars(sa.select(_row.application).where(is_left).distinct()))
+
+
+def list_dead_letters(
+    connection: sa.Connection, application: str, *, after: int = 0, only: int | None = None
+) -> list[dict[str, Any]]:
+    """Return the first dead letters after an id with the start of their payloads, or one with all of it."""
+    body = sa.func.substr(_row.body, 1, PAYLOAD_BYTES_SHOWN, type_=sa.LargeBinary) if only is None else _row.body
+    columns = (each for each in _row if each is not _row.body)
+    query = sa.select(*columns, body.label("payload"), sa.func.length(_row.body).label("size"))
+    query = query.where(_row.application == application, _IS_DEAD, _row.id > after if only is None else _row.id == only)
+    return [
+        {
+            **{name: each._mapping[name] for name in ("id", "target", "event", "type", "key", "attempts", "error")},
+            "publishedAt": _format_time(each.created),
+            "failedAt": _format_time(each.dead_since),
+            "payload": (each.payload or b"").decode(errors="replace"),
+            "payloadBytes": each.size,
+        }
+        for each in connection.execute(query.order_by(_row.id).limit(LETTERS_SHOWN))
+    ]
+
+
+def retry_dead_letters(connection: sa.Connection, application: str, chosen: int | str) -> int:
+    """Give one dead letter, or those of a target, all attempts again. Return their number."""
+    change = deliveries.update().values(dead_since=None, due=_row.created, attempts=0)
+    return connection.execute(change.where(_choose(application, chosen), _IS_DEAD)).rowcount
+
+
+def discard_dead_letters(connection: sa.Connection, application: str, chosen: int | str) -> int:
+    """Delete one dead letter, or those of a target, so that later events of their keys go on. Return their number."""
+    removal = deliveries.delete().where(_choose(application, chosen), _IS_DEAD)
+    removed = connection.execute(removal.returning(_row.sequence, _row.has_followers)).all()
+    for sequence, has_followers in removed:
+        if has_followers:
+            unpark_next(connection, sequence)
+    return len(removed)
+
+
+def discard_target(connection: sa.Connection, application: str, target: str) -> int:
+    """Delete all deliveries of a target that no longer exists. Return their number."""
+    return connection.execute(deliveries.delete().where(_choose(application, target))).rowcount
+
+
+def _choose(application: str, chosen: int | str) -> sa.ColumnElement[bool]:
+    return (_row.application == application) & ((_row.id if isinstance(chosen, int) else _row.target) == chosen)
+
+
+def _format_time(seconds: float) -> str:
+    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

@@ -1,0 +1,125 @@
+"""The health indicator, the metrics and the actuator endpoint of durable events."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+
+from typing_extensions import override
+
+from app_framework.boot import Endpoint, EndpointRequest, EndpointResponse, Health, HealthIndicator, Metrics
+from app_framework.boot.actuator.endpoint import InvalidBodyError, UnknownNameError
+from app_framework.errors import ServiceUnavailableError
+from app_framework.outbox.backlog import (
+    Backlog,
+    discard_dead_letters,
+    discard_target,
+    retry_dead_letters,
+)
+from app_framework.outbox.service import COUNTED_PER_S, DurableEvents
+
+ID_DIGITS_MAX = 18
+
+
+class MessagesHealth(HealthIndicator):
+    """Shows the backlog. It is UP with any backlog, because restarting the node would not help."""
+
+    reveals_data = True
+
+    def __init__(self, events: DurableEvents) -> None:
+        self._events = events
+
+    @override
+    async def health(self) -> Health:
+        backlogs = self._events.backlogs.values()
+        is_cheap = sum(each.waiting + each.dead for each in backlogs) < COUNTED_PER_S
+        if is_cheap and not self._events.outbox.sessions.is_in_test:
+            with suppress(ServiceUnavailableError):  # the health of the database reports it
+                backlogs = (await self._events.count_backlogs()).values()
+        return Health.up(
+            waiting=sum(each.waiting for each in backlogs),
+            dead=sum(each.dead for each in backlogs),
+            oldestAgeSeconds=round(max((each.age_s for each in backlogs), default=0.0), 3),
+        )
+
+
+class MessagesEndpoint(Endpoint):
+    """Lists backlogs and dead letters. POST takes ``{"retry": id}`` or ``{"discard": id}``, or a target for the id."""
+
+    id = "messages"
+    selectors = "id"
+    writable = reveals_data = needs_admin = True
+
+    def __init__(self, events: DurableEvents) -> None:
+        self._events, self._sessions, self._application = events, events.outbox.sessions, events.outbox.application
+
+    @override
+    async def read(self, request: EndpointRequest) -> EndpointResponse:
+        if request.selector:
+            for letter in await self._events.list_dead_letters(only=_read_id(request.selector)):
+                return EndpointResponse(letter)
+            raise UnknownNameError("dead letter", request.selector)
+        after = _read_id(request.query.get("after", ["0"])[0])
+        targets = [
+            {
+                "name": name,
+                "known": name in self._events.names,
+                "waiting": each.waiting,
+                "dead": each.dead,
+                "oldestAgeSeconds": round(each.age_s, 3),
+                "error": each.error,
+            }
+            for name, each in (await self._events.count_backlogs()).items()
+        ]
+        letters = await self._events.list_dead_letters(after=after)
+        return EndpointResponse({"targets": targets, "dead": letters})
+
+    @override
+    async def write(self, request: EndpointRequest) -> EndpointResponse:
+        match list(request.body.items()) if isinstance(request.body, dict) and not request.selector else None:
+            case [("retry" | "discard" as action, int() | str() as given)]:
+                chosen = given if isinstance(given, str) and not given.isdecimal() else _read_id(str(given))
+            case _:
+                raise InvalidBodyError(
+                    'send {"retry": id} or {"discard": id} to the path of the endpoint, without an id'
+                )
+        if isinstance(chosen, str) and chosen not in await self._events.count_backlogs():
+            raise UnknownNameError("target", chosen, self._events.backlogs)
+        if action == "retry":
+            count = await self._sessions.commit(retry_dead_letters, self._application, chosen)
+        elif isinstance(chosen, str) and chosen not in self._events.names:
+            count = await self._sessions.commit(discard_target, self._application, chosen)
+        else:
+            count = await self._sessions.commit(discard_dead_letters, self._application, chosen)
+        if isinstance(chosen, int) and not count:
+            raise UnknownNameError("dead letter", str(chosen))
+        self._events.wake(*self._events.names)
+        return EndpointResponse({"retried" if action == "retry" else "discarded": count})
+
+
+def add_metrics(metrics: Metrics, events: DurableEvents) -> None:
+    """Add gauges for each target. Backlogs are those of the database, attempts those of this process."""
+
+    def read_backlog(name: str, field: str) -> float:
+        return float(getattr(events.backlogs.get(name, Backlog()), field))
+
+    def read_attempts(name: str, outcome: str) -> float:
+        return events.dispatchers[name].outcomes[outcome] if name in events.dispatchers else 0
+
+    for name in events.names:
+        for meter, field, about, unit in (
+            ("messages.waiting", "waiting", "Durable events that are not delivered yet.", None),
+            ("messages.dead", "dead", "Dead letters.", None),
+            ("messages.oldest.age", "age_s", "Age of the oldest waiting event.", "seconds"),
+        ):
+            metrics.gauge(meter, partial(read_backlog, name, field), about, labels={"target": name}, unit=unit)
+        for outcome in ("delivered", "failed", "dead"):
+            read, labels = partial(read_attempts, name, outcome), {"target": name, "outcome": outcome}
+            metrics.gauge("messages.attempts", read, "Attempts to deliver durable events.", labels=labels)
+    metrics.only_grow("messages.attempts")
+
+
+def _read_id(text: str) -> int:
+    if not text.isdecimal() or len(text) > ID_DIGITS_MAX:
+        raise InvalidBodyError(f"{text[:100]!r} is not the id of a dead letter, which is a whole number")
+    return int(text)

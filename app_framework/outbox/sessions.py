@@ -1,0 +1,93 @@
+"""Runs the statements of the outbox on the connection that has the application's own changes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Concatenate, ParamSpec, TypeVar
+
+from sqlalchemy import Connection
+from sqlalchemy.ext.asyncio import AsyncSession
+from sqlalchemy.orm import Session
+
+from app_framework.boot.units.functions import call_in_thread
+from app_framework.sql.database import SqlDatabase, has_async_driver, has_blocking_driver
+from app_framework.sql.errors import TransactionError
+from app_framework.sql.transactions import AnySession, Transaction, blocking_session, current_transaction, transaction
+
+T = TypeVar("T")
+P = ParamSpec("P")
+
+
+class Sessions:
+    """The two sessions of the main database. `Session` and `AsyncSession` are separate connections."""
+
+    def __init__(self, database: SqlDatabase) -> None:
+        self._database = database
+        self._has_async = has_async_driver(database.settings.url)
+        self._has_blocking = has_blocking_driver(database.settings.url)
+
+    @property
+    def is_in_test(self) -> bool:
+        """True within `rolled_back`, where all work shares one connection, so nothing may run in the background."""
+        return self._database._bound_to is not None
+
+    async def read(self, work: Callable[Concatenate[Connection, P], T], *args: P.args, **kwargs: P.kwargs) -> T:
+        """Call a function in a new transaction that takes no write lock."""
+        async with transaction(new=True, read_only=True):
+            return await self.join(work, *args, **kwargs)
+
+    async def commit(self, work: Callable[Concatenate[Connection, P], T], *args: P.args, **kwargs: P.kwargs) -> T:
+        """Call a function in a new transaction."""
+        async with transaction(new=True):
+            return await self.join(work, *args, **kwargs)
+
+    async def join(self, work: Callable[Concatenate[Connection, P], T], *args: P.args, **kwargs: P.kwargs) -> T:
+        """Call a function in the current transaction, or in a new one."""
+        if (running := current_transaction()) is None:
+            return await self.commit(work, *args, **kwargs)
+        self._require_one_writer(running.whole)
+
+        def call(session: Session) -> T:
+            return work(session.connection(), *args, **kwargs)
+
+        if not self.prefers_blocking(default=False):
+            return await self._database.async_session.run_sync(call)
+        result: T = await call_in_thread(partial(call, self._database.session))
+        return result
+
+    def join_in_thread(self, work: Callable[[Connection], object]) -> None:
+        """Do the same with the `Session`, in a thread."""
+        if (running := current_transaction()) is None:
+            with transaction():
+                work(self._database.session.connection())
+        else:
+            self._require_one_writer(running.whole)
+            work(self._database.session.connection())
+
+    def prefers_blocking(self, *, default: bool) -> bool:
+        """Return whether `Session` is the one to use. `default` decides if the transaction has used neither."""
+        if self.is_in_test:
+            return isinstance(self._database._bound_to, Connection)
+        if not (self._has_async and self._has_blocking):
+            return self._has_blocking
+        running = current_transaction()
+        used = self._list_open(running.whole) if running else []
+        if len(used) > 1 or (used and isinstance(used[0], AsyncSession) == default):
+            used = [each for each in used if blocking_session(each).has_changes(None)]
+        return not isinstance(used[0], AsyncSession) if used else default
+
+    def _list_open(self, whole: Transaction) -> list[AnySession]:
+        keys = (self._database.async_session, self._database.session)
+        return [whole._sessions[key] for key in keys if key in whole._sessions]
+
+    def _require_one_writer(self, whole: Transaction) -> None:
+        whole.check_commit = self._refuse_mixture
+
+    def _refuse_mixture(self, whole: Transaction) -> None:
+        used = self._list_open(whole)
+        if len(used) > 1 and all(blocking_session(each).has_changes(None) for each in used):
+            raise TransactionError(
+                "a durable event cannot be committed together with changes of both Session and AsyncSession, which "
+                "are two connections. Write and publish either with `async` or without"
+            )

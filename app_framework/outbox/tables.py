@@ -1,0 +1,112 @@
+"""The tables of durable events. They are created and upgraded here, apart from the application's migrations.
+
+A delivery is in one of four states:
+
+=======  =================  ======================================================================
+state    column that is set
+=======  =================  ======================================================================
+ready    ``due``            it can be claimed from that time on, if it is the first of its key
+claimed  ``claimed_until``  a process is handling it. Afterwards, another one may take it over
+dead     ``dead_since``     it waits for an operator
+parked   none               it waits for an earlier delivery of its key, which has ``has_followers``
+=======  =================  ======================================================================
+
+Claims read only ready rows, so their cost does not depend on the backlog.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import threading
+from collections.abc import Callable
+
+import sqlalchemy as sa
+
+from app_framework.sql.database import WRITES_FIRST, SqlDatabase
+
+metadata = sa.MetaData()
+
+
+def _partial_index(name: str, *columns: str, where: str, unique: bool = False) -> sa.Index:
+    is_set = sa.text(f"{where} IS NOT NULL")
+    return sa.Index(f"af_deliveries_{name}", *columns, unique=unique, sqlite_where=is_set, postgresql_where=is_set)
+
+
+deliveries = sa.Table(
+    "af_deliveries",
+    metadata,
+    sa.Column("id", sa.BigInteger().with_variant(sa.Integer, "sqlite"), primary_key=True),
+    sa.Column("application", sa.Text, nullable=False),  # several may share a database
+    sa.Column("target", sa.Text, nullable=False),
+    sa.Column("sequence", sa.Text),  # a digest of application, target and key; NULL without a key
+    sa.Column("begun", sa.Text),  # the same from the first claim on, so that only one row of a key can have begun
+    sa.Column("has_followers", sa.Boolean, nullable=False, server_default=sa.false()),
+    sa.Column("created", sa.Double, nullable=False),
+    sa.Column("due", sa.Double),
+    sa.Column("claimed_until", sa.Double),
+    sa.Column("dead_since", sa.Double),
+    sa.Column("claim", sa.Text),
+    sa.Column("attempts", sa.Integer, nullable=False, server_default="0"),
+    sa.Column("takeovers", sa.Integer, nullable=False, server_default="0"),  # the claims in a row that have expired
+    sa.Column("error", sa.Text),
+    sa.Column("event", sa.Text, nullable=False),
+    sa.Column("type", sa.Text, nullable=False),
+    sa.Column("key", sa.Text),  # for people; it may be shortened
+    sa.Column("traceparent", sa.Text),
+    sa.Column("tracestate", sa.Text),
+    sa.Column("body", sa.LargeBinary, nullable=False),
+    _partial_index("ready", "application", "target", "due", "id", where="due"),
+    _partial_index("claimed", "claimed_until", where="claimed_until"),
+    _partial_index("order", "sequence", "id", where="sequence"),
+    _partial_index("begun", "begun", where="begun", unique=True),
+    sqlite_autoincrement=True,
+)
+received = sa.Table(
+    "af_received",
+    metadata,
+    sa.Column("event", sa.Text, primary_key=True),  # a digest of application, type and id
+    sa.Column("expires", sa.Double, nullable=False, index=True),
+)
+versions = sa.Table("af_outbox_versions", metadata, sa.Column("version", sa.Integer, primary_key=True))
+
+UPGRADES: list[Callable[[sa.Connection], object]] = []
+"""The steps from version 1 on. They only add, because nodes of the previous release still use the tables."""
+
+
+async def prepare_tables(database: SqlDatabase) -> None:
+    """Create or upgrade the tables. If they are current, this needs no lock and no right to change tables."""
+    current = len(UPGRADES) + 1
+    if await database.run(_read_version) >= current:
+        return
+    from app_framework.sql.migrations.locks import lock_tables  # it loads Alembic
+
+    is_cancelled = threading.Event()
+
+    def upgrade(connection: sa.Connection) -> None:
+        with lock_tables(connection, is_cancelled):
+            if (found := _read_version(connection)) < current:
+                for step in UPGRADES[found - 1 :] if found else [metadata.create_all]:
+                    step(connection)
+                connection.execute(versions.insert(), {"version": current})
+
+    try:
+        await database.run(upgrade, **{WRITES_FIRST: True})
+    finally:
+        is_cancelled.set()
+
+
+def _read_version(connection: sa.Connection) -> int:
+    if not sa.inspect(connection).has_table(versions.name):
+        return 0
+    return connection.scalar(sa.select(sa.func.max(versions.c.version))) or 0
+
+
+def make_digest(*texts: str) -> str:
+    """Return a short value for an index, which stands for texts of any length and with any characters."""
+    return hashlib.blake2b(json.dumps(texts).encode(), digest_size=16).hexdigest()
+
+
+def clean_text(text: str, length: int) -> str:
+    """Return the start of a text, without the characters that a database refuses."""
+    return text[:length].replace("\0", "\\0").encode(errors="backslashreplace").decode()

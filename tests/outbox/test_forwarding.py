@@ -1,0 +1,70 @@
+"""Durable events on their way to other services, streams and the tables of cubes."""
+
+import pytest
+
+from app_framework.messaging import MemoryNetwork, Messenger
+from app_framework.testing import Client, MessageTester
+from tests.outbox.shop import Invoices, JetStream, Orders, check_invoices, list_billed, make_runner, wait_until
+
+FEED = """
+database.tables.sales: {columns: {number: integer, customer: varchar}, key: customer}
+schemas:
+  Shop:
+    base: sales
+    cubes:
+      sales: {dimensions: {customer: [customer]}, measures: {total: {sum: number}}}
+feeds.sales: {table: sales, subject: orders.placed}
+messaging: {forward: {cube: [orders.placed]}, subjects: {cube: orders.placed}}
+"""
+
+
+def test_a_service_that_was_away_gets_each_event_once_over_a_bad_network(address: str) -> None:
+    network = MemoryNetwork()
+    network.faults("shop", "billing", duplicate=0.5, reorder=0.3)
+    sender = make_runner(address).override(MemoryNetwork, network)
+    forward = "messaging: {forward: {billing: [orders.placed]}, durable: {poll-interval: 50ms}}"
+    with sender.yaml(forward).run() as shop, Client(shop) as client:
+        for number in range(12):
+            shop.call(shop[Orders].place(number, "abc"[number % 3]))
+        wait_until(lambda: "no service answers" in client.get("/actuator/messages").text)
+        with make_runner(address, Invoices, name="billing").override(MemoryNetwork, network).run() as billing:
+            MessageTester(shop, billing).wait_until_delivered()
+    check_invoices(address, address)
+
+
+def test_a_stream_brings_events_of_other_programs_and_no_own_one_twice(sqlite: str, jetstream: JetStream) -> None:
+    runner = make_runner(sqlite, Invoices).properties(jetstream.settings)
+    assert "stream not found" in runner.properties({"messaging.streams": ["OTHER"]}).fails().description
+    with runner.yaml(
+        "messaging: {forward: {log: [orders.placed]}, subjects: {log: log.orders}, streams: [ORDERS]}"
+    ).run() as shop:
+        shop.call(shop[Orders].place(1))
+        MessageTester(shop).wait_until_delivered()
+        for kind in ("for.others", "orders.placed"):
+            jetstream.call(
+                lambda client, kind=kind: client.request("log.orders", b'{"number": 2}', 30, headers={"Af-Type": kind})
+            )
+        MessageTester(shop).wait_until_delivered()
+        assert list_billed(sqlite) == [1, 2]
+
+
+def test_events_feed_a_table_once(sqlite: str) -> None:
+    with make_runner(sqlite).yaml(FEED).run() as shop, Client(shop) as client:
+        tester = MessageTester(shop)
+        headers = {"Af-Type": "orders.placed", "Nats-Msg-Id": "first"}
+
+        def send_first() -> None:
+            shop.call(
+                shop[Messenger].request(
+                    "orders.placed", b'{"number": 1, "customer": "a"}', headers=headers, timeout_s=30
+                )
+            )
+
+        send_first()
+        for number, customer in ((10, "a"), (2**40, "b"), (100, "c")):
+            shop.call(shop[Orders].place(number, customer))
+        with pytest.raises(AssertionError, match="INVALID_ROWS"):
+            tester.wait_until_delivered()
+        send_first()
+        assert client.post("/cubes/sales/query", json={"measures": ["total"]}).json()["rows"] == [[110]]
+    assert "needs a `key`" in make_runner(sqlite).yaml(FEED.replace(", key: customer", "")).fails().description
