@@ -10,6 +10,7 @@ from benchmarks import cluster
 from benchmarks.aggregates import covered_queries
 from benchmarks.answers import drillthrough_memory, large_answers
 from benchmarks.applications.contexts import time_test_contexts
+from benchmarks.applications.listeners import compare_backlogs, compare_durable_events, compare_typed_messages
 from benchmarks.applications.routes import compare_with_frameworks
 from benchmarks.applications.studio import time_first_page
 from benchmarks.calendar_table import compare_with_sums
@@ -199,6 +200,19 @@ joins is timed until its rows appear in the answers of the query cube.""",
             "partials": Comparison(large_partials),
             "late-node": Experiment(late_nodes, 2),
             "helper-tests": Experiment(helper_tests, 1),
+        },
+    ),
+    Section(
+        "messages",
+        "Typed messages and durable events",
+        """\
+All times are processor time of the one process that publishes and listens, without that of servers. Typed messages go
+through the same NATS server on both sides. A durable event is an order and its invoice, each written in a transaction
+with the injected session; orders are placed one after the other. The backlogs have 1,000 keys.""",
+        {
+            "typed-messages": Comparison(lambda _: compare_typed_messages(), 6),
+            "durable-events": Comparison(lambda _: compare_durable_events(), 20),
+            "event-backlog": Comparison(lambda _: compare_backlogs()),
         },
     ),
     Section(

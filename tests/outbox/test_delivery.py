@@ -208,6 +208,7 @@ def test_competing_workers_keep_the_order_of_each_key(address: str, seed: int) -
 
 
 @pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:Not simulated")  # the PostgreSQL server
 def test_other_nodes_deliver_the_events_of_a_killed_one(distribution: DistributionTestHelper, address: str) -> None:
     @component
     class Slow:

@@ -1,10 +1,25 @@
 """Durable events on their way to other services, streams and the tables of cubes."""
 
+import runpy
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
 import pytest
 
 from app_framework.messaging import MemoryNetwork, Messenger
 from app_framework.testing import Client, MessageTester
-from tests.outbox.shop import Invoices, JetStream, Orders, check_invoices, list_billed, make_runner, wait_until
+from tests.docs.page import blocks
+from tests.outbox.shop import (
+    Invoices,
+    JetStream,
+    OrderPlaced,
+    Orders,
+    check_invoices,
+    list_billed,
+    make_runner,
+    wait_until,
+)
 
 FEED = """
 database.tables.sales: {columns: {number: integer, customer: varchar}, key: customer}
@@ -68,3 +83,22 @@ def test_events_feed_a_table_once(sqlite: str) -> None:
         send_first()
         assert client.post("/cubes/sales/query", json={"measures": ["total"]}).json()["rows"] == [[110]]
     assert "needs a `key`" in make_runner(sqlite).yaml(FEED.replace(", key: customer", "")).fails().description
+
+
+@pytest.mark.slow
+def test_the_recipe_for_faststream(sqlite: str, jetstream: JetStream, monkeypatch: pytest.MonkeyPatch) -> None:
+    brokers = pytest.importorskip("faststream.nats", reason="needs FastStream: make peers")
+    page = Path(__file__).parents[2] / "docs" / "how-to" / "send-events-to-other-systems.md"
+    monkeypatch.setitem(sys.modules, "events", SimpleNamespace(InvoiceSent=OrderPlaced))
+    Path("bridge.py").write_text(next(each.text for each in blocks(page) if each.file))
+    runner = make_runner(sqlite, Invoices, runpy.run_path("bridge.py")["Bridge"])
+    jetstream.call(lambda client: client.jetstream().add_stream(name="INVOICES", subjects=["log.invoices"]))
+    for number in (7, 7, 8):
+        jetstream.call(
+            lambda client, n=number: client.request("log.orders", b'{"number": %d}' % n, 30, headers={"id": str(n)})
+        )
+    with runner.override(brokers.NatsBroker, brokers.NatsBroker(jetstream.url, logger=None)).run() as shop:
+        wait_until(lambda: 8 in list_billed(sqlite))
+        MessageTester(shop).wait_until_delivered()
+    assert list_billed(sqlite) == [7, 8]
+    assert jetstream.call(lambda client: client.jetstream().get_msg("INVOICES", 2)).headers["id"] == "8"

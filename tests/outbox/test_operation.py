@@ -83,7 +83,7 @@ def test_no_wildcard_opens_the_endpoint_and_nothing_opens_it_to_restricted_users
         schemas:
           Shop:
             base: sales
-            cubes: {{sales: {{dimensions: {{region: [region]}}}}}}
+            cubes: {{sales: {{auto: true}}}}
         security:
           tokens:
             admin: {{token: {"a" * 40}, roles: [admin]}}
