@@ -30,6 +30,8 @@ BATCH_S = 0.5
 """A process claims about as many deliveries as it can begin in this time, and leaves the rest to others."""
 GATHER_S = 0.05
 """The pause after a claim that has found all there is. Events that arrive in it share the next claim."""
+GATHER_FACTOR = 15
+"""With a busy database, the pause is this many times as long as the claim, up to `BATCH_S`."""
 CHAIN_S = 1.0
 """The time for which a worker stays with one key, before older events of other keys get their turn."""
 
@@ -131,6 +133,7 @@ class Dispatcher:
         free = self._concurrency - len(self._workers)
         count = max(free, min(BATCH_MAX, int(free * BATCH_S / max(self._attempt_s, 1e-3))))
         window, self._may_have_work = max(count, self._window), False
+        began_s = loop_time_s()
         try:
             claims, read = await self._sessions.commit(self._queue.claim, self.target.name, count, window)
         except IntegrityError:  # another process has begun one of the keys
@@ -142,7 +145,9 @@ class Dispatcher:
             return
         self._may_have_work |= read == window or len(claims) == count
         self._window = min(2 * window, WINDOW_MAX) if read == window and not claims else 0
-        if read and (read < window or not claims):
+        if 0 < read < window and len(claims) < count:
+            self._pause(min(max(GATHER_S, GATHER_FACTOR * (loop_time_s() - began_s)), BATCH_S))
+        elif read and not claims:  # parking a backlog leaves time for deliveries
             self._pause(GATHER_S)
         self._claimed += claims
         for _ in range(min(len(self._claimed), self._concurrency - len(self._workers))):
