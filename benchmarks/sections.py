@@ -33,6 +33,7 @@ from benchmarks.memory import memory_after_a_small_start, memory_after_the_suite
 from benchmarks.messages import messenger_request
 from benchmarks.periods import along_time
 from benchmarks.pivot import pivot_changes
+from benchmarks.query_cubes import processor_time
 from benchmarks.readers import readers_and_writer
 from benchmarks.relational import relational_copy
 from benchmarks.relational_request import relational_request
@@ -194,9 +195,11 @@ that it read.""",
         """\
 Two data nodes are processes with one engine thread and half of the {rows} rows each. They answer over NATS to a query
 cube in the measuring process. The reference is a cube in that process with all rows and two threads. A data node that
-joins is timed until its rows appear in the answers of the query cube.""",
+joins is timed until its rows appear in the answers of the query cube. Processor time is that of two data nodes and the
+query cube together, all in one process.""",
         {
             "distributed": Comparison(two_nodes, 40),
+            "query-cubes": Comparison(processor_time),
             "partials": Comparison(large_partials),
             "late-node": Experiment(late_nodes, 2),
             "helper-tests": Experiment(helper_tests, 1),

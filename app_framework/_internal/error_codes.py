@@ -22,6 +22,7 @@ CODES: Mapping[str, tuple[int, str]] = {
     "CONFLICT": (409, "The state has changed"),
     "CONCURRENCY": (409, "Someone else changed it first"),
     "ALREADY_EXISTS": (409, "Already exists"),
+    "NO_OWNER": (409, "No node owns these rows"),
     "UNKNOWN_VERSION": (410, "That version is gone"),
     "TOO_LARGE": (413, "Too large"),
     "UNSUPPORTED_MEDIA_TYPE": (415, "Unsupported media type"),
@@ -33,6 +34,7 @@ CODES: Mapping[str, tuple[int, str]] = {
     "NOT_LEADER": (503, "This node is not the leader"),
     "UNSTABLE": (503, "The cluster is changing"),
     "UNAVAILABLE": (503, "Service unavailable"),
+    "PARTLY_WRITTEN": (503, "Only some nodes have the change"),
     "TIMEOUT": (504, "Timeout"),
 }
 """Status and title by code. Codes never change their meaning. Titles are texts for people."""

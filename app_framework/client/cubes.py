@@ -13,8 +13,10 @@ from urllib.parse import quote, urlencode
 
 from app_framework._internal.deprecation import renamed_argument
 from app_framework._internal.format import seconds_of
+from app_framework._internal.row_json import write_values
 from app_framework.client.answer import Answer, CellRows
 from app_framework.client.answer_source import AnswerSource
+from app_framework.client.cube_writes import CubeCommit, WrittenVersions
 from app_framework.client.description import (
     Document,
     LevelTypes,
@@ -28,7 +30,7 @@ from app_framework.client.description import (
 )
 from app_framework.client.distribution import CubeDistribution
 from app_framework.client.errors import ProblemError, problem_error
-from app_framework.client.frames import read_arrow, warn
+from app_framework.client.frames import read_arrow, warn, write_arrow
 from app_framework.client.query_document import Names, Order, Where, json_value, names, query_document
 from app_framework.client.text import missing_text, terminal_width
 from app_framework.errors import plain_words
@@ -58,6 +60,7 @@ class Cubes(Mapping[str, "Cube"]):
     """
 
     def __init__(self, client: Client) -> None:
+        self._written = WrittenVersions()
         self._client = client
 
     def discovery(self) -> dict[str, Any]:
@@ -77,7 +80,8 @@ class Cubes(Mapping[str, "Cube"]):
         """
         queries = [query_document(**each) for each in questions]
         limit_s = max((_time_limit_s(self._client, query) for query in queries), default=None)
-        body = self._client.post("/cubes/query", queries, replaces=True, timeout_s=limit_s)
+        sent = [self._written.require(str(each.get("cube")), each) for each in queries]
+        body = self._client.post("/cubes/query", sent, replaces=True, timeout_s=limit_s)
         answers = json.loads(body, parse_float=Decimal)
         url = f"{self._client.url}/cubes/query"
         return [
@@ -171,6 +175,7 @@ class Cube:
         self._client = client
         self._path = f"/cubes/{quote(name, safe='')}"
         self.name = name
+        self._written = client.cubes._written
 
     def discovery(self) -> dict[str, Any]:
         """Return the dimensions, hierarchies, levels and measures of the cube."""
@@ -240,7 +245,7 @@ class Cube:
             order: a measure or level to sort by, or several, the most important first. ``"-flights"`` is descending.
             limit: the most rows without totals.
             **more: further fields of a query: ``having``, ``any``, ``define``, ``all_members``, ``time_zone``, ``top``,
-                ``offset``, ``branch``, ``version``, ``timeout``, ``unavailable``.
+                ``offset``, ``branch``, ``version``, ``min_version``, ``timeout``, ``unavailable``.
 
         Raises:
             ProblemError: if the query has mistakes. The attribute ``errors`` lists all of them.
@@ -259,7 +264,7 @@ class Cube:
         """
         from app_framework.client.following import Following
 
-        return Following(self._client, self._path, query)
+        return Following(self._client, self._path, self._written.require(self.name, query))
 
     @_with_parameters_of(_question)
     def query_arrow(self, query: Document) -> pyarrow.Table:
@@ -324,10 +329,43 @@ class Cube:
             more: ``branch`` and ``version``; the newest version of master unless given.
         """
         wanted = {"level": level, "limit": limit, **more} | ({"prefix": prefix} if prefix is not None else {})
+        if versions := wanted.pop("min_version", None) or self._written.require(self.name, wanted).get("min-version"):
+            wanted["min-version"] = json.dumps(versions)
         found = self._client.get_json(f"{self._path}/members?{urlencode(wanted)}")
         if found.get("partial"):
             warn(missing_text(found["missing"]))
         return list(found["members"])
+
+    def insert(self, table: str, rows: Any, *, node: str | None = None, branch: str = "master") -> CubeCommit:
+        """Insert rows through a query cube, which sends them to their nodes. Later queries of this client see them.
+
+        Args:
+            table: the name of the table.
+            rows: dictionaries by column, a data frame or an Arrow table. A row replaces the one with the same key.
+            node: the node for facts whose member has no owner yet, and for rows of ``local-tables``.
+            branch: the branch to change.
+
+        Raises:
+            ProblemError: if nothing was written, for example with the code ``NO_OWNER``.
+            UnavailableProblemError: if a node does not answer. With the code ``PARTLY_WRITTEN``, its ``facts`` list the
+                ``written``, ``failed`` and ``unknown`` nodes.
+        """
+        if hasattr(rows, "__arrow_c_stream__"):
+            return self._write(table, "rows", write_arrow(rows), node, branch, {"Content-Type": ARROW})
+        return self._write(table, "rows", write_values(rows).encode(), node, branch, {})
+
+    def delete(self, table: str, where: Where, *, node: str | None = None, branch: str = "master") -> CubeCommit:
+        """Delete the rows that match all filters on every node with the table, or only on `node`. See `insert`."""
+        return self._write(table, "delete", write_values({"where": json_value(where)}).encode(), node, branch, {})
+
+    def _write(
+        self, table: str, endpoint: str, body: bytes, node: str | None, branch: str, headers: Mapping[str, str]
+    ) -> CubeCommit:
+        wanted = urlencode({"branch": branch} | ({} if node is None else {"node": node}))
+        path = f"{self._path}/tables/{quote(table, safe='')}/{endpoint}?{wanted}"
+        done = self._client.post_json(path, body, headers=headers)
+        self._written.note(self.name, branch, done["versions"])
+        return CubeCommit(table, done["rows"], done["versions"])
 
     def ask(self, door: str, question: Mapping[str, Any], accept: str | None = None) -> bytes:
         """Return the undecoded answer of one of the cube's endpoints to a query.
@@ -341,6 +379,8 @@ class Cube:
 
     def _ask(self, endpoint: str, query: Mapping[str, Any], accept: str | None) -> tuple[bytes, str]:
         """Return an undecoded answer, and why it is partial if its format cannot say so."""
+        if endpoint in ("query", "explain", "drillthrough"):
+            query = self._written.require(self.name, query)
         return self._client._query(f"{self._path}/{endpoint}", query, accept, _time_limit_s(self._client, query))
 
     def _ask_arrow(self, endpoint: str, query: Document) -> pyarrow.Table:

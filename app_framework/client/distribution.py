@@ -24,6 +24,7 @@ class MaskReport:
         acknowledged: the query cubes that have confirmed it, as ``name@node``.
         failures: the other query cubes, each with the reason.
         masks: the masked members by level.
+        differing: the newly masked members whose new owner has other rows.
     """
 
     version: int
@@ -31,6 +32,7 @@ class MaskReport:
     acknowledged: tuple[str, ...] = ()
     failures: Mapping[str, str] = field(default_factory=dict)
     masks: Mapping[str, Sequence[Any]] = field(default_factory=dict)
+    differing: tuple[Any, ...] = ()
 
 
 class CubeDistribution:
@@ -84,7 +86,12 @@ class CubeDistribution:
     def _change(self, endpoint: str, body: Mapping[str, Any]) -> MaskReport:
         report = self._client.post_json(f"{self._path}/{endpoint}", body, replaces=True, here=True)
         return MaskReport(
-            report["version"], report["complete"], tuple(report["acknowledged"]), report["failures"], report["masks"]
+            report["version"],
+            report["complete"],
+            tuple(report["acknowledged"]),
+            report["failures"],
+            report["masks"],
+            tuple(report.get("differing", ())),
         )
 
     def __repr__(self) -> str:

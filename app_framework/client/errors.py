@@ -151,7 +151,7 @@ class AnswerLostError(ServiceUnavailableError):
         return f"the answer to {self.url} was lost ({self.reason}); check whether the request was executed"
 
 
-FACTS = ("node", "members", "retryable", "epoch", "leader", "request_id")
+FACTS = ("node", "members", "retryable", "epoch", "leader", "request_id", "missing", "written", "failed", "unknown")
 """Fields that a problem may have in addition to its detail."""
 
 

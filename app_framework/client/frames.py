@@ -78,6 +78,16 @@ def read_arrow(stream: bytes) -> pyarrow.Table:
     return table
 
 
+def write_arrow(rows: object) -> bytes:
+    """Return a table or a data frame as an Arrow IPC stream, without the unnamed index of pandas."""
+    arrow = _library("pyarrow", "Arrow tables")
+    table, sink = arrow.table(rows), arrow.BufferOutputStream()
+    table = table.drop_columns([name for name in table.column_names if name.startswith("__index_level_")])
+    with arrow.ipc.new_stream(sink, table.schema) as writer:
+        writer.write_table(table)
+    return bytes(sink.getvalue())
+
+
 def to_polars(table: pyarrow.Table) -> polars.DataFrame:
     """Return a table as a polars data frame, which shares its memory.
 

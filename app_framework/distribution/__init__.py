@@ -21,11 +21,14 @@ if TYPE_CHECKING:
         DataCubeDefinition as DataCubeDefinition,
         QueryCubeDefinition as QueryCubeDefinition,
     )
+    from app_framework.distribution.discovery.description import DataNode as DataNode
     from app_framework.distribution.discovery.view import Topology as Topology
     from app_framework.distribution.distribution import Distribution as Distribution
     from app_framework.distribution.errors import (
         DataNodeUnavailableError as DataNodeUnavailableError,
+        NoOwnerError as NoOwnerError,
         NotDistributedError as NotDistributedError,
+        PartlyWrittenError as PartlyWrittenError,
     )
     from app_framework.distribution.limits import DistributionLimits as DistributionLimits
     from app_framework.distribution.model.federated_model import FederatedModel as FederatedModel
@@ -36,8 +39,9 @@ if TYPE_CHECKING:
         DataCubeId as DataCubeId,
         Refusal as Refusal,
     )
-    from app_framework.distribution.query_cube import DataNode as DataNode, QueryCube as QueryCube
+    from app_framework.distribution.query_cube import QueryCube as QueryCube
     from app_framework.distribution.serving.masks import MaskReport as MaskReport
+    from app_framework.distribution.writing.cube_writer import CubeCommit as CubeCommit
 
 
 _get, __dir__ = lazy_exports(globals())

@@ -35,6 +35,7 @@ from app_framework.database.autoconfigure import explain_model
 from app_framework.database.errors import ModelError
 from app_framework.database.properties import DatabaseProperties
 from app_framework.distribution.properties import DistributionProperties
+from app_framework.distribution.writing.guard import TableRoutes, WriteGuard
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.messaging.messengers import Messengers
 from app_framework.security.cube_rules import CubeRules
@@ -98,8 +99,9 @@ class DistributedCubes(Lifecycle):
             await self._enter()
         if not await self.distribution.settle(self.join_timeout_s):
             _logger.warning("required data cubes have not been discovered; the health of `distribution` lists them")
-        for cube in self.distribution.query_cubes.values():
-            self._log_required_nodes(cube)
+        for name, cube in self.distribution.query_cubes.items():
+            if not self.distribution._is_private(name):
+                self._log_required_nodes(cube)
 
     async def stop(self) -> None:
         """Close the cubes. They do not leave: query cubes that need them wait until they are back."""
@@ -205,11 +207,11 @@ class DistributionAutoConfiguration:
         data_cubes, query_cubes = [*listed[0], *data_cubes], [*listed[1], *query_cubes]
         problems = [*problems_of(data_cubes, query_cubes), *messenger_problems([*data_cubes, *query_cubes], messengers)]
         problems += unruled_data_cubes(data_cubes, query_cubes, rules or CubeRules())
-        if problems or messengers is None:
+        if problems:
             raise ModelError(problems)
         store = decision_store(node, environment.bind(AppProperties).data_dir / STORE_FILE)
         try:
-            yield Distribution(
+            distribution = Distribution(
                 data_cubes,
                 query_cubes,
                 node=context.node_name,
@@ -219,6 +221,8 @@ class DistributionAutoConfiguration:
                 clock=clock,
                 rules=rules,
             )
+            distribution._guard = WriteGuard(rules or CubeRules(), lambda: next(iter(context.all(TableRoutes)), None))
+            yield distribution
         finally:
             await store.close()
 

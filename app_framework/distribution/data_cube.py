@@ -4,39 +4,50 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Literal
 from uuid import uuid4
 
 from app_framework._internal.background import BackgroundTasks
-from app_framework.database.errors import OverloadedError, QueryTimeoutError
+from app_framework.database.errors import ModelError, ModelProblem, OverloadedError, QueryTimeoutError
+from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.discovery.liveness import ContributionVersion
 from app_framework.distribution.discovery.required_data_cubes import CubeRecord, change_cube, masked_by
 from app_framework.distribution.errors import TooManyMembersError
 from app_framework.distribution.limits import DistributionLimits
-from app_framework.distribution.model.model_publisher import Concealment, outline_of
-from app_framework.distribution.protocol.contribution import Announcement, Contribution, DataCubeId, typed_masks
+from app_framework.distribution.model.model_publisher import Concealment, list_merged_measures, outline_of
+from app_framework.distribution.protocol.contribution import (
+    Announcement,
+    Contribution,
+    DataCubeId,
+    TableRole,
+    typed_masks,
+)
 from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.distribution.serving.contribution_publisher import Publisher
 from app_framework.distribution.serving.data_cube_service import DataCubeService
 from app_framework.distribution.serving.masks import Acknowledgements, MaskReport, Masks, changed_masks
-from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
+from app_framework.distribution.writing.guard import WriteGuard
+from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, near_matches
 from app_framework.messaging.beacon import Beacon
 from app_framework.messaging.bus import Subscription
+from app_framework.olap.protected_tables import list_looked_up
 from app_framework.olap.query import member_json
+from app_framework.security.cube_rules import CubeRules
 
 if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore
     from app_framework.database import CommitListener, Database
     from app_framework.messaging import Messenger
     from app_framework.olap.cube import Cube
-    from app_framework.security.cube_rules import CubeRules
+
 
 _logger = logging.getLogger(__name__)
 
 DataCubeState = Literal["closed", "joined", "stopped"]
 RETRY_S = 0.5
+JOINED: TableRole = "joined"
 
 
 class DataCube:
@@ -55,6 +66,7 @@ class DataCube:
         sources: the document database or keyed table that each table follows, such as ``databases/Shop``.
         limits: the bounds.
         rules: the cube rules of this node. If they name the cube, only query cubes with rules are answered.
+        local_tables: the joined tables whose keys mean something else on each node, so that they are not compared.
 
     Attributes:
         id: its node and its name.
@@ -81,8 +93,10 @@ class DataCube:
         sources: Mapping[str, str] | None = None,
         limits: DistributionLimits | None = None,
         rules: CubeRules | None = None,
+        local_tables: Sequence[str] = (),
     ) -> None:
         self._rules = rules.digest(cube.name) if rules else ""
+        self._guard = WriteGuard(rules or CubeRules())
         concealed = concealed or Concealment()
         self.cube = cube
         self.id = DataCubeId(node, cube.name)
@@ -101,7 +115,15 @@ class DataCube:
             _logger.warning("data cube '%s' also conceals measure %r, because it %s", self.id, name, reason)
         self._database = database
         followed, tables = sources or {}, {join.table.name for join in cube.model.joins.joins.values()}
-        self._sources = tuple(sorted({followed[table] for table in tables & followed.keys()}))
+        joined = tables - {cube.model.joins.base.name}
+        if problems := [*_check_local_tables(local_tables, joined, concealed.path)]:
+            raise ModelError(problems)
+        self._tables: dict[str, TableRole] = {name: "local" if name in local_tables else "joined" for name in joined}
+        self._tables[cube.model.joins.base.name] = "facts"
+        self._merged_measures = list_merged_measures(cube.model, self.outline)
+        # The node adds the tables that its query cubes look up.
+        self._looked_up = list_looked_up(cube.model.measures[name] for name in self.outline.merged_measures)
+        self._sources = tuple(sorted({followed[table] for table in (tables | self._looked_up) & followed.keys()}))
         database.published |= tables
         self._store = store
         self._record = CubeRecord(node, cube.name, application, rules=self._rules)
@@ -244,6 +266,11 @@ class DataCube:
 
     # -- internals -----------------------------------------------------------------------------------------------------
 
+    def _find_version(self, branch: str) -> int:
+        """Return the newest version that a query cube can read for a branch."""
+        found = None if branch == MASTER or branch in self._concealed.branches else self._database.branches.get(branch)
+        return self._database.version if found is None else found.version
+
     async def _change(self, change: Callable[[CubeRecord], CubeRecord]) -> None:
         record = await change_cube(self._store, SubjectNames(self.cluster), self._record, change)
         self._record = replace(record, application=self.application)
@@ -276,10 +303,12 @@ class DataCube:
             0,
             priority=self.priority,
             sources=self._sources,
+            tables=dict(sorted((dict.fromkeys(self._looked_up, JOINED) | self._tables).items())),
         )
         self._publisher = Publisher(
             contribution, visible, self._database, hidden=self._concealed.branches, limits=self.limits
         )
+        self._publisher.digests.add_lookups(sorted(self._looked_up))
         self._service = DataCubeService(
             self.cube.model,
             self._concealed,
@@ -291,6 +320,7 @@ class DataCube:
             aggregates=lambda: self.cube.aggregates,
             has_rules=bool(self._rules),
             rewrites=self.cube.rewrites,
+            guard=self._guard,
         )
         try:
             listener = self._database.listen()
@@ -410,6 +440,13 @@ class DataCube:
 
     def __repr__(self) -> str:
         return f"<DataCube '{self.id}' of application {self.application!r}, {self.state}>"
+
+
+def _check_local_tables(names: Sequence[str], joined: set[str], path: tuple[str | int, ...]) -> Iterator[ModelProblem]:
+    for i, name in enumerate(names):
+        if name not in joined:
+            text = f"the cube joins no table {name!r}."
+            yield ModelProblem((*path, "local-tables", i), "UNKNOWN_TABLE", text, near_matches(name, joined), word=name)
 
 
 def _written(masks: Masks) -> dict[str, tuple[object, ...]]:

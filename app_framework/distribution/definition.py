@@ -14,6 +14,7 @@ from app_framework.security.cube_rules import CubeRules
 
 ConfigurationPath = tuple[str | int, ...]
 Replication = Literal["on-slicer", "always", "never"]
+OnIncomplete = Literal["mark", "refuse"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +30,7 @@ class DataCubeDefinition:
         concealed_measures: names of measures that query cubes do not see.
         concealed_branches: names of branches that query cubes do not see.
         priority: if several data cubes hold a member, the one with the lowest number answers.
+        local_tables: joined tables whose keys mean something else on each node, so that they are not compared.
         path: its place in the configuration.
 
     >>> DataCubeDefinition("flights", application="airline", concealed_measures=["cost"])
@@ -44,6 +46,7 @@ class DataCubeDefinition:
     concealed_branches: Sequence[str] = ()
     priority: int | None = None
     path: ConfigurationPath = ()
+    local_tables: Sequence[str] = ()
 
     def __post_init__(self) -> None:
         if not self.path:
@@ -70,13 +73,15 @@ class QueryCubeDefinition:
         dimensions: dimensions with levels from measures:
             ``{"Frequency": {"levels": {"orders_made": {"per": ["customer"], "of": "orders"}}}}``.
         caption: the name that pages show; empty for `name`.
+        on_incomplete: whether an answer that lacks rows, or reads tables that differ, is marked or refused.
+        cubes: instead of `applications`, cubes of this node. Each is an application that no other node sees.
 
     >>> QueryCubeDefinition("world", applications={"airline": ["origin"]})
     <QueryCubeDefinition 'world' of applications airline>
     """
 
     name: str
-    applications: Mapping[str, Sequence[str]]
+    applications: Mapping[str, Sequence[str]] = field(default_factory=dict)
     data_overlap: bool = False
     replication: Replication = "on-slicer"
     measures: Mapping[str, object] = field(default_factory=dict)
@@ -86,13 +91,22 @@ class QueryCubeDefinition:
     required_nodes: Mapping[str, Sequence[str]] = field(default_factory=dict)
     dimensions: Mapping[str, object] = field(default_factory=dict)
     caption: str = ""
+    on_incomplete: OnIncomplete = "mark"
+    cubes: Sequence[str] = ()
 
     def __post_init__(self) -> None:
         if not self.path:
             object.__setattr__(self, "path", ("distribution", "query-cubes", self.name))
 
     def __repr__(self) -> str:
-        return f"<QueryCubeDefinition {self.name!r} of applications {', '.join(self.applications)}>"
+        return f"<QueryCubeDefinition {self.name!r} of applications {', '.join(self.applications or self.cubes)}>"
+
+
+def list_private_cubes(query_cube: QueryCubeDefinition) -> list[DataCubeDefinition]:
+    """Return the data cubes that `cubes` of a query cube stands for."""
+    return [
+        DataCubeDefinition(name, name, path=(*query_cube.path, "cubes", i)) for i, name in enumerate(query_cube.cubes)
+    ]
 
 
 def problems_of(
@@ -107,8 +121,9 @@ def problems_of(
         query_cubes: the declared query cubes.
         cubes: the names of the existing cubes; None if they are not known.
     """
+    private = [cube for each in query_cubes for cube in list_private_cubes(each)]
     return [
-        *(problem for each in data_cubes for problem in _cube_problems(each, cubes)),
+        *(problem for each in (*data_cubes, *private) for problem in _cube_problems(each, cubes)),
         *_duplicates([(each.cube, each.path) for each in data_cubes], "data cubes of", "DUPLICATE_DATA_CUBE"),
         *(problem for each in query_cubes for problem in _query_cube_problems(each)),
         *_duplicates([(each.name, each.path) for each in query_cubes], "query cubes called", "DUPLICATE_CUBE"),
@@ -121,6 +136,8 @@ def messenger_problems(
     """Return a problem for each declaration with a messenger that the node does not have."""
     problems: list[ModelProblem] = []
     for each in declared:
+        if isinstance(each, QueryCubeDefinition) and each.cubes:
+            continue  # it has a messenger of its own
         if messengers is None:
             text = f"the node has no messenger. {MESSAGING} brings one: {install_command(MESSAGING)}"
             problems.append(ModelProblem(each.path, "UNKNOWN_MESSENGER", text, of_key=True))
@@ -137,8 +154,16 @@ def unruled_data_cubes(
 ) -> Iterator[ModelProblem]:
     """Yield a problem for each data cube without rules whose rows the rules of a query cube restrict."""
     for query_cube in query_cubes:
-        for each in data_cubes if rules.restricts(query_cube.name) else ():
-            if each.application in query_cube.applications and each.cube not in rules.by_cube:
+        own = list_private_cubes(query_cube) or [
+            each for each in data_cubes if each.application in query_cube.applications
+        ]
+        for name in (
+            name for name in query_cube.cubes if name in rules.by_cube and query_cube.name not in rules.by_cube
+        ):
+            text = f"cube {name!r} has rules, so query cube {query_cube.name!r}, which has its rows, needs rules too."
+            yield ModelProblem(("security", "cube-rules"), "UNRESTRICTED_CUBE", text)
+        for each in own if rules.restricts(query_cube.name) else ():
+            if each.cube not in rules.by_cube:
                 text = (
                     f"cube {each.cube!r} has no rules, but it has rows of query cube {query_cube.name!r}, whose rules"
                     f" protect them. Write rules for {each.cube!r}. To show it to everybody with a login:"
@@ -161,7 +186,13 @@ def _query_cube_problems(definition: QueryCubeDefinition) -> Iterator[ModelProbl
     if "/" in name:
         text = f"a cube cannot be called {name!r}: its name is a part of URLs, without `/`."
         yield ModelProblem(path, "INVALID_NAME", text, of_key=True)
-    if not definition.applications:
+    if definition.cubes:
+        yield from _duplicates([(e.cube, e.path) for e in list_private_cubes(definition)], "cubes", "DUPLICATE_CUBE")
+        for key in ("applications", "cluster", "messenger", "data-overlap"):
+            if getattr(definition, key.replace("-", "_")):
+                text = f"`cubes` joins cubes of this node, so query cube {name!r} cannot have `{key}` too."
+                yield ModelProblem((*path, key), "CONFLICTING_KEYS", text, of_key=True)
+    elif not definition.applications:
         text = f"query cube {name!r} needs an application: `applications: {{name: {{distributing-levels: []}}}}`."
         yield ModelProblem((*path, "applications"), "APPLICATION_REQUIRED", text)
     for application, levels in definition.applications.items():

@@ -19,22 +19,28 @@ from app_framework._internal.clock import Clock
 from app_framework._internal.features import ClusterFeatures
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.distribution.data_cube import DataCube
-from app_framework.distribution.definition import DataCubeDefinition, QueryCubeDefinition
+from app_framework.distribution.definition import DataCubeDefinition, QueryCubeDefinition, list_private_cubes
+from app_framework.distribution.discovery.description import DataNode
 from app_framework.distribution.discovery.required_data_cubes import cubes_of, node_left, node_stayed
 from app_framework.distribution.errors import NotDistributedError
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.model.model_publisher import Concealment
 from app_framework.distribution.protocol.subjects import SubjectNames
-from app_framework.distribution.query_cube import DataNode, QueryCube
+from app_framework.distribution.query_cube import QueryCube
+from app_framework.distribution.startup_checks import check_query_cube
+from app_framework.distribution.writing.guard import WriteGuard
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, near_matches
+from app_framework.messaging.memory import MemoryNetwork
+from app_framework.messaging.messenger import Messenger
 from app_framework.olap.manager import CubeSource, Queryable
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
+from app_framework.security.cube_rules import CubeRules
 
 if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore
     from app_framework.database import Database
     from app_framework.messaging.messengers import Messengers
-    from app_framework.security.cube_rules import CubeRules
+
 
 _logger = logging.getLogger(__name__)
 
@@ -52,7 +58,7 @@ class Distribution(CubeSource):
         data_cubes: the declarations of the data cubes.
         query_cubes: the declarations of the query cubes.
         node: the name of this node.
-        messengers: the messengers of this node.
+        messengers: the messengers of this node; None if all query cubes only join its own cubes.
         store: the consensus store, which records the cubes that take part and the required data cubes.
         limits: the bounds.
         aggregations: the aggregations that measures of data cubes may use.
@@ -73,7 +79,7 @@ class Distribution(CubeSource):
         query_cubes: Sequence[QueryCubeDefinition],
         *,
         node: str,
-        messengers: Messengers,
+        messengers: Messengers | None,
         store: ConsensusStore,
         limits: DistributionLimits | None = None,
         aggregations: Aggregations = AGGREGATIONS,
@@ -88,14 +94,18 @@ class Distribution(CubeSource):
         self.limits = limits or DistributionLimits()
         self._troubles: dict[str, str] = {}
         self._declared = {each.cube: each for each in data_cubes}
+        # The data cubes that `cubes` stands for are called QUERY_CUBE/CUBE here, which no other cube can be.
+        self._declared |= {f"{each.name}/{one.cube}": one for each in query_cubes for one in list_private_cubes(each)}
+        self._guard = WriteGuard(rules or CubeRules())
+        self._own_messenger: Messenger | None = None
         self._messengers = messengers
         self.store = store
         self._database: Database | None = None
         self._sources: Mapping[str, str] = {}
         self._data_cubes: dict[str, DataCube] = {}
         self._query_cubes_declared = {each.name: each for each in query_cubes}
-        self._query_cubes = {each.name: self._query_cube(each) for each in query_cubes}
         self.cluster = ""
+        self._query_cubes = {each.name: self._query_cube(each) for each in query_cubes}
         self._opening: dict[str, asyncio.Task[None]] = {}
         self._changing = asyncio.Lock()
 
@@ -105,7 +115,7 @@ class Distribution(CubeSource):
 
         A data cube is replaced by another object when the model of its cube changes.
         """
-        return MappingProxyType(self._data_cubes)
+        return MappingProxyType({name: cube for name, cube in self._data_cubes.items() if name == cube.name})
 
     @property
     def query_cubes(self) -> Mapping[str, QueryCube]:
@@ -113,7 +123,7 @@ class Distribution(CubeSource):
         return MappingProxyType(self._query_cubes)
 
     def __iter__(self) -> Iterator[str]:
-        yield from self._data_cubes
+        yield from self.data_cubes
         yield from self._query_cubes
 
     def cube(self, name: str) -> DataCube | QueryCube:
@@ -124,8 +134,7 @@ class Distribution(CubeSource):
         """
         found = self._data_cubes.get(name) or self._query_cubes.get(name)
         if found is None:
-            known = [*self._data_cubes, *self._query_cubes]
-            raise NotDistributedError(name, near_matches(name, known))
+            raise NotDistributedError(name, near_matches(name, [*self]))
         return found
 
     def describe(self, name: str) -> dict[str, object]:
@@ -168,7 +177,7 @@ class Distribution(CubeSource):
     @property
     def needs(self) -> Mapping[str, Sequence[str | int]]:
         """The names of the data cubes, with the places of their declarations in the configuration."""
-        return {name: definition.path for name, definition in self._declared.items()}
+        return {definition.cube: definition.path for definition in self._declared.values()}
 
     def about(self, cube: str) -> Mapping[str, object]:
         """Return the properties that a cube has as a data cube. Empty if it is not one."""
@@ -193,14 +202,20 @@ class Distribution(CubeSource):
         self._database, self._sources = database, dict(sources or {})
         problems: list[ModelProblem] = []
         for name, declared in self._declared.items():
-            if name not in cubes:
-                text, near = f"there is no cube {name!r}.", near_matches(name, cubes)
+            if declared.cube not in cubes.keys() - self._query_cubes.keys():
+                text, near = f"there is no cube {declared.cube!r} with rows.", near_matches(declared.cube, cubes)
                 problems.append(ModelProblem(declared.path, "UNKNOWN_CUBE", text, near, of_key=True))
                 continue
             try:
-                self._data_cubes[name] = self._data_cube(name, cubes[name])
+                self._data_cubes[name] = self._data_cube(name, cubes[declared.cube])
             except ModelError as error:
                 problems += error.problems
+        for name, cube in self._query_cubes.items() if not problems else ():
+            cube._guard = self._guard
+            if database is not None:
+                cube._connect(database, self._data_cubes.values)
+            own = [each for key, each in self._data_cubes.items() if key.startswith(f"{name}/")]
+            problems += check_query_cube(self._query_cubes_declared[name], cube, own, database)
         if problems:
             raise ModelError(problems)
 
@@ -211,19 +226,27 @@ class Distribution(CubeSource):
         """
         async with self._changing:
             self.cluster = cluster
-            await asyncio.gather(*map(self._open, self))
+            for name in self._names:  # a query cube looks for the data cubes of its node when it opens
+                self.cube(name).cluster, self.cube(name).messenger = (
+                    self._find_cluster(name),
+                    self._find_messenger(name),
+                )
+            await asyncio.gather(*map(self._open, self._names))
 
     async def close(self) -> None:
         """Close all cubes. Their data cubes do not leave and stay required."""
         async with self._changing:
-            await asyncio.gather(*map(self._close, self))
+            await asyncio.gather(*map(self._close, self._names))
+            if self._own_messenger is not None:
+                await self._own_messenger.close()
+                self._own_messenger = None
             self.cluster = ""
 
     async def exchange(self, cubes: Mapping[str, Queryable]) -> None:
         """Replace the data cubes whose model has changed."""
         async with self._changing:
             for name, old in tuple(self._data_cubes.items()):
-                new = cubes.get(name)
+                new = cubes.get(old.name)
                 if new is None or new is old.cube:
                     continue
                 await self._close(name)
@@ -258,7 +281,7 @@ class Distribution(CubeSource):
             if gone and (back := gone.intersection(await staying())):
                 # A node that was registered again meanwhile may have read its record before this one was written.
                 await node_stayed(self.store, subjects, [each for each in records.values() if each.node in back])
-            for cube in map(self.cube, self):
+            for cube in map(self.cube, self._names):
                 if self.node in members and cube.cluster == cluster:
                     await cube.rejoin()
 
@@ -297,30 +320,37 @@ class Distribution(CubeSource):
             return True
         nodes = {(each.node, each.cube): each for each in cube.nodes}
         own = [
-            (self.node, name)
-            for name in self._data_cubes
-            if self._is_queried(name, self._query_cubes_declared[cube.name])
+            (self.node, each.name) for each in (cube._own.list_cubes() if cube._own else ()) if each.state == "joined"
         ]
         # A node that has never joined may start long after this one. Until then queries are refused with its name.
         known = [each for each in nodes.values() if each.cube]
         return not any(each.state in UNSETTLED for each in known) and nodes.keys() >= set(own)
 
-    def _is_queried(self, name: str, by: QueryCubeDefinition) -> bool:
-        """Return whether a query cube of this node answers from a data cube of this node."""
-        declared = self._declared[name]
-        return (
-            self._data_cubes[name].state == "joined"
-            and declared.application in by.applications
-            and (declared.cluster or self.cluster) == (by.cluster or self.cluster)
-            and self._messengers.get(declared.messenger) is self._messengers.get(by.messenger)
-        )
-
     # -- internals -----------------------------------------------------------------------------------------------------
+
+    @property
+    def _names(self) -> list[str]:
+        return [*self._data_cubes, *self._query_cubes]
+
+    def _is_private(self, name: str) -> bool:
+        """Return whether a cube is a query cube with `cubes`, or one of these."""
+        declared = self._query_cubes_declared.get(name.partition("/")[0])
+        return declared is not None and bool(declared.cubes)
+
+    def _find_cluster(self, name: str) -> str:
+        if self._is_private(name):
+            return f"{self.cluster}/{self.node}/{name.partition('/')[0]}"
+        return (self._declared.get(name) or self._query_cubes_declared[name]).cluster or self.cluster
+
+    def _find_messenger(self, name: str) -> Messenger:
+        if self._is_private(name):
+            self._own_messenger = self._own_messenger or Messenger(MemoryNetwork(transcript_max=0).bus(self.node))
+            return self._own_messenger
+        assert self._messengers is not None, "`messenger_problems` reports it"
+        return self._messengers.get((self._declared.get(name) or self._query_cubes_declared[name]).messenger)
 
     async def _open(self, name: str) -> None:
         cube = self.cube(name)
-        named = self._declared[name].cluster if name in self._declared else self._query_cubes_declared[name].cluster
-        cube.cluster = named or self.cluster
         self._troubles.pop(name, None)
         try:
             await cube.open()
@@ -362,14 +392,14 @@ class Distribution(CubeSource):
         assert isinstance(cube, Cube), "only cubes over a database can be data cubes"
         assert self._database is not None, "`connect` has set it"
         if cube.outside is not None:
-            text = f"cube {name!r} has its rows in engine {cube.outside.engine!r}, so it cannot be a data cube."
+            text = f"cube {cube.name!r} has its rows in engine {cube.outside.engine!r}, so it cannot be a data cube."
             raise ModelError([ModelProblem(declared.path, "NO_ROWS", text, of_key=True)])
-        return DataCube(
+        made = DataCube(
             cube,
             self._database,
             node=self.node,
-            cluster=declared.cluster or self.cluster,
-            messenger=self._messengers.get(declared.messenger),
+            cluster=self._find_cluster(name),
+            messenger=self._find_messenger(name),
             store=self.store,
             application=declared.application,
             concealed=Concealment(
@@ -382,20 +412,27 @@ class Distribution(CubeSource):
             sources=self._sources,
             limits=self.limits,
             rules=self._rules,
+            local_tables=declared.local_tables,
         )
+        made._guard = self._guard
+        for each in self._query_cubes.values():
+            if made.application in each.applications:
+                made._looked_up |= each._looked_up & self._database.tables.keys()
+        return made
 
     def _query_cube(self, declared: QueryCubeDefinition) -> QueryCube:
         return QueryCube(
             declared.name,
             node=self.node,
-            cluster=declared.cluster,
-            messenger=self._messengers.get(declared.messenger),
+            cluster=self._find_cluster(declared.name),
+            messenger=self._find_messenger(declared.name),
             store=self.store,
-            applications=declared.applications,
+            applications=declared.applications or dict.fromkeys(declared.cubes, ()),
+            on_incomplete=declared.on_incomplete,
             data_overlap=declared.data_overlap,
             replication=declared.replication,
             measures=declared.measures,
-            required_nodes=declared.required_nodes,
+            required_nodes=declared.required_nodes or dict.fromkeys(declared.cubes, (self.node,)),
             limits=self.limits,
             aggregations=self._aggregations,
             dimensions=declared.dimensions,

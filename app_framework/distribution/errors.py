@@ -2,6 +2,9 @@
 
 ServiceUnavailableError
 ├── DataNodeUnavailableError   a required data cube does not answer; names its node and members
+├── TablesDifferError          nodes started with the same joined table, and now contradict each other
+├── WriteUnavailableError      a node that a write needs does not answer; nothing was written
+├── PartlyWrittenError         PARTLY_WRITTEN  some nodes may have a write, and others not
 ├── OtherIncarnationError      a data cube was started again since its contribution was fetched
 ├── DistributionStoppedError   a query cube is stopped and does not answer
 ├── RulesMissingError          a query cube without cube rules queries a data cube with rules
@@ -11,6 +14,8 @@ ResultTooLargeError (app_framework.database.errors)
 └── PartTooLargeError          TOO_LARGE  the partial answer of one data cube is too large; names its node
 
 UserError
+├── NoOwnerError               NO_OWNER   it is not known which node gets some rows
+├── WriteRefusedError          a forwarded write is refused, with the code of the cause
 ├── NotDistributedError        CONFLICT   a cube is not a data cube or query cube, or not the kind that is needed
 └── ModelError (app_framework.database.errors)   a cube cannot be published as declared; every problem with its path
 
@@ -133,6 +138,18 @@ def _listed(values: Sequence[object]) -> str:
 
 
 @dataclass(eq=False)
+class TablesDifferError(ServiceUnavailableError):
+    """Raised when nodes started with the same joined table, and now contradict each other in one of its rows."""
+
+    missing: Sequence[Mapping[str, object]]  # the marks that a partial answer would have
+
+    def __str__(self) -> str:
+        table = f"Table {self.missing[0]['table']!r}" if "table" in self.missing[0] else "A table"
+        nodes = " and ".join(repr(each["node"]) for each in self.missing)
+        return f"{table} differs between nodes {nodes}. Write the change to the query cube, so that every node has it."
+
+
+@dataclass(eq=False)
 class OtherIncarnationError(ServiceUnavailableError):
     """Raised when a data cube was started again since its contribution was fetched."""
 
@@ -206,3 +223,65 @@ class RulesUnfitError(ServiceUnavailableError):
             f"The rules of cube {self.cube!r} do not fit its data cubes, so your access cannot be determined."
             " Administrators can find the reason in this node's log and health details."
         )
+
+
+@dataclass(eq=False)
+class WriteRefusedError(UserError):
+    """Raised when a forwarded write is refused."""
+
+    sentence: str
+    code: str = "INVALID_REQUEST"
+
+    def __str__(self) -> str:
+        return self.sentence
+
+
+@dataclass(eq=False)
+class NoOwnerError(UserError):
+    """Raised when it is not known which node gets some rows. Nothing was written."""
+
+    code = "NO_OWNER"
+    field = "node"
+
+    rows: str  # the rows, in words
+    owners: tuple[str, ...] = ()  # the nodes that each own one of their members
+
+    def __str__(self) -> str:
+        if self.owners:
+            return f"No node can own {self.rows}: these members are on nodes {' and '.join(map(repr, self.owners))}."
+        return f"No node owns {self.rows}. Choose one with `node`."
+
+
+@dataclass(eq=False)
+class WriteUnavailableError(ServiceUnavailableError):
+    """Raised when a node that a write needs does not answer."""
+
+    node: str
+    reason: str
+    may_have_arrived: bool = False  # whether the node may have carried out the step, which matters for a commit
+
+    def __str__(self) -> str:
+        return f"This write needs node {self.node!r}, but {self.reason.removesuffix('.')}. Nothing was written."
+
+
+@dataclass(eq=False)
+class PartlyWrittenError(ServiceUnavailableError):
+    """Raised when some nodes may have a write, and others not. Deletes and rows with a key can be sent again."""
+
+    code = "PARTLY_WRITTEN"
+    retryable = False  # rows without a key might be stored twice
+
+    versions: Mapping[str, int]  # the version of each node that has it
+    failed: Sequence[str]  # the nodes that do not have it
+    unknown: Sequence[str]  # the nodes that did not answer
+    reasons: str = ""  # those that the failed nodes gave
+
+    @property
+    def written(self) -> list[str]:
+        """The nodes that have it."""
+        return [*self.versions]
+
+    def __str__(self) -> str:
+        groups = {"is stored on": self.written, "failed on": self.failed, "may or may not be stored on": self.unknown}
+        told = ", and ".join(f"{verb} {', '.join(map(repr, nodes))}" for verb, nodes in groups.items() if nodes)
+        return f"The write {told}. Deletes and rows with a key can be sent again. {self.reasons}".rstrip()

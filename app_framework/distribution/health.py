@@ -2,15 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from app_framework._internal.marks import REFUSED, describe_mark
 from app_framework.boot import Endpoint, EndpointRequest, EndpointResponse, Health, HealthIndicator
+from app_framework.errors import FrameworkError, UserError
 
 if TYPE_CHECKING:
+    from app_framework._internal.marks import Mark
     from app_framework.distribution.data_cube import DataCube
+    from app_framework.distribution.discovery.description import DataNode
     from app_framework.distribution.distribution import Distribution
-    from app_framework.distribution.query_cube import DataNode, QueryCube
+    from app_framework.distribution.query_cube import QueryCube
+
+
+MARKS_S = 1.0
+"""The time that the indicator waits for nodes to compare their rows."""
+MEMBERS_SHOWN_MAX = 10
 
 
 class DistributionHealth(HealthIndicator):
@@ -18,8 +28,8 @@ class DistributionHealth(HealthIndicator):
 
     UNKNOWN while one is not, while the consensus store is not available, or while the database cannot read the members
     of a data cube of this node: a restart would not help, and other queries are answered. OUT_OF_SERVICE when a query
-    cube was stopped. DOWN when a cube of this node cannot take part as it is declared. A data cube that was refused or
-    stopped is listed and does not change the state.
+    cube was stopped. DOWN when a cube of this node cannot take part as it is declared. It is also UNKNOWN while answers
+    are marked. A data cube that was stopped, or is refused as a whole, is listed and does not change the state.
     """
 
     reveals_data = True
@@ -27,12 +37,14 @@ class DistributionHealth(HealthIndicator):
     def __init__(self, distribution: Distribution) -> None:
         self._distribution = distribution
 
-    def health(self) -> Health:
+    async def health(self) -> Health:
         """Return the state with the cubes that take part, and the required and missing data cubes."""
         distribution = self._distribution
+        cubes = distribution.query_cubes
+        marks = dict(zip(cubes, await asyncio.gather(*map(_list_marks, cubes.values())), strict=True))
         details: dict[str, object] = {
             "dataCubes": {name: _data_cube(cube) for name, cube in distribution.data_cubes.items()},
-            "queryCubes": {name: _counts(cube) for name, cube in distribution.query_cubes.items()},
+            "queryCubes": {name: _counts(cube, marks[name]) for name, cube in cubes.items()},
         }
         troubles = [f"{name}: {reason}" for name, reason in sorted(distribution.troubles.items())]
         if distribution.troubles.keys() - distribution.waiting:
@@ -45,6 +57,10 @@ class DistributionHealth(HealthIndicator):
         missing = sorted({node for cube in distribution.query_cubes.values() for node in _missing(cube)})
         if missing:
             return Health.unknown(reason=f"not discovered: {', '.join(missing)}", **details)
+        if marked := [
+            f"{n}: {describe_mark(e)}" for n, own in marks.items() for e in own if e.get("reason") != REFUSED
+        ]:
+            return Health.unknown(reason="; ".join(marked), **details)
         return Health.up(**details)
 
 
@@ -73,7 +89,16 @@ def _data_cube(cube: DataCube) -> dict[str, object]:
     return {"application": cube.application, "state": cube.state}
 
 
-def _counts(cube: QueryCube) -> dict[str, object]:
+async def _list_marks(cube: QueryCube) -> list[Mark]:
+    """Return the marks that answers may have. Comparisons are kept, so this is cheap while nothing changes."""
+    try:
+        marks = await cube._started.list_marks(MARKS_S)
+    except (UserError, FrameworkError):  # the cube is stopped, or the nodes are busy
+        return []
+    return [{**each, "members": {n: own[:MEMBERS_SHOWN_MAX] for n, own in each["members"].items()}} for each in marks]
+
+
+def _counts(cube: QueryCube, marks: list[Mark]) -> dict[str, object]:
     counts: dict[str, object] = {
         "state": cube.state,
         "required": sum(node.required for node in cube.nodes),
@@ -81,6 +106,8 @@ def _counts(cube: QueryCube) -> dict[str, object]:
     }
     if missing := list(_missing(cube)):
         counts["missing"] = missing
+    if marks:
+        counts["marks"] = marks
     if cube.problems:
         counts["problems"] = list(cube.problems)
     if cube.differences:

@@ -21,3 +21,4 @@ class DistributionLimits:
     mask_s: float = 10.0  # how long masking waits for the replies of query cubes
     deltas_kept: int = 16  # the number of versions whose changes of members a data cube keeps
     failures_max: int = 8  # how often a query is repeated with a newer version before it is refused
+    compared_rows_max: int = 100_000  # the most rows of a joined table that is compared between nodes key by key

@@ -37,6 +37,9 @@ class DataCubeProperties(ConfigProperties):
     )
     concealed_measures: list[str] = Field(default=[], description="Measures that are hidden from query cubes.")
     concealed_branches: list[str] = Field(default=[], description="Branches that are hidden from query cubes.")
+    local_tables: list[str] = Field(
+        default=[], description="Joined tables whose keys mean something else on each node. They are not compared."
+    )
     priority: int | None = Field(
         default=None,
         description="Priority if several data cubes have the same member. The lowest number answers. Default: the "
@@ -72,7 +75,16 @@ class QueryCubeProperties(ConfigProperties):
         default="", description="Messenger to use, such as `in-memory` or `nats`. Default: that of the node."
     )
     caption: str = Field(default="", max_length=200, description="Name that pages show. Default: the name.")
-    applications: dict[str, ApplicationProperties] = Field(description="Applications by name, at least one.")
+    applications: dict[str, ApplicationProperties] = Field(
+        default={}, description="Applications by name, at least one."
+    )
+    cubes: list[str] = Field(
+        default=[], description="Instead of `applications`: cubes of this node, such as those of several fact tables."
+    )
+    on_incomplete: Literal["mark", "refuse"] = Field(
+        default="mark",
+        description="Whether an answer that lacks rows, or reads tables that differ, is marked or refused.",
+    )
     data_overlap: bool = Field(
         default=False,
         description="Whether several data cubes may have the same member. Then an application has exactly one "
@@ -103,6 +115,11 @@ class DistributionLimitsProperties(ConfigProperties):
         default=_LIMITS.rows_max,
         ge=1,
         description="Maximum number of rows in an answer, and in the partial answer of one data cube.",
+    )
+    compared_rows: int = Field(
+        default=_LIMITS.compared_rows_max,
+        ge=0,
+        description="Maximum number of rows in a joined table that is compared between nodes key by key.",
     )
     part_size: DataSize = Field(
         default=_LIMITS.bytes_max,
@@ -156,6 +173,7 @@ class DistributionLimitsProperties(ConfigProperties):
             mask_s=self.mask.total_seconds(),
             deltas_kept=self.deltas,
             failures_max=self.attempts,
+            compared_rows_max=self.compared_rows,
         )
 
 
@@ -190,6 +208,7 @@ class DistributionProperties(ConfigProperties, prefix="distribution"):
                 tuple(each.concealed_measures),
                 tuple(each.concealed_branches),
                 each.priority,
+                local_tables=tuple(each.local_tables),
             )
             for name, each in self.data_cubes.items()
         ]
@@ -205,6 +224,8 @@ class DistributionProperties(ConfigProperties, prefix="distribution"):
                 required_nodes={name: tuple(of.required_nodes) for name, of in each.applications.items()},
                 dimensions=each.dimensions,
                 caption=each.caption,
+                on_incomplete=each.on_incomplete,
+                cubes=tuple(each.cubes),
             )
             for name, each in self.query_cubes.items()
         ]

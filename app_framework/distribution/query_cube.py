@@ -1,17 +1,16 @@
 """A query cube: a cube without rows that answers from all data cubes of its applications.
 
-The steps of a query are plan, defaults, split, route, query and merge. A query uses one view from beginning to end. If
-a data cube no longer has the version in that view, the query begins again with a newer view.
+This is its public face and its life. `querying` answers its queries, `writing` forwards its writes, and `discovery`
+knows its data cubes.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
-import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from contextlib import AsyncExitStack
+from dataclasses import replace
 from functools import cached_property
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
@@ -19,44 +18,42 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.features import ClusterFeatures
 from app_framework.cluster.store.records import change_record
-from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.versions.branches import MASTER
-from app_framework.distribution.discovery.required_data_cubes import QueryCubeRecord
-from app_framework.distribution.discovery.view import View, missing_of, missing_record, why_undiscovered
-from app_framework.distribution.errors import DataNodeUnavailableError, DistributionStoppedError
-from app_framework.distribution.limits import DistributionLimits
-from app_framework.distribution.protocol.contribution import DataCubeId
-from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError, VersionMovedError
-from app_framework.distribution.protocol.query_spans import query_span
-from app_framework.distribution.protocol.subjects import SubjectNames
-from app_framework.distribution.querying.query_planner import QueryPlanner, no_number
-from app_framework.distribution.querying.routing import Members
-from app_framework.distribution.querying.row_gathering import RowGatherer
-from app_framework.distribution.querying.scatter_gather import (
-    NO_VERSIONS,
-    GatheredAnswer,
-    ScatterGather,
-    UnevenVersionsError,
-    labels_of,
-    left_s,
-    requested_versions,
+from app_framework.distribution.discovery.description import (
+    DataNode,
+    describe_node,
+    list_nodes,
+    list_unchecked_tables,
+    without_members,
 )
+from app_framework.distribution.discovery.required_data_cubes import QueryCubeRecord
+from app_framework.distribution.errors import DistributionStoppedError
+from app_framework.distribution.limits import DistributionLimits
+from app_framework.distribution.model.published_model import list_lookup_tables, own_measures
+from app_framework.distribution.protocol.subjects import SubjectNames
+from app_framework.distribution.querying.own_node import OwnNode
+from app_framework.distribution.querying.query_batch import QueryBatch
+from app_framework.distribution.querying.query_planner import no_number
+from app_framework.distribution.querying.query_runner import QueryRunner
 from app_framework.distribution.trees.check import TreeCheck
+from app_framework.distribution.writing.cube_writer import CubeCommit, CubeWriter
+from app_framework.distribution.writing.guard import WriteGuard
+from app_framework.distribution.writing.table_write import TableWrite
 from app_framework.errors import ServiceUnavailableError
-from app_framework.olap.errors import UNKNOWN_VERSION, QueryError, QueryProblem
-from app_framework.olap.long_queries import is_long, run_aside
+from app_framework.olap.errors import QueryError, QueryProblem
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
-from app_framework.olap.partial.cell_merger import CellMerger
-from app_framework.olap.partial.plan_splitter import Split, resolve_defaults, split
 from app_framework.olap.query import CubeQuery
 from app_framework.olap.relative_dates import RelativeDates
-from app_framework.olap.restricted_cube import without_definitions, without_statement
+from app_framework.olap.restricted_cube import without_definitions
 from app_framework.security.cube_rules import CubeRules, ReadablePart
 
 if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore, Entry
+    from app_framework.database import Database
     from app_framework.database.commits.commit_listener import CommitListener
-    from app_framework.distribution.definition import Replication
+    from app_framework.database.model.rows import ArrowStream
+    from app_framework.distribution.data_cube import DataCube
+    from app_framework.distribution.definition import OnIncomplete, Replication
     from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
     from app_framework.distribution.discovery.view import Topology
     from app_framework.distribution.model.federated_model import FederatedModel
@@ -67,30 +64,9 @@ if TYPE_CHECKING:
     from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
     from app_framework.olap.model.definition import CubeDefinition
     from app_framework.olap.partial.tree_shapes import TreeNode
-    from app_framework.olap.planner.plan import QueryPlan
 
 T = TypeVar("T")
 QueryCubeState = Literal["closed", "started", "stopped"]
-NodeState = Literal["required", "discovering", "active", "suspect", "refused"]
-MEMBERS_SHOWN_MAX = 20
-QUERIES_CACHED = 256
-"""The number of queries whose versions are cached. Any change empties the cache."""
-
-
-@dataclass(frozen=True, slots=True)
-class DataNode:
-    """State of one data cube, as a query cube knows it."""
-
-    node: str  # the node of the data cube
-    cube: str  # its name there; empty for a node of `required-nodes` that has not joined yet
-    application: str  # the application that it belongs to
-    # ``active`` data cubes are queried. A ``required`` one has sent no announcement since this query cube started.
-    state: NodeState
-    required: bool = False  # whether queries that need it are refused while it is not active
-    version: int | None = None  # the known version of its data
-    members: Mapping[str, int] | None = None  # the number of members that it holds of each distributing level
-    heard_s: float | None = None  # seconds since its last announcement; None if there was none
-    refused: str | None = None  # the reason why it, or its newest version, was refused
 
 
 class QueryCube:
@@ -113,6 +89,7 @@ class QueryCube:
         inline: whether answers are merged in the thread of the event loop, which tests in virtual time need.
         required_nodes: by application, the nodes whose data cubes must have joined before the first answer.
         aggregations: the aggregations that measures of data cubes may use.
+        on_incomplete: whether an answer that lacks rows, or reads tables that differ, is marked or refused.
         features: has no effect. Earlier releases changed the meaning of queries in clusters with older nodes.
 
     Attributes:
@@ -140,7 +117,9 @@ class QueryCube:
         rules: CubeRules | None = None,
         caption: str = "",
         clock: Clock | None = None,
+        on_incomplete: OnIncomplete = "mark",
     ) -> None:
+        self._on_incomplete: OnIncomplete = on_incomplete
         self._clock = clock or SystemClock()
         self._rules = rules or CubeRules()
         self.name = name
@@ -160,11 +139,21 @@ class QueryCube:
         self._inline = inline
         self._aggregations = aggregations
         self._changing = asyncio.Lock()
-        self._trees = TreeCheck()
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._registry: DataCubeRegistry | None = None
-        self._versions_cache: dict[CubeQuery, dict[str, int]] = {}
-        self._versions_cached_for: tuple[object, ...] = ()
+        self._runner: QueryRunner | None = None
+        self._running = AsyncExitStack()
+        self._looked_up = list_lookup_tables(own_measures(self.measures, (), []))
+        self._own: OwnNode | None = None
+        self._guard = WriteGuard(self._rules)
+
+    def _connect(self, database: Database, list_cubes: Callable[[], Iterable[DataCube]]) -> None:
+        """Give it the database of its node, and a function that returns the data cubes there."""
+
+        def is_seen(cube: DataCube) -> bool:
+            is_near = cube.cluster == self.cluster and cube.messenger is self.messenger
+            return is_near and cube.application in self.applications
+
+        self._own = OwnNode(self.node, database, lambda: [*filter(is_seen, list_cubes())], self.limits)
 
     def readable(self, part: ReadablePart) -> QueryCube:
         """Return the query cube that answers as if only a part of its rows and names existed."""
@@ -231,23 +220,20 @@ class QueryCube:
     @property
     def nodes(self) -> tuple[DataNode, ...]:
         """The state of each known data cube."""
-        if self._registry is None:
-            return ()
-        view, now = self._registry.view, asyncio.get_running_loop().time() if self._is_in_loop() else None
-        known = {*self._registry.peers, *view.published, *view.required}
-        return tuple(self._node(id_, now) for id_ in sorted(known))
+        now_s = asyncio.get_running_loop().time() if self._is_in_loop() else None
+        return () if self._registry is None else list_nodes(self._registry, now_s)
 
     @property
     def definition(self) -> CubeDefinition:
         """The merged definition, in which levels and aggregations read the columns of a table without rows."""
-        definition = self._started.view.federated.model.definition
+        definition = self._started.registry.view.federated.model.definition
         assert definition is not None, "every model that was built has its definition"
         return definition
 
     @property
     def published(self) -> tuple[PublishedModel, ...]:
         """The published models of the data cubes."""
-        return tuple(each.contribution.outline for each in self._started.view.published.values())
+        return tuple(each.contribution.outline for each in self._started.registry.view.published.values())
 
     @property
     def sources(self) -> frozenset[str]:
@@ -283,9 +269,19 @@ class QueryCube:
         parts += [f"{id_} {published.turn} {published.masks_version}" for id_, published in view.published.items()]
         return blake2b("\n".join(parts).encode(), digest_size=16).hexdigest()
 
+    @property
+    def _condition(self) -> str:
+        """The state that decides the marks of answers; see `olap.freshness.read_state`."""
+        if (registry := self._registry) is None:
+            return ""
+        view, behind = registry.view.newest, self._own.database.behind if self._own and self._looked_up else ""
+        # The tables of a node are compared only while it answers.
+        silent = [id_ for id_ in view.published.keys() - registry.usable if view.published[id_].contribution.joined]
+        return f"{view.condition} {sorted(silent)} {behind}"
+
     def listen(self) -> CommitListener:
         """Return a listener that receives every admitted version of a data cube."""
-        return self._started.feed.listen()
+        return self._started.registry.feed.listen()
 
     async def untouched(self, query: CubeQuery, since: int, changed: frozenset[str]) -> int | None:
         """Return None: only another query shows whether an answer has changed."""
@@ -316,9 +312,7 @@ class QueryCube:
 
     def describe(self) -> dict[str, object]:
         """Describe the applications with their distributing levels, and the state of the data cubes."""
-        by_application = {
-            name: [_described(node) for node in self.nodes if node.application == name] for name in self.applications
-        }
+        nodes, unchecked = self.nodes, list_unchecked_tables(self._registry.view.newest) if self._registry else []
         return {
             "kind": "query cube",
             "caption": self.caption,
@@ -330,12 +324,13 @@ class QueryCube:
                     "name": name,
                     "distributing_levels": list(levels),
                     "required_nodes": list(self.required_nodes.get(name, ())),
-                    "data_cubes": by_application[name],
+                    "data_cubes": [describe_node(node) for node in nodes if node.application == name],
                 }
                 for name, levels in self.applications.items()
             ],
             "problems": list(self.problems),
             **({"differences": list(self.differences)} if self.differences else {}),
+            **({"unchecked_tables": unchecked} if unchecked else {}),
         }
 
     def versions(self, query: CubeQuery | None = None) -> dict[str, int]:
@@ -344,48 +339,12 @@ class QueryCube:
         Raises:
             DataNodeUnavailableError: one of these nodes does not answer.
         """
-        view, usable = self._started.view, self._started.usable
-        if query is None:
-            return self._all_versions(view, usable)
-        cached_for = (view.serial, usable)
-        if self._versions_cached_for != cached_for or len(self._versions_cache) >= QUERIES_CACHED:
-            self._versions_cache, self._versions_cached_for = {}, cached_for
-        if query not in self._versions_cache:
-            found = self._versions_of(view, query)
-            # The next query may use another replica, and long ones would fill the memory.
-            if view.topology.gate.data_overlap or is_long(query):
-                return found
-            self._versions_cache[query] = found
-        return self._versions_cache[query]
-
-    def _all_versions(self, view: View, usable: frozenset[str]) -> dict[str, int]:
-        missing = [
-            missing_of(published.contribution.id.node, {})
-            for id_, published in view.published.items()
-            if id_ not in usable
-        ]
-        missing += map(missing_record, view.undiscovered)
-        if missing:
-            raise DataNodeUnavailableError(missing, why_undiscovered(view.undiscovered) if view.undiscovered else "")
-        return {each.contribution.id.node: each.contribution.version for each in view.published.values()}
-
-    def _versions_of(self, view: View, query: CubeQuery) -> dict[str, int]:
-        wanted, found_in = [self._plan(view, query)], set()
-        for each in wanted:  # grows during the loop
-            wanted += [members for _, members in each.measured]
-            split_plan = split(resolve_defaults(each, lambda level: view.topology.first(level.full_name)))
-            plans = self._gatherer.plans(view, split_plan, query, {})
-            if query.unavailable == "fail":
-                self._gatherer.check_complete(view, split_plan, plans)
-            found_in |= {share.data_cube.id for plan in plans for share in plan.shares}
-        queried = sorted(found_in)
-        found = {view.published[id_].contribution.id.node: view.version_of(id_, query.branch) for id_ in queried}
-        return {node: requested_versions(query).get(node, version) for node, version in found.items()}
+        return self._started.find_versions(query)
 
     def check(self, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
         """Return all mistakes in a query, including those that are already known."""
         try:
-            self._plan(self._started.view, query, known)
+            self._started.plan(query, known)
         except QueryError as error:
             return error.problems
         return ()
@@ -395,14 +354,14 @@ class QueryCube:
     ) -> tuple[QueryProblem, ...]:
         """Return all mistakes in a drillthrough, except unknown columns, which only data cubes can find."""
         try:
-            self._plan_cell(self._started.view, drillthrough, known)
+            self._started.plan_cell(drillthrough, known)
         except QueryError as error:
             return error.problems
         return ()
 
     def tables(self, query: CubeQuery) -> frozenset[str]:
         """Return a name that stands for all rows of all data cubes."""
-        return self._plan(self._started.view, query).tables
+        return self._started.plan(query).tables
 
     async def query(self, query: CubeQuery) -> CellSet:
         """Answer a query from all data cubes. Cancelling the task stops their work.
@@ -413,11 +372,11 @@ class QueryCube:
             TooLargeError, QueryTimeoutError, OverloadedError: the answer is too large, the time is over, or a node has
                 too many queries.
         """
-        return (await self._answered(query))[0]
+        return (await self._started.answer(query)).cells
 
     async def query_arrow(self, query: CubeQuery) -> CellSet:
         """Answer like `query`. The rows stay in Arrow until they are read."""
-        return (await self._answered(query, arrow=True))[0]
+        return (await self._started.answer(query, arrow=True)).cells
 
     async def query_stream(self, query: CubeQuery) -> CellStream:
         """Answer like `query`, in batches of Arrow. The caller closes the stream."""
@@ -426,38 +385,8 @@ class QueryCube:
         return cell_stream(await self.query_arrow(query))
 
     async def explain(self, query: CubeQuery) -> dict[str, object]:
-        """Answer a query and return its plan and SQL, and for each node members, rows, bytes, time and round trips."""
-        started = time.perf_counter()
-        cells, split_plan, gathered, view = await self._answered(query)
-        statement = self._merger(view).statement(split_plan, gathered.parts)
-        work = [gathered.work[id_] for id_ in sorted(gathered.work)]
-        labels = labels_of(view)
-        return {
-            "cube": self.name,
-            "plan": repr(split_plan.plan),
-            "sql": statement.text,
-            "parameters": list(statement.parameters),
-            "nodes": [
-                {
-                    "node": each.node,
-                    "cube": each.cube,
-                    "application": each.application,
-                    "version": each.version,
-                    "members": {labels[level]: _clipped(members) for level, members in each.members.items()},
-                    "frames": each.cuboids,
-                    "rows": each.rows,
-                    "bytes": each.bytes,
-                    "elapsed_ms": round(each.elapsed_ms, 3),
-                    "round_trips": each.round_trips,
-                }
-                for each in work
-            ],
-            "bytes": sum(each.bytes for each in work),
-            "round_trips": max((each.round_trips for each in work), default=0),
-            "partial": cells.partial,
-            **({"missing": list(cells.missing)} if cells.partial else {}),
-            "elapsed_ms": round((time.perf_counter() - started) * 1000, 3),
-        }
+        """Answer a query and return its plan and SQL, and for each node members, rewrites, rows, bytes and time."""
+        return (await self._started.answer(query)).explain()
 
     async def drillthrough(self, drillthrough: Drillthrough) -> RowSet:
         """Return the rows that a cell counts, one data cube after the other. The caller closes them.
@@ -467,20 +396,7 @@ class QueryCube:
             DataNodeUnavailableError: a data cube that it needs does not answer.
             TooLargeError: the cell counts more rows than an answer may have, and there is no limit.
         """
-        drillthrough = drillthrough._with_filters(await self._dates.pin(drillthrough.query))
-
-        async def gathered(view: View, deadline_s: float) -> RowSet:
-            cell = await run_aside(lambda: self._plan_cell(view, drillthrough), if_long=is_long(drillthrough.query))
-            plan = await self._planner.with_defaults(view, cell, drillthrough.query, deadline_s)
-            plain = drillthrough._with_filters(self._dates.expand(drillthrough.query).query)
-            routed = self._gatherer.plans(view, split(plan), plain.query, {})
-            ids = {share.data_cube.id for each in routed for share in each.shares}
-            await self._with_nodes(view, plan, plain.query, ids, deadline_s)
-            return await self._rows.gather(view, plan, plain, self.name, deadline_s)
-
-        with query_span(self.name, "drillthrough"):
-            query = drillthrough.query
-            return await self._renewed(gathered, query.timeout_s, requested_versions(query))
+        return await self._started.drill_through(drillthrough)
 
     async def members(
         self,
@@ -502,148 +418,58 @@ class QueryCube:
         if version is not None:
             raise QueryError.of([no_number("version")])
 
-        for measured in (each.measured for each in self._started.view.federated.model.find_levels(level)):
-            if measured is not None:
-                filters = {} if prefix is None else {level: {"prefix": prefix}}
-                cells = await self.query(CubeQuery((measured.of,), levels=(level,), where=filters, branch=branch))
-                return tuple(row[0] for row in cells.rows[:limit])
+        return await self._started.list_members(level, prefix, limit, branch)
 
-        async def found(view: View, deadline_s: float) -> tuple[object, ...]:
-            problems = self._planner.branch_problems(view, branch)
-            return await self._planner.members.find(view, level, prefix, limit, branch, problems, deadline_s)
+    # -- writes --------------------------------------------------------------------------------------------------------
 
-        with query_span(self.name, "members"):
-            return await self._renewed(found, self.limits.discovery_timeout_s)
+    async def insert(
+        self,
+        table: str,
+        rows: Iterable[Mapping[str, object]] | ArrowStream,
+        *,
+        node: str | None = None,
+        branch: str = MASTER,
+    ) -> CubeCommit:
+        """Insert facts on every node that holds their member, or rows of a joined table on every node that has it.
+
+        A row replaces the one with the same key there. Later queries on this node see the rows.
+
+        Args:
+            table: the name of the table.
+            rows: mappings of columns to values, or an Arrow table.
+            node: the node for facts whose member has no owner yet, and for rows of `local-tables`.
+            branch: the branch to change.
+
+        Raises:
+            InvalidRowsError, UnknownTableError, NoOwnerError, ServiceUnavailableError: nothing was written.
+            PartlyWrittenError: some nodes may have the rows, and others not.
+        """
+        return await CubeWriter(self._started.registry).write(TableWrite.of_rows(table, rows, branch), node)
+
+    async def delete(
+        self, table: str, where: Mapping[str, object], *, node: str | None = None, branch: str = MASTER
+    ) -> CubeCommit:
+        """Delete the rows that match all filters on every node with the table, or only on `node`. See `insert`."""
+        return await CubeWriter(self._started.registry).write(TableWrite.of_filters(table, where, branch), node)
+
+    # -- for other packages --------------------------------------------------------------------------------------------
 
     @cached_property
     def _dates(self) -> RelativeDates:
-        """The resolver of relative periods in filters. Data cubes receive plain filters."""
-        return RelativeDates(self, self._clock, lambda query: self._started.view.federated.defined.model_for(query)[0])
+        """The resolver of relative periods in filters."""
+        return RelativeDates(
+            self, self._clock, lambda query: self._started.registry.view.federated.defined.model_for(query)[0]
+        )
 
-    def _plan(self, view: View, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> QueryPlan:
-        plain = self._dates.expand(query)
-        return self._planner.plan(view, plain.query, (*known, *plain.problems))
+    async def _catch_up(self, query: CubeQuery) -> None:
+        await self._started.views.catch_up(query)
 
-    def _plan_cell(self, view: View, drillthrough: Drillthrough, known: Sequence[QueryProblem] = ()) -> QueryPlan:
-        plain = self._dates.expand(drillthrough.query)
-        return self._planner.plan_cell(view, drillthrough._with_filters(plain.query), (*known, *plain.problems))
-
-    def _merger(self, view: View) -> CellMerger:
-        federated, known = view.federated, self._gatherer.dictionaries
-        return CellMerger(federated.model, federated.database, self.limits.rows_max, dictionaries=known)
-
-    # -- one query -----------------------------------------------------------------------------------------------------
-
-    async def _answered(self, query: CubeQuery, *, arrow: bool = False) -> tuple[CellSet, Split, GatheredAnswer, View]:
-        started = time.perf_counter()
-        query = await self._dates.pin(query)
-
-        async def answered(view: View, deadline_s: float) -> tuple[CellSet, Split, GatheredAnswer, View]:
-            plan = await run_aside(lambda: self._plan(view, query), if_long=is_long(query))
-            plain = self._dates.expand(query)
-            split_plan, gathered = await self._gathered(view, plan, plain.query, deadline_s)
-            merger = self._merger(view)
-            left = replace(query, timeout=left_s(deadline_s, query.timeout_s))
-            merge = merger.cells_arrow if arrow else merger.cells
-            cells = await merge(split_plan, gathered.parts, left)
-            cells.cube, cells.periods = self.name, plain.periods
-            cells.versions = dict(sorted(gathered.versions.items()))
-            cells.partial = bool(gathered.missing)
-            cells.missing = tuple(gathered.missing)
-            cells.left_out = {table: sum(counts.values()) for table, counts in sorted(gathered.left_out.items())}
-            cells.elapsed_ms = (time.perf_counter() - started) * 1000
-            return cells, split_plan, gathered, view
-
-        with query_span(self.name, "query"):
-            return await self._renewed(answered, query.timeout_s, requested_versions(query))
-
-    async def _gathered(
-        self, view: View, plan: QueryPlan, query: CubeQuery, deadline_s: float
-    ) -> tuple[Split, GatheredAnswer]:
-        """Return a split plan with the answers of the nodes, also to the plans of levels from measures."""
-        split_plan = split(await self._planner.with_defaults(view, plan, query, deadline_s))
-        gathered = await self._gatherer.gather(view, split_plan, query, deadline_s)
-        known = await self._with_nodes(view, split_plan.plan, query, gathered.work, deadline_s)
-        measured = []
-        for _, members in plan.measured:
-            own, answer = await self._gathered(view, members, query, deadline_s)
-            measured.append((own, answer.parts))
-            gathered.add(answer)
-        return replace(split_plan, plan=known, measured=tuple(measured)), gathered
-
-    async def _with_nodes(
-        self, view: View, plan: QueryPlan, query: CubeQuery, ids: Iterable[str], deadline_s: float
-    ) -> QueryPlan:
-        """Return a plan after checking its trees in the data cubes that answer it, and looking up their nodes."""
-        if not any(outline.trees for outline in view.topology.outlines.values()):
-            return plan
-        return await self._trees.resolve(self._started, view, plan, query, ids, deadline_s)
-
-    async def _list_nodes(self, tree: str, query: CubeQuery) -> Mapping[object, TreeNode]:
-        """Return the nodes of a tree in the branch and the versions of a query."""
-
-        async def found(view: View, deadline_s: float) -> Mapping[object, TreeNode]:
-            return await self._trees.list_nodes(self._started, view, tree, query, deadline_s)
-
-        return await self._renewed(found, query.timeout_s, requested_versions(query))
+    def _open_batch(self, queries: Sequence[CubeQuery]) -> QueryBatch:
+        return QueryBatch(self._started, queries)
 
     def _list_nodes_sync(self, tree: str, query: CubeQuery) -> Mapping[object, TreeNode]:
-        """Return the nodes like `_list_nodes`, and block this thread until then."""
-        return self._run_from_thread(self._list_nodes(tree, query))
-
-    async def _renewed(
-        self,
-        work: Callable[[View, float], Awaitable[T]],
-        timeout_s: float,
-        requested: Mapping[str, int] = NO_VERSIONS,
-    ) -> T:
-        """Do the work of a query with the current view, and again if a data cube no longer has the known version.
-
-        Args:
-            work: gets the view and the deadline.
-            timeout_s: the time limit for everything.
-            requested: the versions that the query requests, by node. If one is gone, the query is refused.
-        """
-        deadline_s = asyncio.get_running_loop().time() + timeout_s
-        repetitions = 0
-        while True:
-            with self._started.reading() as view:
-                try:
-                    return await work(view, deadline_s)
-                except (VersionMovedError, UnevenVersionsError) as error:
-                    moved = error
-                except QueryTimeoutError as error:
-                    raise QueryTimeoutError(timeout_s) from error
-                except DataCubeFailedError as failed:
-                    raise DataNodeUnavailableError([missing_of(failed.node, {})], failed.reason) from failed
-            wait_s = min(left_s(deadline_s, timeout_s), self.limits.announcement_s)
-            if isinstance(moved, UnevenVersionsError):
-                await self._wait_for_same_version(view, moved.node, wait_s)
-                continue
-            node = view.published[moved.data_cube].contribution.id.node
-            if node in requested:
-                text = f"node {node!r}: {moved.error.detail.removeprefix('version: ')}"
-                raise QueryError.of([QueryProblem(UNKNOWN_VERSION, f"version.{node}", text)])
-            if repetitions >= self.limits.failures_max:
-                reason = "its data changes faster than it can be queried"
-                raise DataNodeUnavailableError([missing_of(node, {})], reason) from moved
-            await self._wait_for_newer_version(view, moved, wait_s)
-            repetitions += 1
-
-    async def _wait_for_same_version(self, view: View, node: str, wait_s: float) -> None:
-        """Wait for a view in which all data cubes of a node may have the same version."""
-        ids = [id_ for id_, published in view.published.items() if published.contribution.id.node == node]
-        if not await self._started.has_changed(view, ids, wait_s):
-            reason = "one of its cubes has not announced the changes of its last commit"
-            raise DataNodeUnavailableError([missing_of(node, {})], reason)
-
-    async def _wait_for_newer_version(self, view: View, moved: VersionMovedError, wait_s: float) -> None:
-        """Wait for a view with another contribution of a data cube."""
-        if not await self._started.has_changed(view, [moved.data_cube], wait_s):
-            peer = self._started.peers.get(moved.data_cube)
-            reason = (peer.refused if peer else None) or "the members of its newest version are not known here"
-            node = view.published[moved.data_cube].contribution.id.node
-            raise DataNodeUnavailableError([missing_of(node, {})], reason) from moved
+        """Return the nodes of a tree in the branch and the versions of a query, and block this thread until then."""
+        return self._run_from_thread(self._started.list_nodes(tree, query))
 
     # -- internals -----------------------------------------------------------------------------------------------------
 
@@ -677,11 +503,12 @@ class QueryCube:
             make_model=self._federated_model,
             required=self.required_nodes,
         )
-        try:
+        async with AsyncExitStack() as running:
+            running.push_async_callback(registry.close)
+            if self._own is not None:
+                await running.enter_async_context(self._own.serve_lookups(registry, self._looked_up, self._guard))
             await registry.open()
-        except BaseException:
-            await registry.close()
-            raise
+            self._running = running.pop_all()
         self._loop = asyncio.get_running_loop()
         model = json.dumps(
             [self.measures, self.replication, self.data_overlap, self.dimensions],
@@ -689,21 +516,17 @@ class QueryCube:
             default=str,
         )
         self._model = blake2b(model.encode(), digest_size=8).hexdigest()
-        self._registry = registry
-        self._gatherer = ScatterGather(registry, self.replication)
-        self._rows = RowGatherer(registry, self._gatherer)
-        self._planner = QueryPlanner(registry)
-        self._versions_cached_for = ()
+        self._runner = QueryRunner(registry, self._dates, self._own, TreeCheck(), self.replication, self._on_incomplete)
         self.state = "started"
 
     async def _end(self) -> None:
-        registry, self._registry = self._registry, None
-        if registry is not None:
-            await registry.close()
+        self._runner = None
+        await self._running.aclose()
 
     def _federated_model(self, topology: Topology) -> FederatedModel:
         from app_framework.distribution.model.federated_model import FederatedModel
 
+        inherited = self._own.list_measures(topology) if self._own else []
         return FederatedModel.of(
             self.name,
             topology.outlines,
@@ -712,6 +535,8 @@ class QueryCube:
             inline=self._inline,
             aggregations=self._aggregations,
             differences=topology.differences,
+            inherited=inherited,
+            tables=self._own.define_tables(self._looked_up | list_lookup_tables(inherited)) if self._own else (),
             # The rules may name levels and measures of the applications that are still missing.
             rules=self._rules.by_cube.get(self.name, ()) if topology.is_complete else (),
         )
@@ -723,42 +548,21 @@ class QueryCube:
         def written(stored: Entry | None) -> bytes:
             nonlocal state
             state = change(QueryCubeRecord.parse(stored.value).state if stored is not None else "")
-            rules = self._rules.digest(self.name)
-            return QueryCubeRecord(self.node, self.name, state, tuple(self.applications), rules).to_bytes()
+            rules, tables = self._rules.digest(self.name), tuple(sorted(self._looked_up))
+            return QueryCubeRecord(self.node, self.name, state, tuple(self.applications), rules, tables).to_bytes()
 
         await change_record(self._store, SubjectNames(self.cluster).query_cube(self.node, self.name), written)
         return state
 
-    def _node(self, id_: str, now: float | None) -> DataNode:
-        assert self._registry is not None
-        view, peer = self._registry.view, self._registry.peers.get(id_)
-        heard_s = self._registry.beacon.heard_s.get(id_)
-        published, record = view.published.get(id_), view.required.get(id_)
-        known = published.contribution if published else None
-        source = self._registry.announced.get(id_) or record
-        data_cube = known.id if known else DataCubeId(source.node, source.cube) if source else DataCubeId(id_, "")
-        members = None
-        if published is not None:
-            table = view.table(published.contribution.application)
-            held = table.holders[id_].members or {}
-            members = {level.label: len(held.get(level.name, ())) for level in table.levels}
-        return DataNode(
-            data_cube.node,
-            data_cube.cube,
-            known.application if known else source.application if source else "",
-            peer.phase if peer else "required",
-            id_ in view.required,
-            published.contribution.version if published else None,
-            members,
-            None if heard_s is None or now is None else round(now - heard_s, 3),
-            peer.refused if peer else None,
-        )
+    @property
+    def _registry(self) -> DataCubeRegistry | None:
+        return runner.registry if (runner := self._runner) else None
 
     @property
-    def _started(self) -> DataCubeRegistry:
-        if self._registry is None:
+    def _started(self) -> QueryRunner:
+        if (runner := self._runner) is None:
             raise DistributionStoppedError(self.name, stopped=self.state == "stopped")
-        return self._registry
+        return runner
 
     def _is_in_loop(self) -> bool:
         try:
@@ -793,28 +597,23 @@ class ReadableQueryCube(QueryCube):
     def __init__(self, whole: QueryCube, part: ReadablePart) -> None:
         self._whole = whole
         self._part = part
-        self._made_for: DataCubeRegistry | None = None
-        self._versions_cache = {}
-        self._versions_cached_for = ()
+        self._made_for: QueryRunner | None = None
 
     def __getattr__(self, name: str) -> Any:
         """Return what the whole query cube has: its name, its limits, its connections."""
         return getattr(self._whole, name)
 
     @property
-    def _registry(self) -> DataCubeRegistry | None:  # type: ignore[override]
-        """The registry with a client that reads only readable rows."""
-        registry = self._whole._registry
-        if registry is None:
+    def _runner(self) -> QueryRunner | None:  # type: ignore[override]
+        """The runner with a registry whose client reads only readable rows."""
+        runner = self._whole._runner
+        if runner is None:
             return None
-        if registry is not self._made_for:
+        if runner is not self._made_for:
             from app_framework.distribution.discovery.readable_registry import ReadableRegistry
 
-            self._made_for = registry
-            self._readable = cast("DataCubeRegistry", ReadableRegistry(registry, self._part))
-            self._gatherer = ScatterGather(self._readable, self._whole.replication)
-            self._rows = RowGatherer(self._readable, self._gatherer)
-            self._planner = QueryPlanner(self._readable)
+            registry = cast("DataCubeRegistry", ReadableRegistry(runner.registry, self._part))
+            self._readable, self._made_for = replace(runner, registry=registry, dates=self._dates), runner
         return self._readable
 
     @property
@@ -822,27 +621,9 @@ class ReadableQueryCube(QueryCube):
         """A digest of the model, of the data cubes that answer, and of the readable part."""
         return f"{self._whole.fingerprint}-{self._part.digest}"
 
-    def versions(self, query: CubeQuery | None = None) -> dict[str, int]:
-        """Return the data version of each node that has readable rows."""
-        with _without_missing_members():
-            return super().versions(query)
-
-    def check(self, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
-        """Return all mistakes in a query. Hidden names are as unknown as others."""
-        with _without_missing_members():
-            return super().check(query, known)
-
-    def check_drillthrough(
-        self, drillthrough: Drillthrough, known: Sequence[QueryProblem] = ()
-    ) -> tuple[QueryProblem, ...]:
-        """Return all mistakes in a drillthrough. Hidden names are as unknown as others."""
-        with _without_missing_members():
-            return super().check_drillthrough(drillthrough, known)
-
-    def tables(self, query: CubeQuery) -> frozenset[str]:
-        """Return a name that stands for all rows of all data cubes."""
-        with _without_missing_members():
-            return super().tables(query)
+    @property
+    def _condition(self) -> str:
+        return self._whole._condition
 
     def discovery(self) -> dict[str, object]:
         """Describe the readable part of the model. It is empty while nothing can be shown."""
@@ -854,61 +635,10 @@ class ReadableQueryCube(QueryCube):
     def describe(self) -> dict[str, object]:
         """Describe the data cubes without the number of their members, and without reasons, which may name them."""
         described = {**self._whole.describe(), "problems": []}
-        described.pop("differences", None)
-        return cast("dict[str, object]", _without_members(described))
-
-    async def explain(self, query: CubeQuery) -> dict[str, object]:
-        """Answer a query and return how, without the members of each node and the definitions of the model."""
-        explained = without_statement(await super().explain(query), query)
-        return cast("dict[str, object]", _without_members(explained))
-
-    async def _answered(self, query: CubeQuery, *, arrow: bool = False) -> Any:
-        answered = await super()._answered(query, arrow=arrow)
-        cells: CellSet = answered[0]
-        cells.left_out = {}  # most may belong to other users
-        cells.missing = tuple({**each, "members": {}} for each in cells.missing)
-        return answered
-
-    async def _renewed(
-        self,
-        work: Callable[[View, float], Awaitable[T]],
-        timeout_s: float,
-        requested: Mapping[str, int] = NO_VERSIONS,
-    ) -> T:
-        with _without_missing_members():
-            return await super()._renewed(work, timeout_s, requested)
-
-
-@contextmanager
-def _without_missing_members() -> Iterator[None]:
-    """Remove the members of unavailable nodes from an error. Most may belong to other users."""
-    try:
-        yield
-    except DataNodeUnavailableError as error:
-        error.missing = tuple({**each, "members": {}} for each in error.missing)
-        raise
+        return without_members(
+            {k: each for k, each in described.items() if k not in ("differences", "unchecked_tables")}
+        )
 
 
 def _unless_stopped(state: str) -> str:
     return state if state == "stopped" else "started"
-
-
-def _described(node: DataNode) -> dict[str, object]:
-    document: dict[str, object] = {"node": node.node, "cube": node.cube, "state": node.state, "required": node.required}
-    for name in ("version", "members", "refused"):
-        value = getattr(node, name)
-        if value is not None:
-            document[name] = value
-    return document
-
-
-def _clipped(several: Sequence[Members]) -> list[object]:
-    listed = sorted(frozenset[object]().union(*several), key=lambda member: (member is None, str(member)))
-    more = len(listed) - MEMBERS_SHOWN_MAX
-    return listed if more <= 0 else [*listed[:MEMBERS_SHOWN_MAX], f"… {more:,} more"]
-
-
-def _without_members(document: object) -> object:
-    if isinstance(document, Mapping):
-        return {key: _without_members(each) for key, each in document.items() if key not in ("members", "refused")}
-    return [_without_members(each) for each in document] if isinstance(document, list) else document

@@ -10,21 +10,21 @@ import logging
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping, Sequence
-from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, field, replace
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
+from dataclasses import dataclass, field
 from functools import cache, partial
 from math import ceil
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
-from app_framework.database.errors import DatabaseError, EngineError, EngineLostError
-from app_framework.database.model.quoting import quote
+from app_framework.database.errors import EngineError, EngineLostError
 from app_framework.database.versions.branches import MASTER
+from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap.aggregates.aggregate import covers, requirements_of
 from app_framework.olap.cube import Cube, Reading
 from app_framework.olap.errors import QueryError
 from app_framework.olap.manager import ABREAST, Manager, Question, answer_all
-from app_framework.olap.optimizer.optimizer import ScanRewriter
 from app_framework.olap.optimizer.shared_scan import ScanNeed, SharedScan, find_fixed_conditions, plan_scans
+from app_framework.olap.optimizer.stored_groups import store_groups
 from app_framework.olap.planner.statement import write_sql
 
 if TYPE_CHECKING:
@@ -37,16 +37,14 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("app_framework.olap.rewrites")
 
-TABLE_ROWS_MAX = 1_000_000
-"""The most groups of one scan, in case the estimates are wrong."""
-_TABLE = quote("#shared scan")
-
 
 async def answer_batch(manager: Manager, questions: Sequence[Question]) -> list[CellSet | Exception]:
     """Return the answer or the error of each query, like `answer_all`."""
-    async with _sharing(manager, questions) as (planned, find_shared):
+    async with _sharing(manager, questions) as (planned, find_shared), _open_batches(manager, planned) as batches:
 
         async def ask(name: str, query: CubeQuery) -> CellSet:
+            if name in batches:
+                return await batches[name].query(query)
             shared = await find_shared(name, query)
             return await manager.query(name, query) if shared is None else shared.cube._annotated(shared.cells, query)
 
@@ -56,13 +54,15 @@ async def answer_batch(manager: Manager, questions: Sequence[Question]) -> list[
 async def explain_batch(manager: Manager, questions: Sequence[Question]) -> list[dict[str, object] | Exception]:
     """Return how each query is answered, or its error."""
     slots = asyncio.Semaphore(ABREAST)
-    async with _sharing(manager, questions) as (planned, find_shared):
+    async with _sharing(manager, questions) as (planned, find_shared), _open_batches(manager, planned) as batches:
 
         async def explain(question: Question) -> dict[str, object] | Exception:
             if isinstance(question, Exception):
                 return question
             try:
                 async with slots:
+                    if question[0] in batches:
+                        return await batches[question[0]].explain(question[1])
                     if (shared := await find_shared(*question)) is None:
                         return await manager.explain(*question)
             except Exception as error:  # queries fail independently; the caller judges the errors
@@ -70,6 +70,33 @@ async def explain_batch(manager: Manager, questions: Sequence[Question]) -> list
             return shared.cube._explain_reading(shared.reading, question[1], shared.cells.elapsed_ms)
 
         return await asyncio.gather(*map(explain, planned))
+
+
+class CubeBatch(Protocol):
+    """The queries of a batch to a cube that shares their work itself, as a cube over several nodes does."""
+
+    async def query(self, query: CubeQuery) -> CellSet:
+        """Answer one of the queries."""
+
+    async def explain(self, query: CubeQuery) -> dict[str, object]:
+        """Return how one of the queries is answered."""
+
+    async def aclose(self) -> None:
+        """Stop the shared work."""
+
+
+@asynccontextmanager
+async def _open_batches(manager: Manager, questions: Sequence[Question]) -> AsyncIterator[Mapping[str, CubeBatch]]:
+    by_cube: dict[str, list[CubeQuery]] = {}
+    for name, query in (each for each in questions if not isinstance(each, Exception)):
+        by_cube.setdefault(name, []).append(query)
+    async with AsyncExitStack() as stack:
+        batches = {}
+        for name, queries in by_cube.items():
+            with suppress(UserError, ServiceUnavailableError):  # each query gets the error when it runs alone
+                if len(queries) > 1 and (open_batch := getattr(manager.cube(name), "_open_batch", None)):
+                    batches[name] = await stack.enter_async_context(aclosing(open_batch(queries)))
+        yield batches
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,25 +230,16 @@ class _QueryGroup:
     ) -> None:
         """Run a scan, and add the answers of its queries to `answers`."""
         cube = self.cube
-        rewriter = ScanRewriter(cube._optimizer, cursor.rows, view)
-        text, parameters = scan.write(rewriter.rewrite(scan.find_scan()))
-        try:
-            create = f"CREATE OR REPLACE TEMP TABLE {_TABLE} AS {text}\nLIMIT {TABLE_ROWS_MAX + 1}"
-            with cursor.grouping_in_arrays(rewriter.array_bits):
-                if cursor.count(create, parameters) > TABLE_ROWS_MAX:
-                    cube._optimizer.statistics.forget_estimates()
-                    return
+        with store_groups(cursor, view, cube._optimizer, scan) as groups:
+            if groups is None:
+                return
             _log.debug("cube %r: %s", cube.name, scan.applied)
             for need in scan.needs:
                 cursor.check_wanted()
-                query, plan = queries[need], scan.rewrite(need, f"temp.{_TABLE}")
-                plan = replace(plan, rewritten=(*plan.rewritten, *rewriter.applied))
+                query, plan = queries[need], groups.rewrite(need)
                 statement = write_sql(plan)
                 rows = cursor.rows(statement.text, statement.parameters, cube.rows_max)
-                reading = Reading(view.version, plan, statement, rows, ((create, tuple(parameters)),))
+                reading = Reading(view.version, plan, statement, rows, (groups.statement,))
                 answers[id(query)] = _SharedAnswer(cube, reading, cube._answer(plan, reading, started))
                 with cube._seen(need.plan, view, query.branch):
                     pass  # the advisor of aggregates learns that the query had to read rows
-        finally:
-            with suppress(DatabaseError):  # a failed transaction has removed it
-                cursor.execute(f"DROP TABLE IF EXISTS temp.{_TABLE}")

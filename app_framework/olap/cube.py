@@ -18,7 +18,7 @@ from app_framework._internal.features import ClusterFeatures
 from app_framework._internal.marks import BEHIND, Mark
 from app_framework.database.errors import EngineError, ResultTooLargeError, VersionGoneError
 from app_framework.database.versions.branches import MASTER
-from app_framework.errors import near_matches
+from app_framework.errors import ServiceUnavailableError, near_matches
 from app_framework.olap.errors import (
     INVALID_QUERY,
     UNKNOWN_BRANCH,
@@ -785,6 +785,8 @@ class Cube:
         self.database.require_complete(join.table.name for join in self.model.joins.joins.values())
         problems: list[QueryProblem] = []
         kept, branches = self.database.versions, self.database.branches
+        if (wanted := query.min_version.get(self.node, 0)) > max([kept[-1], *(e.version for e in branches.values())]):
+            raise ServiceUnavailableError(f"Node {self.node!r} does not have version {wanted} (`min-version`).")
         if query.branch in branches:
             kept = (branches[query.branch].version,)
         elif query.branch != MASTER:

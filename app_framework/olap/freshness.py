@@ -11,11 +11,18 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from app_framework._internal.marks import Mark
     from app_framework.olap.manager import Queryable
+    from app_framework.olap.query import CubeQuery
 
 
 def read_state(cube: Queryable) -> str:
     """Return a text that changes with the model, and whenever the same versions may give other marks."""
     return cube.fingerprint + getattr(cube, "_condition", "")
+
+
+async def catch_up(cube: Queryable, query: CubeQuery) -> None:
+    """Wait until a cube knows the commits that a query must see. Call it before looking for a kept answer."""
+    if wait := getattr(cube, "_catch_up", None):
+        await wait(query)
 
 
 class MarkedMembers(tuple[object, ...]):

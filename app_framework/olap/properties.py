@@ -13,7 +13,7 @@ from app_framework.olap.cube import ROWS_MAX
 from app_framework.olap.manager import BATCH_MAX
 from app_framework.olap.model.aggregation import AGGREGATIONS, FORMULA
 from app_framework.olap.model.calendar import PARTS
-from app_framework.olap.model.language import FORMS, LOOKUP, PYTHON, SIGNS
+from app_framework.olap.model.language import FORMS, SIGNS
 from app_framework.olap.planner.rewrites import Rewrite, RewriteMode
 
 _AGGREGATE_LIMITS = AggregateLimits()
@@ -84,14 +84,13 @@ def _options() -> dict[str, object]:
 
 _OPTIONS = _options()
 _MEASURE = _object({**_KINDS, **_OPTIONS, SIGNS: _TEXT, **_SHOWN}, minProperties=1)
-_NEEDS_ROWS = (*AGGREGATIONS, LOOKUP, PYTHON)
 
 
 def measure_schema(*, over_rows: bool = True) -> dict[str, object]:
     """Return the JSON schema of measures by name. Without `over_rows`, it has only measures computed from others."""
     if over_rows:
         return _mapping(_MEASURE)
-    kinds = {name: schema for name, schema in _KINDS.items() if name not in _NEEDS_ROWS}
+    kinds = {name: schema for name, schema in _KINDS.items() if name not in AGGREGATIONS}
     return _mapping(_object({**kinds, **_OPTIONS, **_SHOWN}, minProperties=1))
 
 

@@ -35,7 +35,7 @@ def table_origins(properties: DatabaseProperties) -> Origins:
 def tables_behind(model: CubeModel, origins: Origins) -> set[str]:
     """Return the tables that queries of a cube can reach, and the other tables with the same rows."""
     joined = {join.table.name for join in model.joins.joins.values()}
-    return _with_copies(joined | _looked_up(model.measures.values()), origins)
+    return _with_copies(joined | list_looked_up(model.measures.values()), origins)
 
 
 def unruled_cubes(
@@ -55,9 +55,9 @@ def unruled_cubes(
     paths = {(), *(path for measure in aggregates for path, _ in measure.columns)}
     paths |= {path for level in model.levels if level.full_name in hidden for path in level.joins}
     facts = {model.joins.joins[path].table.name for path in paths}
-    facts |= _looked_up(measure for name, measure in model.measures.items() if name in hidden)
+    facts |= list_looked_up(measure for name, measure in model.measures.items() if name in hidden)
     described = {model.joins.joins[path].table.name for level in model.levels for path in level.joins}
-    described |= _looked_up(model.measures.values())
+    described |= list_looked_up(model.measures.values())
     for other in others:
         shared = tables_behind(other, origins) & facts or _with_copies({other.joins.base.name}, origins) & described
         if shared:
@@ -71,7 +71,7 @@ def unruled_cubes(
             yield ModelProblem(("security", "cube-rules"), "UNRESTRICTED_CUBE", text)
 
 
-def _looked_up(measures: Iterable[Measure]) -> set[str]:
+def list_looked_up(measures: Iterable[Measure]) -> set[str]:
     """Return the tables in which some measures look up values."""
     calculations = (each.calculation for each in measures if isinstance(each, CalculatedMeasure))
     return {each.table for each in calculations if isinstance(each, Lookup)}

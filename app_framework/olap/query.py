@@ -93,6 +93,7 @@ class CubeQuery:
         all_members: the levels of which all members are shown, also those without rows; ``all-members`` in JSON.
         time_zone: the time zone in which times with a zone are grouped, filtered and shown, such as ``Europe/Vienna``;
             by default UTC. It is ``time-zone`` in JSON.
+        min_version: the `versions` of a write that the answer must include; ``min-version`` in JSON.
 
     >>> CubeQuery(measures=["lines"], levels=["year"], where={"year": [1993, 1994]}).where["year"]
     In(members=(1993, 1994))
@@ -115,6 +116,7 @@ class CubeQuery:
     define: Mapping[str, object] = field(default_factory=dict)
     all_members: Sequence[str] = ()
     time_zone: str | None = None
+    min_version: Mapping[str, int] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         problems = ProblemList()
@@ -205,6 +207,8 @@ class CubeQuery:
             document["time-zone"] = self.time_zone
         if self.version is not None:
             document["version"] = self.version if isinstance(self.version, int) else dict(self.version)
+        if self.min_version:
+            document["min-version"] = dict(self.min_version)
         if self.timeout != 30.0:
             document["timeout"] = self.timeout
         if self.unavailable != "fail":
@@ -283,6 +287,7 @@ def _read(given: Mapping[str, object], problems: list[QueryProblem]) -> dict[str
         "offset": read.count("offset", given["offset"]),
         "branch": read.text("branch", given["branch"], MASTER),
         "version": read.version(given["version"]),
+        "min_version": read.versions("min-version", given["min_version"], "maps nodes to numbers") or {},
         "timeout": read.duration("timeout", given["timeout"]),
         "unavailable": read.choice("unavailable", given["unavailable"], get_args(Unavailable)),
     }
@@ -466,14 +471,17 @@ class _QueryReader:
     def version(self, value: object) -> int | Mapping[str, int] | None:
         if value is None or (isinstance(value, int) and not isinstance(value, bool)):
             return value
-        if isinstance(value, Mapping) and not self._is_few("version", value):
+        return self.versions("version", value, "is a number, or maps nodes to numbers")
+
+    def versions(self, field_: str, value: object, form: str) -> Mapping[str, int] | None:
+        if value is None or (isinstance(value, Mapping) and not self._is_few(field_, value)):
             return None
         if isinstance(value, Mapping) and all(
             isinstance(node, str) and isinstance(number, int) and not isinstance(number, bool)
             for node, number in value.items()
         ):
             return MappingProxyType(dict(value))
-        return self._refuse("version", "`version` is a number, or maps nodes to numbers.", None)
+        return self._refuse(field_, f"`{field_}` {form}.", None)
 
     def duration(self, field_: str, value: object) -> float:
         seconds = seconds_of(value)

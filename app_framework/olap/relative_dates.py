@@ -309,6 +309,7 @@ def _count_rows(query: CubeQuery, levels: Sequence[str]) -> CubeQuery:
         levels,
         branch=query.branch,
         version=query.version,
+        min_version=query.min_version,
         timeout=query.timeout,
         unavailable=query.unavailable,
         define={_ROWS: {"count": "*"}},

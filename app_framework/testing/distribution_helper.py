@@ -56,8 +56,8 @@ from app_framework.testing.virtual_time import LoopClock
 if TYPE_CHECKING:  # methods import what cubes need, because that takes longer than the start of a cluster
     from app_framework.boot import Application
     from app_framework.database.database import Database
-    from app_framework.distribution.definition import QueryCubeDefinition, Replication
-    from app_framework.distribution.query_cube import DataNode as KnownDataCube
+    from app_framework.distribution.definition import OnIncomplete, QueryCubeDefinition, Replication
+    from app_framework.distribution.discovery.description import DataNode as KnownDataCube
     from app_framework.distribution.serving.masks import MaskReport
     from app_framework.olap.cube import Cube
     from app_framework.olap.model.definition import CubeDefinition
@@ -192,6 +192,7 @@ class DistributionTestHelper(NetworkFaults):
         cluster: str = CLUSTER,
         start: bool = True,
         check: bool = True,
+        local_tables: Sequence[str] = (),
     ) -> DataNode:
         """Return a node with rows, after all reachable query nodes have admitted it.
 
@@ -217,6 +218,7 @@ class DistributionTestHelper(NetworkFaults):
             cluster: the name of the cluster. Only cubes of the same cluster see each other.
             start: whether to start the node now. Otherwise `restart` starts it.
             check: whether to raise an error if a query node refuses it; see also `DataNode.refusal`.
+            local_tables: joined tables whose keys mean something else on each node, so that they are not compared.
 
         Raises:
             ModelError: if the model has mistakes.
@@ -245,7 +247,7 @@ class DistributionTestHelper(NetworkFaults):
         self._closing.append(database)
         concealed = Concealment(concealed_hierarchies, concealed_measures, concealed_branches)
         model = {"auto": derive, "dimensions": dimensions or {}, "measures": measures or {}}
-        setting = DataNodeSetting(definition, application, cluster, concealed, priority, model)
+        setting = DataNodeSetting(definition, application, cluster, concealed, priority, model, local_tables)
         node = self._data[name] = self._new_data_node(name, database, setting)
         if start:
             self._start(node)
@@ -266,11 +268,13 @@ class DistributionTestHelper(NetworkFaults):
         check: bool = True,
         required_nodes: Mapping[str, Sequence[str]] | None = None,
         dimensions: Mapping[str, object] | None = None,
+        on_incomplete: OnIncomplete = "mark",
     ) -> QueryNode:
         """Return a node that queries all data nodes of some applications, after it has admitted all that it can reach.
 
         Args:
-            name: the name of the node. With the name of a data node, that node has both cubes.
+            name: the name of the node. With the name of a data node, that node has both cubes, and the query cube
+                has its lookups, its Python measures and its tables.
             applications: the distributing levels of each application.
             cube: the name of the cube, by default that of the node. Several nodes may have the same query cube.
             data_overlap: whether several data nodes may have the same member of a distributing level.
@@ -281,6 +285,7 @@ class DistributionTestHelper(NetworkFaults):
             check: whether to raise an error if it refuses a data node; see also `DataNode.refusal`.
             required_nodes: the nodes of each application that must have joined before the first answer.
             dimensions: dimensions with levels from measures.
+            on_incomplete: whether an answer that lacks rows, or reads tables that differ, is marked or refused.
 
         Raises:
             JoinRefusedError: if the node refuses a data node.
@@ -296,6 +301,7 @@ class DistributionTestHelper(NetworkFaults):
             cluster=cluster,
             required_nodes=required_nodes or {},
             dimensions=dimensions or {},
+            on_incomplete=on_incomplete,
         )
         node = self._queries[name] = self._new_query_node(name, setting)
         if start:

@@ -15,15 +15,17 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.version import Branch
 from app_framework.distribution.data_cube import DataCube
 from app_framework.distribution.definition import QueryCubeDefinition
+from app_framework.distribution.discovery.description import DataNode as KnownDataCube
 from app_framework.distribution.model.model_publisher import Concealment
-from app_framework.distribution.query_cube import DataNode as KnownDataCube, QueryCube
+from app_framework.distribution.query_cube import QueryCube
 from app_framework.distribution.serving.masks import MaskReport
+from app_framework.distribution.writing.cube_writer import CubeCommit
 from app_framework.messaging.memory import MemoryNetwork, TranscriptEntry
 from app_framework.olap.cube import Cube
 from app_framework.olap.model.definition import CubeDefinition
 from app_framework.olap.query import CubeQuery
 from app_framework.testing.results import Asking, CubeResult
-from app_framework.testing.rows import Rows
+from app_framework.testing.rows import Rows, row_list
 from app_framework.testing.simulated_node import NodeIsDownError, SimulatedNode
 
 if TYPE_CHECKING:
@@ -113,6 +115,7 @@ class DataNodeSetting:
     concealed: Concealment = field(default_factory=Concealment)  # the parts of the model that query cubes must not see
     priority: int | None = None  # the priority with overlapping data; the lowest number answers first
     model: Mapping[str, object] = field(default_factory=dict)  # the cube as it is written in YAML
+    local_tables: Sequence[str] = ()  # the joined tables that are not compared between nodes
 
 
 class DataNode(DistributedNode[DataCube]):
@@ -224,6 +227,7 @@ class DataNode(DistributedNode[DataCube]):
             application=setting.application,
             concealed=setting.concealed,
             priority=setting.priority,
+            local_tables=setting.local_tables,
             limits=self._helper.limits,
         )
 
@@ -268,6 +272,27 @@ class QueryNode(DistributedNode[QueryCube]):
         """Return the nodes that get a query, with their members and the cost."""
         return Plan(self.explain(measures, levels, where, **more))
 
+    def add(self, table: str, rows: Rows, *, node: DataNode | str | None = None, branch: str = MASTER) -> CubeCommit:
+        """Insert rows on the nodes where they belong, see `QueryCube.insert`."""
+        name = None if node is None else str(node)
+        done = self._wait(self.distributed.insert(table, row_list(rows), node=name, branch=branch))
+        self._helper.run_ready()
+        return done
+
+    def delete(
+        self,
+        table: str,
+        where: Mapping[str, object] | None = None,
+        *,
+        node: DataNode | str | None = None,
+        branch: str = MASTER,
+    ) -> CubeCommit:
+        """Delete the rows that match all filters on every node with the table, see `QueryCube.delete`."""
+        name = None if node is None else str(node)
+        done = self._wait(self.distributed.delete(table, where or {}, node=name, branch=branch))
+        self._helper.run_ready()
+        return done
+
     def begin(
         self,
         measures: Sequence[str],
@@ -294,7 +319,7 @@ class QueryNode(DistributedNode[QueryCube]):
 
     def _made(self) -> QueryCube:
         process, setting = self._node.living, self.setting
-        return QueryCube(
+        cube = QueryCube(
             setting.name,
             node=self.name,
             cluster=setting.cluster,
@@ -309,7 +334,11 @@ class QueryNode(DistributedNode[QueryCube]):
             inline=True,
             dimensions=setting.dimensions,
             clock=self._helper.clock,
+            on_incomplete=setting.on_incomplete,
         )
+        if (data := self._helper._data.get(self.name)) is not None:
+            cube._connect(data.database, lambda: [data._opened] if data._opened else [])
+        return cube
 
     def __repr__(self) -> str:
         return f"<QueryNode {self.name!r} {self._opened.state if self._opened else 'down'}>"

@@ -22,7 +22,7 @@ from app_framework.database.database import Database
 from app_framework.database.model.changes import Change, Commit, Insert
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.version import Branch
-from app_framework.distribution.query_cube import DataNode as KnownDataCube
+from app_framework.distribution.discovery.description import DataNode as KnownDataCube
 from app_framework.distribution.serving.masks import MaskReport
 from app_framework.olap.cellset import CellColumn, CellSet
 from app_framework.olap.execution.drillthrough import Drillthrough
@@ -137,6 +137,7 @@ class RealDistribution(DistributionTestHelper):
             "application": setting.application,
             "cluster": setting.cluster,
             "concealed-hierarchies": list(setting.concealed.hierarchies),
+            "local-tables": list(setting.local_tables),
             "concealed-measures": list(setting.concealed.measures),
             "concealed-branches": list(setting.concealed.branches),
             **({} if setting.priority is None else {"priority": setting.priority}),
@@ -161,6 +162,7 @@ class RealDistribution(DistributionTestHelper):
             "data-overlap": setting.data_overlap,
             "replication": setting.replication,
             "measures": setting.measures,
+            "on-incomplete": setting.on_incomplete,
         }
         process.configure(distribution={"query-cubes": {setting.name: cube}})
         return RealQueryNode(self, name, process, setting)
@@ -245,7 +247,8 @@ class RealNode:
     def _drill_through(self, request: Drillthrough) -> RowsResult:
         answer = self.call("drillthrough", request.to_dict())
         names = tuple(str(column["name"]) for column in answer["columns"])
-        return RowsResult(names, [tuple(row) for row in answer["rows"]], answer["count"], answer["versions"])
+        rows, missing = [tuple(row) for row in answer["rows"]], tuple(answer.get("missing", ()))
+        return RowsResult(names, rows, answer["count"], answer["versions"], missing)
 
     def members(
         self, level: str, *, prefix: str | None = None, limit: int = 100, branch: str = MASTER
@@ -326,7 +329,9 @@ class RealDataNode(RealNode, DataNode):
         found = self.call("distribution/roll-over", {"level": level, "mask": list(mask), "unmask": list(unmask)})
         kept = [member for member in (*self._masks.get(level, ()), *mask) if member not in unmask]
         self._masks[level] = tuple(kept)
-        return MaskReport(found["version"], tuple(found["acknowledged"]), found["failures"])
+        return MaskReport(
+            found["version"], tuple(found["acknowledged"]), found["failures"], (*found.get("differing", ()),)
+        )
 
     def create_branch(self, name: str, base: int | None = None) -> Branch:
         """Create a branch of the newest version, and wait until the other nodes know it."""
@@ -364,6 +369,21 @@ class RealQueryNode(RealNode, QueryNode):
     def asked(self) -> NoReturn:
         """Refuse, because the network is not recorded."""
         raise NotOnRealNodesError("recording the traffic of a query")
+
+    def add(self, table: str, rows: Rows, *, node: DataNode | str | None = None, branch: str = MASTER) -> NoReturn:
+        """Refuse, because the test could not keep its copy of each node's rows. Nodes of `cluster` accept writes."""
+        raise NotOnRealNodesError("writing through a query node")
+
+    def delete(
+        self,
+        table: str,
+        where: Mapping[str, object] | None = None,
+        *,
+        node: DataNode | str | None = None,
+        branch: str = MASTER,
+    ) -> NoReturn:
+        """Refuse, like `add`."""
+        raise NotOnRealNodesError("writing through a query node")
 
     def _begin(self, query: CubeQuery) -> RunningQuestion:
         """Start a query in a thread. It has been sent, or is already answered, when this method returns."""

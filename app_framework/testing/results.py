@@ -411,18 +411,21 @@ class RowsResult:
         rows: the rows, up to the limit.
         count: the number of all rows that the cell counts.
         versions: the data version of each node that took part.
+        missing: the reasons why there may be other rows.
     """
 
     columns: tuple[str, ...]
     rows: list[tuple[object, ...]]
     count: int
     versions: Mapping[str, int]
+    missing: Sequence[Mapping[str, object]] = ()
 
     @classmethod
     def of(cls, found: RowSet) -> RowsResult:
         """Read all rows and close the row set."""
         with found:
-            return cls(tuple(column.name for column in found.columns), list(found), found.count, found.versions)
+            names = tuple(column.name for column in found.columns)
+            return cls(names, list(found), found.count, found.versions, found.missing)
 
 
 class Asking(ABC):

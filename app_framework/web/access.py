@@ -90,8 +90,18 @@ class AccessCheck:
             UnauthenticatedError: if nobody is logged in.
             ForbiddenError: if the role is missing.
         """
+        self._require(self._rules.restriction(method, path) if self._rules else ANYONE, method, path)
+
+    def check_route(self, method: str, path: str) -> None:
+        """Refuse a request like `check`, and also if the sender lacks the role that the other address always needs."""
+        self._require(self._rules.needs(method, path) if self._rules else ANYONE, method, path)
+
+    def check_table(self, path: str, cube: str, table: str) -> None:
+        """Refuse a change of a table behind a cube whose rules restrict the sender. `path` is the table's route."""
+        self._protected.check_table(self._principal, path, cube, table)
+
+    def _require(self, needs: Needs, method: str, path: str) -> None:
         self._protected.check(self._principal, method, path)
-        needs = self._rules.restriction(method, path) if self._rules else ANYONE
         groups = self._missing_groups(method, path)
         if needs is ANYONE and not groups:
             return

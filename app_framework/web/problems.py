@@ -42,8 +42,12 @@ class Facts(TypedDict, total=False):
     node: Annotated[str, Field(description="The node that cannot answer.")]
     members: Annotated[dict[str, Any], Field(description="The members that only this node has.")]
     missing: Annotated[
-        list[dict[str, Any]], Field(description="`node` and `members` of every node that does not answer.")
+        list[dict[str, Any]],
+        Field(description="`node` and `members` of every node that does not answer, or has a `reason`."),
     ]
+    written: Annotated[list[str], Field(description="The nodes that have a partly written change.")]
+    failed: Annotated[list[str], Field(description="The nodes that do not have it.")]
+    unknown: Annotated[list[str], Field(description="The nodes that may have it.")]
     retryable: Annotated[bool, Field(description="Whether the same request may succeed later.")]
     epoch: Annotated[int, Field(description="The epoch of the cluster in which the node refused the request.")]
     leader: Annotated[str, Field(description="The node that leads, as far as the refusing node knows.")]

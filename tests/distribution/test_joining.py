@@ -65,21 +65,21 @@ def test_it_is_let_in_when_it_fits(distribution: DistributionTestHelper, a: Data
     assert (c.distributed.refusals, d.distributed.refusals) == ({}, {})
 
 
-def test_a_commit_that_does_not_fit_is_not_answered_from(
+def test_a_commit_that_does_not_fit_hides_only_its_misplaced_rows(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
-    """AA4: what was let in before is, as long as its version is kept; then nothing is, with the reason."""
-    before = b.version
+    """AA4: later commits count, and answers that need the rows say so."""
     b.add("sales", [{"region": "Oslo", "revenue": 1000}], wait=False)
     distribution.run_ready()
-    assert world.query(["revenue.sum"]).versions == {"a": a.version, "b": before}
+    assert world.query(["revenue.sum"]).versions == {"a": a.version, "b": b.version}
     assert world.query(["revenue.sum"]).value == 15
     assert "Oslo" in str(b.refusal)
     for number in range(b.database.limits.versions_kept):
         b.add("sales", [{"region": "Bari", "revenue": number}], wait=False)
-    refused = world.error(["revenue.sum"])
-    assert isinstance(refused, ServiceUnavailableError)
-    assert "Oslo" in str(refused)
+    distribution.settle()
+    answer = world.query(["revenue.sum"])
+    assert answer.value == 15 + sum(range(b.database.limits.versions_kept))
+    assert answer.missing == ({"node": "b", "members": {"region": ["Oslo"]}, "reason": "misplaced"},)
     assert world.query(["revenue.sum"], where={"region": "Oslo"}).value == 3
     b.delete("sales", {"region": "Oslo"})
     assert world.query(["revenue.sum"]).value == 15 + sum(range(b.database.limits.versions_kept))

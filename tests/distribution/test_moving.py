@@ -123,18 +123,15 @@ def test_one_commit_after_the_other(
     assert world.query(["revenue.sum"]).versions == {"a": a.version, "b": b.version}
 
 
-def test_a_masked_member_that_cannot_be_taken_over_is_missing(
+def test_a_masked_member_is_taken_over_while_another_one_is_copied(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
-    """The refusal names the node that has it and the member that stands in the way. Others are answered."""
+    """The commit with both is refused, and still counts for the one that has no other owner."""
     b.mask("region", ["Rome"])
     add(distribution, a, Rome=4, Pisa=8)
-    for told in (refusal(world), refusal(world, region="Rome")):
-        assert "node 'a' for region Rome" in told
-        assert "member 'Pisa'" in told
-    assert world.query(["revenue.sum"], where={"region": ["Oslo", "Pisa"]}).value == 9
-    partial = world.query(["revenue.sum"], unavailable="partial")
-    assert (partial.value, partial.missing) == (11, ({"node": "a", "members": {"region": ["Rome"]}},))
+    assert "member 'Pisa'" in str(a.refusal)
+    answer = world.query(["revenue.sum"])
+    assert (answer.value, answer.partial) == (15, False)
     b.mask("region", ["Pisa"])
     assert total(world) == 15
 

@@ -137,8 +137,8 @@ def test_measures_that_would_reveal_what_is_concealed_are_concealed_too(
     assert not any(name in published for name in concealment.measures)
 
 
-def test_a_measure_that_needs_all_rows_at_one_place_is_refused_unless_concealed() -> None:
-    """A query cube has neither the tables nor the code of a data cube: such a measure is told when the cube is."""
+def test_a_lookup_is_left_to_the_query_cube_unless_concealed() -> None:
+    """A query cube takes neither tables nor code from other nodes, and release 0.3 would refuse such a measure."""
     table = Table("rates", key="region", columns={"region": "varchar", "rate": "double"})
     measures: dict[str, object] = {
         "revenue": {"sum": "amount"},
@@ -146,9 +146,13 @@ def test_a_measure_that_needs_all_rows_at_one_place_is_refused_unless_concealed(
     }
     definition = CubeDefinition.of("sales", base="sales", dimensions={"Geo": ["region"]}, measures=measures)
     model = Cube.of(definition, Database.open(tables=[SALES, table])).model
-    with pytest.raises(ModelError, match=r"'rate' reads table 'rates'.*conceal it"):
-        outline_of(model)
-    assert list(outline_of(model, Concealment(measures=["rate"])).measure) == ["revenue"]
+    outline = outline_of(model)
+    assert ([*outline.measure], [*outline.merged_measures], outline.concealed_measures) == (
+        ["revenue"],
+        ["rate"],
+        {"rate"},
+    )
+    assert not outline_of(model, Concealment(measures=["rate"])).merged_measures
 
 
 HIERARCHY: dict[str, object] = {

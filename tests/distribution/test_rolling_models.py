@@ -245,7 +245,7 @@ distribution:
             await sold("north", 4)
             await until(lambda: last("units") == 7)
             await until(lambda: "measure 'n' is missing in 'test/south'" in str(last("n")))
-            health = DistributionHealth(context[Distribution]).health()
+            health = await DistributionHealth(context[Distribution]).health()
             assert "measure 'peak' is missing in 'test/north'" in str(health.details["queryCubes"])
             assert health.status == "UP"
             await queries.close()

@@ -2,9 +2,11 @@
 
 from decimal import Decimal
 
+import pyarrow.compute as pc
 import pytest
 
 from app_framework.testing import CubeTester
+from tests.distribution.shop import MODEL, RATES, REGIONS, open_shop, rate, sale
 
 KINDS = [
     "sum",
@@ -58,3 +60,67 @@ def test_a_measure_filters_a_level_from_a_measure(distribution):
     with CubeTester.of({"sales": rows}, dimensions=plain | visits, **model) as one:
         query = {"measures": ["avg", *define], "levels": ["region"], "define": define, "totals": "grand"}
         assert world.query(**query) == one.query(**query)
+
+
+def of_best(values):
+    return pc.divide(values, pc.max(values))
+
+
+SALES = [sale(i, "abc"[i % 3], i * i % 7 or None, ("USD", "CHF", None)[i % 5 % 3], i % 4) for i in range(40)]
+AFTER_MERGE = {
+    "rate": {"lookup": "rates.rate", "by": {"currency": "currency", "day": "latest(since)"}},
+    "converted": {"formula": "1e0 * amount * rate"},
+    "total": {"per": ["currency", "day"], "aggregate": "sum", "of": "converted"},
+    "of_best": {"python": f"{__name__}:of_best", "of": ["total"], "type": "double"},
+}
+
+
+@pytest.mark.parametrize("is_own", [False, True])
+def test_lookups_and_python_measures_follow_the_merge(distribution, is_own):
+    plain = {"references": [], "measures": {"amount": {"sum": "amount"}}}
+    whole = plain | {"measures": plain["measures"] | AFTER_MERGE}
+    nodes = [
+        open_shop(distribution, name, *SALES[i::3], **(plain if is_own else whole)) for i, name in enumerate("abc")
+    ]
+    world = distribution.query_node("a", REGIONS, cube="world", measures=AFTER_MERGE if is_own else {})
+    with CubeTester.of({"sales": SALES, "rates": RATES}, **(MODEL | whole)) as one:
+        query = {"measures": [*AFTER_MERGE], "levels": ["currency", "day"], "where": {"region": "b"}, "totals": "all"}
+        before = world.query(**query)
+        assert before == one.query(**query)
+        for each in (world, one):
+            each.add("rates", rate(7, since=2))
+        assert (world.query(**query), world.query(**query).partial) == (one.query(**query), False)
+        assert world.query(**query, version=before.versions) == before
+        assert world.explain(**query)["sql"]
+    if not is_own:
+        nodes[2].add("rates", rate(9))
+        assert "Table 'rates' differs between nodes 'a' and 'c'" in str(world.error(**query))
+        assert "needs a table or a Python function" in str(distribution.query_node("far", REGIONS).error(**query))
+
+
+def test_a_lookup_that_any_node_conceals_stays_absent(distribution):
+    for name, concealed in (("a", []), ("b", ["rate"])):
+        open_shop(
+            distribution, name, sale(1, name), measures=MODEL["measures"] | AFTER_MERGE, concealed_measures=concealed
+        )
+    world = distribution.query_node("a", REGIONS, cube="world")
+    assert {each["name"] for each in world.discovery()["measures"]} == MODEL["measures"].keys()
+
+
+@pytest.mark.parametrize(
+    ("levels", "by", "is_sent"),
+    [
+        (["day", "currency"], "currency", True),
+        (["day", "region"], "amount", True),
+        (["region", "day"], "mean", True),
+        (["day", "currency"], "amount", False),
+    ],
+)
+def test_nodes_apply_a_limit_only_if_no_cell_is_lost(distribution, levels, by, is_sent):
+    for i, name in enumerate("abc"):
+        open_shop(distribution, name, *SALES[i::3], measures={"amount": {"sum": "amount"}, "mean": {"avg": "amount"}})
+    world = distribution.query_node("world", REGIONS)
+    for descending in (False, True):
+        query = {"measures": ["amount", "mean"], "levels": levels, "order": [{"by": by, "descending": descending}]}
+        assert world.query(**query, limit=2, offset=1).rows == world.query(**query).rows[1:3]
+        assert all(each["rows"] <= 3 for each in world.plan(**query, limit=2, offset=1).nodes.values()) == is_sent

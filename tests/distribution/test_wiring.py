@@ -111,8 +111,9 @@ def test_a_node_that_is_gone_is_missed_and_named(tmp_path: Path) -> None:
             async with node(network, tmp_path, "b", DATA_NODE, south=2):
                 await until(lambda: is_told(world, WHOLE))
             await until(lambda: is_told(world, MISSING))
-            await until(lambda: health.health().details.get("reason") == "not discovered: b/sales")
-            assert health.health().status.value == "UNKNOWN"
+            await until(lambda: any(each.state != "active" for each in world.nodes))
+            found = await health.health()
+            assert (found.status.value, found.details["reason"]) == ("UNKNOWN", "not discovered: b/sales")
             part = await world.query(CubeQuery(measures=["revenue"], levels=["region"], unavailable="partial"))
             assert (part.rows, part.partial) == ([("north", 1)], True)
             assert part.missing == ({"node": "b", "members": {"region": ["south"]}},)
@@ -247,7 +248,7 @@ def test_cubes_take_part_as_soon_as_it_can_be_decided() -> None:
             )
             await distribution.open("Cluster")
             assert "no majority" in distribution.troubles["world"]
-            assert DistributionHealth(distribution).health().status.value == "UNKNOWN"
+            assert (await DistributionHealth(distribution).health()).status.value == "UNKNOWN"
             with pytest.raises(ServiceUnavailableError, match="does not answer yet") as refused:
                 await distribution.query_cubes["world"].query(BY_REGION)
             assert refused.value.retryable
@@ -279,7 +280,7 @@ def test_a_cube_that_cannot_take_part_later_says_why() -> None:
             await store.create(SubjectNames("Cluster").query_cube("a", "world"), b"{}")
             await until(lambda: not distribution.waiting)
             assert "the record of a query cube" in distribution.troubles["world"]
-            assert DistributionHealth(distribution).health().status.value == "DOWN"
+            assert (await DistributionHealth(distribution).health()).status.value == "DOWN"
             await distribution.close()
             await store.close()
 
@@ -295,11 +296,11 @@ def test_a_data_cube_without_all_rows_waits_for_them(tmp_path: Path) -> None:
             database.refuse_reads("sales", "the rows are being copied")
             await asyncio.to_thread(database.commit, [delete_where(database.tables["sales"], {})])
             await until(lambda: "sales" in distribution.troubles)
-            health = DistributionHealth(distribution).health()
+            health = await DistributionHealth(distribution).health()
             assert (health.status.value, "are being copied" in str(health.details["reason"])) == ("UNKNOWN", True)
             database.allow_reads("sales")
             await until(lambda: not distribution.troubles)
-            assert DistributionHealth(distribution).health().status.value == "UP"
+            assert (await DistributionHealth(distribution).health()).status.value == "UP"
 
     asyncio.run(scenario())
 

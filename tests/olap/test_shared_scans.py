@@ -174,7 +174,7 @@ def test_a_level_with_many_members_runs_alone(shop: Database, scans: Any, monkey
 
 
 def test_a_scan_with_too_many_groups_is_given_up(shop: Database, scans: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(batch, "TABLE_ROWS_MAX", 3)
+    monkeypatch.setattr("app_framework.olap.optimizer.stored_groups.TABLE_ROWS_MAX", 3)
     assert_as_alone(Cube.of(SALES, shop, rewrites=ALWAYS), filtered(DASHBOARD))
     assert scans() == []
 

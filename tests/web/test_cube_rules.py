@@ -23,7 +23,6 @@ from websockets.sync.client import connect
 from app_framework.boot import ApplicationContext
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.distribution.autoconfigure import DistributionAutoConfiguration
-from app_framework.distribution.health import DistributionHealth
 from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
@@ -265,12 +264,14 @@ def test_a_proof_has_only_rows_that_the_user_may_read(
 def test_rules_that_do_not_fit_or_differ_between_nodes_are_reported(tmp_path: Path) -> None:
     """In the health of the node. Each node applies its own rules, so they would be mixed silently."""
     network, store = MemoryNetwork(), {"app.data-dir": str(tmp_path / "store")}
+    store["management.endpoint.health.show-details"] = "always"
     wrong = MODEL + RULES.replace("{cube: world, groups: [controlling]}", "{cube: world, groups: [x], hide: [margn]}")
     first = opened(tmp_path / "a", EU, MODEL + RULES, **store).override(MemoryNetwork, network)
     second = opened(tmp_path / "b", OTHERS, wrong, **store, **{"app.name": "b"}).override(MemoryNetwork, network)
 
     def problems(node: ApplicationContext) -> list[str]:
-        details: Any = node[DistributionHealth].health().details
+        with as_user(node, "eve") as eve:
+            details = eve.get("/actuator/health").json()["components"]["distribution"]["details"]
         return list(details["queryCubes"]["world"].get("problems", ()))
 
     with first.run(), second.run() as b:

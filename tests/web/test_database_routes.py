@@ -129,7 +129,12 @@ def test_rows_of_every_format_are_the_same_rows(content_type: str, client: Clien
     """Each answers how many they were and the version that has them."""
     database = context[Database]
     answer = post(client, BODIES[content_type], content_type)
-    assert answer.json() == {"table": "sales", "rows": 2, "version": database.version}
+    assert answer.json() == {
+        "table": "sales",
+        "rows": 2,
+        "version": database.version,
+        "versions": {"shop": database.version},
+    }
     rows = database.query(
         'SELECT id, item, CAST(price AS VARCHAR), CAST("at" AS VARCHAR), CAST(day AS VARCHAR) FROM sales'
     )
@@ -318,6 +323,7 @@ def test_rows_are_deleted_by_the_filters_of_a_query(client: Client, context: App
     for where, left in filters:
         post(client, json.dumps(rows))
         answer = client.post(DELETE, json={"where": where}).json()
+        assert answer.pop("versions") == {"shop": answer["version"]}
         assert answer == {"table": "sales", "rows": 4 - len(left), "version": context[Database].version}
         assert [row[0] for row in context[Database].query("SELECT id FROM sales ORDER BY id")] == left
 

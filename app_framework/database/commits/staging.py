@@ -5,11 +5,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from functools import lru_cache
 from itertools import islice
 from typing import TYPE_CHECKING, cast
 
-from app_framework.database.errors import EngineError, InvalidRowsError, RowProblem, TooManyRejectedError
+from app_framework.database.errors import DatabaseError, EngineError, InvalidRowsError, RowProblem, TooManyRejectedError
 from app_framework.database.model.changes import BadRow, IncomingRow, Insert
 from app_framework.database.model.columns import PROBLEMS_MAX, ColumnMatch, is_arrow
 from app_framework.database.model.quoting import names, quote
@@ -310,6 +311,25 @@ class Staging:
             return error
         reason = error.reason.partition(" Detail: ")[0].replace(f" registered as '{STREAM}'", "")
         return InvalidRowsError(self._table.name, [RowProblem(0, "", f"the rows cannot be read: {reason}")])
+
+
+@contextmanager
+def try_insert(
+    cursor: Cursor, table: TableSchema, references: Iterable[Reference], source: str, insert: Insert
+) -> Iterator[int]:
+    """Check rows without inserting them, and yield their number. They are in `BATCH` during the block.
+
+    Raises:
+        InvalidRowsError: some rows have problems.
+    """
+    pointing = [each for each in references if each.target == table.name]
+    staging = Staging(cursor, table, pointing, source, Trunk(cursor, 0, set()), rejected_max=None)
+    staging.direct = False
+    try:
+        yield staging.fill(insert)
+    finally:
+        with suppress(DatabaseError):
+            staging.clear()
 
 
 class _RowReader:

@@ -16,10 +16,11 @@ from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
+from app_framework.boot import ApplicationContext
 from app_framework.database import Branch, Database, TableSchema, UnknownTableError
 from app_framework.database.files.compression import UnpackedTooLargeError, compression_of, unpacked
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.formats import FORMATS
+from app_framework.database.files.formats import FORMATS, FileFormat
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.http.body_formats import body_error, charset, read_format
 from app_framework.database.versions.branches import MASTER
@@ -37,12 +38,12 @@ from app_framework.web.openapi import BINARY, TEXT, about, answers
 from app_framework.web.properties import ServerProperties
 from app_framework.web.request_body import JsonBody, RequestBody
 
-_ROWS = {
+ROWS = {
     "type": "array",
     "items": {"type": "object", "description": "Values by column; a column that is left out is null."},
     "examples": [[{"id": 7, "price": 2.50, "day": "2025-01-01"}]],
 }
-_BODY_FORMATS = {
+BODY_FORMATS = {
     traits.media_types[0]: TEXT if traits.is_text else BINARY
     for traits in FORMATS.values()
     if traits.media_types and JSON not in traits.media_types
@@ -52,7 +53,7 @@ UNPACKED_TIMES_MAX = 16
 """The largest unpacked body as a multiple of the largest body, if `server.max-unpacked-size` is not set."""
 
 router = APIRouter(tags=["database"])
-_ROW_CODES = ("INVALID_ROWS", "UNKNOWN_BRANCH", "UNKNOWN_TABLE", "UNSUPPORTED_MEDIA_TYPE")
+ROW_CODES = ("INVALID_ROWS", "UNKNOWN_BRANCH", "UNKNOWN_TABLE", "UNSUPPORTED_MEDIA_TYPE")
 
 TableName = Annotated[str, Path(description="The name of a table.")]
 OnErrorChoice = Annotated[
@@ -95,6 +96,7 @@ class Commit(TypedDict):
     table: str
     rows: Annotated[int, about("Number of changed rows.")]
     version: Annotated[int, about("The data version with the change.")]
+    versions: Annotated[dict[str, int], about("The same by node, for `min-version` of a query.")]
 
 
 class Insert(Commit):
@@ -110,15 +112,17 @@ class DataBranch(TypedDict):
     name: str
     version: Annotated[int, about("Its newest data version.")]
     base: Annotated[int | None, about("The version of master on which it is based.")]
+    versions: NotRequired[Annotated[dict[str, int], about("After a fast-forward: for `min-version` of a query.")]]
 
 
 @router.post("/database/tables/{table}/rows")
-@answers(Insert, *_ROW_CODES, takes=_ROWS, body_formats=_BODY_FORMATS)
+@answers(Insert, *ROW_CODES, takes=ROWS, body_formats=BODY_FORMATS)
 async def insert_rows(
     table: TableName,
     request: Request,
     database: Autowired[Database],
     properties: Autowired[ServerProperties],
+    context: Autowired[ApplicationContext],
     on_error: OnErrorChoice = "refuse",
     branch: BranchChoice = MASTER,
 ) -> Response:
@@ -127,17 +131,13 @@ async def insert_rows(
     access_of(request).check_branch(branch, "POST")
     headers = request.headers
     row_format = read_format(headers.get("content-type", ""), headers.get("content-encoding", ""))
-    unpacked_max = properties.max_unpacked_size or UNPACKED_TIMES_MAX * properties.max_body_size
+    unpacked_max = find_unpacked_max(properties)
     limit = UnpackedLimit(unpacked_max, "server.max-unpacked-size")
     async with AsyncExitStack() as stack:
         try:
             if not is_row_format(row_format, schema.settings):
                 file = await stack.enter_async_context(body_file(request, properties.max_body_size))
-                if row_format == "csv" and not file.stat().st_size:
-                    raise InvalidBodyError("the body has no header; the first line of CSV names the columns")
-                size_of = FORMATS[row_format].unpacked_size
-                if size_of and await asyncio.to_thread(resolve_name(size_of), file, unpacked_max) > unpacked_max:
-                    raise BodyTooLargeError(unpacked_max, "server.max-unpacked-size")
+                await check_file(file, row_format, unpacked_max)
                 settings = FileSettings(encoding=charset(headers.get("content-type", "")))
                 reading = database.read_file(file, row_format, table, settings)
                 insert = await asyncio.to_thread(stack.enter_context, reading)
@@ -155,6 +155,7 @@ async def insert_rows(
             raise body_error(error) from None
     note_write(request, branch=branch, rows=commit.rows[0], version=commit.version)
     answer: dict[str, object] = {"table": table, "rows": commit.rows[0], "version": commit.version}
+    answer["versions"] = {context.node_name: commit.version}
     if on_error == "reject":
         answer |= {"rejected": commit.rejected, "rejects": str(commit.rejects) if commit.rejects else None}
     return _json(answer)
@@ -167,6 +168,7 @@ async def delete_rows(
     body: JsonBody[Delete],
     request: Request,
     database: Autowired[Database],
+    context: Autowired[ApplicationContext],
     branch: BranchChoice = MASTER,
 ) -> Response:
     """Delete the rows that match all filters, in one commit. Older versions keep them."""
@@ -175,7 +177,7 @@ async def delete_rows(
     commit = await while_connected(request, database.submit_commit([change], branch=branch).wait())
     note_write(request, branch=branch, rows=commit.rows[0], version=commit.version)
     answer = {"table": table, "rows": commit.rows[0], "version": commit.version}
-    return _json(answer)
+    return _json({**answer, "versions": {context.node_name: commit.version}})
 
 
 @router.get("/database/branches")
@@ -203,13 +205,30 @@ async def delete_branch(name: BranchName, database: Autowired[Database]) -> Resp
 
 @router.post("/database/branches/{name}/fast-forward")
 @answers(DataBranch, "UNKNOWN_BRANCH", "CONFLICT")
-async def fast_forward_branch(name: BranchName, body: JsonBody[FastForward], database: Autowired[Database]) -> Response:
+async def fast_forward_branch(
+    name: BranchName, body: JsonBody[FastForward], database: Autowired[Database], context: Autowired[ApplicationContext]
+) -> Response:
     """Apply a branch to master in one commit.
 
     This is refused if master has changed since the branch was created, or if the branch does not have the given
     version.
     """
-    return _json(_described(await database.fast_forward(name, body.version).wait()))
+    branch = await database.fast_forward(name, body.version).wait()
+    return _json({**_described(branch), "versions": {context.node_name: database.version}})
+
+
+def find_unpacked_max(properties: ServerProperties) -> int:
+    """Return the largest size of a body after unpacking."""
+    return properties.max_unpacked_size or UNPACKED_TIMES_MAX * properties.max_body_size
+
+
+async def check_file(file: pathlib.Path, row_format: FileFormat, unpacked_max: int) -> None:
+    """Refuse a body that is an empty CSV file, or an archive that would unpack to too many bytes."""
+    if row_format == "csv" and not (await asyncio.to_thread(file.stat)).st_size:
+        raise InvalidBodyError("the body has no header; the first line of CSV names the columns")
+    size_of = FORMATS[row_format].unpacked_size
+    if size_of and await asyncio.to_thread(resolve_name(size_of), file, unpacked_max) > unpacked_max:
+        raise BodyTooLargeError(unpacked_max, "server.max-unpacked-size")
 
 
 def _json(answer: object) -> Response:

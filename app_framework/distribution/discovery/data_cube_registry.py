@@ -9,15 +9,21 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.marks import BEHIND, REFUSED
+from app_framework._internal.recent import RecentValues
 from app_framework.database.commits.commit_listener import CommitFeed, CommitNews
 from app_framework.database.errors import ModelError
 from app_framework.database.versions.branches import MASTER
+from app_framework.distribution.checks.digest_reader import DigestReader
+from app_framework.distribution.checks.digests import weigh
+from app_framework.distribution.checks.uncounted_rows import UncountedRows
 from app_framework.distribution.discovery.liveness import (
     AnnouncementReceived,
     Discovered,
@@ -33,36 +39,54 @@ from app_framework.distribution.discovery.liveness import (
 )
 from app_framework.distribution.discovery.required_data_cubes import (
     CubeRecord,
+    QueryCubeRecord,
     RequirementRecord,
     RequirementsWatch,
     write_requirement,
 )
-from app_framework.distribution.discovery.view import Topology, View, distributing_levels, why_undiscovered
+from app_framework.distribution.discovery.view import (
+    MEMBERS_LISTED_MAX,
+    Topology,
+    UnreadCube,
+    View,
+    distributing_levels,
+    why_undiscovered,
+)
 from app_framework.distribution.errors import (
     InvalidContributionError,
     PartTooLargeError,
     StaleDeltaError,
     TooManyMembersError,
 )
-from app_framework.distribution.protocol.contribution import DUPLICATE_MEMBER, Announcement, DataCubeId, Refusal
+from app_framework.distribution.protocol.contribution import (
+    DUPLICATE_MEMBER,
+    Announcement,
+    Contribution,
+    DataCubeId,
+    Refusal,
+)
 from app_framework.distribution.protocol.data_cube_client import DataCubeClient, QueryCubeContext
+from app_framework.distribution.querying.routing import sort_members
 from app_framework.errors import FrameworkError, UserError
 from app_framework.messaging.beacon import Beacon
 from app_framework.messaging.errors import MessengerError
 from app_framework.olap.query import member_json
 
 if TYPE_CHECKING:
+    from app_framework.distribution.checks.joined_tables import Contradiction
     from app_framework.distribution.model.federated_model import FederatedModel
     from app_framework.distribution.querying.routing import DistributingLevel, Members
     from app_framework.distribution.serving.contribution_publisher import Published
     from app_framework.messaging.bus import Message, Subscription
-    from app_framework.olap.partial.query import Restriction
+    from app_framework.olap.partial.query import Restriction, Table
 
 _logger = logging.getLogger("app_framework.distribution.data_cube_registry")  # the name that `logging.level` knows
 CHECKS_PER_SUSPECT_TIME = 4
 """The number of checks for silent data cubes within `suspect_s`."""
 
 SILENT = "it sends no heartbeat"
+DIGEST_BYTES_KEPT = 128 << 20
+COMPARISONS_KEPT = 1_000
 
 MakeModel = Callable[[Topology], "FederatedModel"]
 
@@ -85,6 +109,9 @@ class DataCubeRegistry:
         beacon: notes when each data cube was heard, by id.
         client: sends requests to the data cubes.
         feed: reports every admitted version.
+        digests: the digests that data cubes have sent.
+        contradictions: the results of comparisons of joined tables.
+        changed_s: the time at which a joined table was last seen to change.
         required_before: the ids of the data cubes that were required when the query cube started.
         taking_part: the ids of the data cubes that took part at that time, and have not left since.
         is_restricted: whether queries see only a part of the rows, so that the known members are not theirs.
@@ -106,6 +133,10 @@ class DataCubeRegistry:
         self.announced: dict[str, Announcement] = {}
         self.beacon = Beacon[str](context.messenger, context.limits.heartbeat_s, context.limits.suspect_s)
         self.feed = CommitFeed()
+        self.digests: RecentValues[object, Table] = RecentValues(DIGEST_BYTES_KEPT, weigh)
+        self.contradictions: RecentValues[object, Contradiction] = RecentValues(COMPARISONS_KEPT)
+        self.changed_s = -math.inf
+        self._unfetched: set[str] = set()
         self.required_before: frozenset[str] = frozenset()
         self.taking_part: frozenset[str] = frozenset()
         self.view = View(0, topology, federated)
@@ -166,7 +197,7 @@ class DataCubeRegistry:
     @contextmanager
     def reading(self) -> Iterator[View]:
         """Provide the current view to a query, and keep its federated model open until the query ends."""
-        view = self.view
+        view = self.view.newest
         self._reading[view.serial] = self._reading.get(view.serial, 0) + 1
         try:
             yield view
@@ -213,9 +244,40 @@ class DataCubeRegistry:
 
     async def has_changed(self, view: View, data_cubes: Collection[str], timeout_s: float) -> bool:
         """Wait until one of some data cubes has another contribution than in a view. Return whether it has in time."""
-        return await self._until(
-            lambda: any(self.view.published.get(id_) is not view.published.get(id_) for id_ in data_cubes), timeout_s
+        return await self.wait_until(
+            lambda: any(
+                _find_contribution(self.view.newest, id_) != _find_contribution(view, id_) for id_ in data_cubes
+            ),
+            timeout_s,
         )
+
+    def list_peers(self) -> list[QueryCubeRecord]:
+        """Return the records of this query cube on all nodes."""
+        return self._requirements.list_peers()
+
+    def knows_version(self, node: str, branch: str, version: int) -> bool:
+        """Return whether answers have the rows of a version of a node, or say that they lack them."""
+        view, records = self.view, [each for each in self._requirements.cubes.values() if each.node == node]
+        ids = {
+            each.id
+            for each in records
+            if each.state == "joined" and each.application in view.topology.gate.applications
+        }
+        ids |= {id_ for id_, each in self.announced.items() if each.node == node}
+        if not ids:  # it has left, or has only tables for lookups
+            return bool(records) or any(each.node == node for each in self.list_peers())
+        return all(self.has_reached(id_, branch, version) for id_ in ids)
+
+    def has_reached(self, data_cube: str, branch: str, version: int) -> bool:
+        """Return the same as `knows_version` for one data cube."""
+        known = self.view.refused.get(data_cube) or _find_contribution(self.view, data_cube)
+        return data_cube in self.view.unread or (
+            known is not None and known.branches.get(branch, known.version) >= version
+        )
+
+    def report_change(self) -> None:
+        """Let the continuous queries of all branches run again."""
+        self.feed.tell({self._branch(name) for name in (MASTER, *self.view.newest.topology.branches)})
 
     # -- announcements -------------------------------------------------------------------------------------------------
 
@@ -257,6 +319,20 @@ class DataCubeRegistry:
             self.peers[id_] = Peer("refused")  # it has not been able to read its members yet
         if announcement.trouble and self.peers[id_].refused != announcement.trouble:
             self.peers[id_] = replace(self.peers[id_], refused=announcement.trouble)
+        self._note_unread(id_)
+
+    def _note_unread(self, id_: str) -> None:
+        """Let answers say if a data cube may have commits that they lack, because its contribution cannot be read."""
+        announced, peer, unread = self.announced.get(id_), self.peers.get(id_), None
+        if announced is not None and peer is not None:
+            if announced.trouble or (peer.refused and id_ not in self.view.refused):
+                unread = UnreadCube(announced.node, announced.application, REFUSED)
+            elif id_ in self._unfetched:
+                unread = UnreadCube(announced.node, announced.application, BEHIND)
+        if unread != self.view.unread.get(id_):
+            others = {name: each for name, each in self.view.unread.items() if name != id_}
+            self.show(unread={**others, id_: unread} if unread else others)
+            self.report_change()
 
     def _requirements_changed(self, required: Mapping[str, RequirementRecord], cubes: Mapping[str, CubeRecord]) -> None:
         """Apply a change of the required data cubes, and of those that left."""
@@ -294,9 +370,11 @@ class DataCubeRegistry:
                 published=published,
                 required=required,
             )
-            self.feed.tell({self._branch(name) for name in (MASTER, *self.view.topology.branches)})
             _logger.info("data cube '%s' has left query cube %r", id_, self._query_cube)
         self._admission.forget([id_])
+        self._unfetched.discard(id_)
+        self._note_unread(id_)
+        self.report_change()
         self._try_again()
 
     async def _tick(self) -> None:
@@ -324,7 +402,12 @@ class DataCubeRegistry:
             self._notify()
             if "suspect" in (before.phase, after.phase) and id_ in self.view.published:
                 # Continuous queries fail from now on, or can be answered again.
-                self.feed.tell({self._branch(name) for name in (MASTER, *self.view.topology.branches)})
+                self.report_change()
+        if isinstance(event, Lost) and after.phase == "refused":
+            self.client.fail_queries(id_)  # for its digests
+        if isinstance(event, Discovered | Refused):
+            self._unfetched.discard(id_)
+            self._note_unread(id_)
 
     def _cancel_fetch(self, id_: str) -> None:
         """Cancel the running fetch, unless it is the one that calls this."""
@@ -353,6 +436,8 @@ class DataCubeRegistry:
             self._apply(id_, Refused(fetch.stamp, str(error)))
         except (UserError, FrameworkError) as error:
             _logger.warning("the contribution of data cube '%s' could not be fetched: %s", id_, error)
+            self._unfetched.add(id_)
+            self._note_unread(id_)
             self._apply(id_, FetchFailed())
 
     async def newest(self, id_: str) -> Published:
@@ -367,16 +452,23 @@ class DataCubeRegistry:
 
     async def _accept(self, id_: str, published: Published) -> None:
         """Admit a contribution or refuse it."""
+        before = _find_contribution(self.view.newest, id_)
+        if before is not None and before.joined != published.contribution.joined:
+            self.changed_s = asyncio.get_running_loop().time()
         admitted = await self._admission.admit(published)
         if isinstance(admitted, str):
-            self._refuse(id_, published, admitted)
+            branch_members = await self._admission.read_branches(published)
+            if self._admission.is_waiting(published):
+                self._refuse(id_, published, admitted, branch_members)
+            else:
+                self._apply(id_, FetchFailed())
             return
         for each in admitted:
             refused = self.peers[each.id].refused is not None
             self._apply(each.id, Discovered(each.published.stamp))
             self.feed.tell(self._changed(each.before, each.published))
             if refused or each.before is None or each.before.masks_version != each.published.masks_version:
-                self._tasks.start(self._acknowledge(each.published), f"masks of '{each.id}'")
+                self._tasks.start(self._acknowledge(each, self.view), f"masks of '{each.id}'")
         if id_ not in {each.id for each in admitted}:
             self._apply(id_, FetchFailed())
         if any(each.has_other_changes for each in admitted):
@@ -387,13 +479,16 @@ class DataCubeRegistry:
         for id_ in tuple(self.peers):
             self._apply(id_, Retry())
 
-    def _refuse(self, id_: str, published: Published, reason: str) -> None:
+    def _refuse(self, id_: str, published: Published, reason: str, branch_members: BranchMembers) -> None:
         if self.peers.get(id_, Peer()).refused != reason:
             _logger.error("%s", reason)
         if self.view.refused.get(id_) != published.contribution:
             # Masked members may have moved to it, so answers and other refusals depend on it.
-            self.show(refused={**self.view.refused, id_: published.contribution})
-            self.feed.tell({self._branch(MASTER)})
+            self.show(
+                refused={**self.view.refused, id_: published.contribution},
+                branch_members={**self.view.branch_members, **branch_members},
+            )
+            self.report_change()
             self._try_again()
         self._apply(id_, Refused(published.stamp, reason))
         record = self.view.required.get(id_)
@@ -449,7 +544,8 @@ class DataCubeRegistry:
         self._change_event.set()
         self._change_event = asyncio.Event()
 
-    async def _until(self, condition: Callable[[], bool], timeout_s: float | None) -> bool:
+    async def wait_until(self, condition: Callable[[], bool], timeout_s: float | None) -> bool:
+        """Wait for a condition on the view or the peers, and return whether it holds in time."""
         try:
             async with asyncio.timeout(timeout_s):
                 while not condition():
@@ -462,28 +558,54 @@ class DataCubeRegistry:
         after = published.contribution
         before = known.contribution if known is not None else None
         names = {name for name, version in after.branches.items() if not before or before.branches.get(name) != version}
-        if before is None or (before.version, before.masks) != (after.version, after.masks):
+        if before is None or (before.version, before.masks, before.behind) != (
+            after.version,
+            after.masks,
+            after.behind,
+        ):
             names |= {MASTER, *self.view.topology.branches}
         return {self._branch(name) for name in names}
 
     def _branch(self, name: str) -> CommitNews:
-        versions = [self.view.version_of(id_, name) for id_ in self.view.published]
+        versions = [self.view.newest.version_of(id_, name) for id_ in self.view.published]
         return CommitNews(name, max(versions, default=0), None)
 
-    async def _acknowledge(self, published: Published) -> None:
+    async def _find_differing(self, admitted: Admitted, view: View) -> list[object]:
+        """Return the members that a data cube has just masked, and whose new owner has other rows."""
+        cube, found = admitted.published.contribution, list[object]()
+        if admitted.before is None or view.topology.gate.data_overlap:
+            return found
+        reader = DigestReader(self, asyncio.get_running_loop().time() + self.context.limits.mask_s / 2)
+        for level in view.topology.applications[cube.application].levels:
+            masked = cube.masks.get(level, frozenset()).difference(admitted.before.contribution.masks.get(level, ()))
+            found += map(
+                member_json, sort_members(await UncountedRows(reader, view).find_differing(cube, level, masked))
+            )
+        if found:
+            _logger.warning("data cube '%s' has masked %d members whose new owner has other rows", cube.id, len(found))
+        return found[:MEMBERS_LISTED_MAX]
+
+    async def _acknowledge(self, admitted: Admitted, view: View) -> None:
         """Confirm masks to a data cube after all queries that did not know them have ended."""
-        serial = self.view.serial
-        await self._until(lambda: min(self._reading, default=serial) >= serial, None)
+        serial, published = self.view.serial, admitted.published
+        differing = await self._find_differing(admitted, view)
+        await self.wait_until(lambda: min(self._reading, default=serial) >= serial, None)
         contribution = published.contribution
         not_masked = None
         application = self.view.topology.applications.get(contribution.application)
         if application and (undivided := sorted(contribution.masks.keys() - set(application.levels))):
             not_masked = f"its data cubes are not divided by {', '.join(map(repr, undivided))}"
-        await self.client.report(contribution.id, masks_version=published.masks_version, not_masked=not_masked)
+        await self.client.report(
+            contribution.id, masks_version=published.masks_version, not_masked=not_masked, differing=differing
+        )
 
     def __repr__(self) -> str:
         peers = ", ".join(f"{id_} {peer.phase}" for id_, peer in self.peers.items())
         return f"<DataCubeRegistry of {self._query_cube!r}: {peers}>"
+
+
+def _find_contribution(view: View, data_cube: str) -> Contribution | None:
+    return view.published[data_cube].contribution if data_cube in view.published else None
 
 
 BranchMembers = dict[tuple[str, str], Mapping[str, "Members"]]
@@ -539,14 +661,24 @@ class Admission:
                 if self._has_equal_rights(together):
                     await write_requirement(context.store, context.subjects, context.name, self._record(published))
                 return str(together)
-            branch_members: BranchMembers = dict(self._registry.view.branch_members)
+            branch_members: BranchMembers = {}
             for each in together:
-                branch_members = await self._branch_members(each, branch_members)
+                branch_members |= await self._branch_members(each)
             records = [self._record(each) for each in together]
             for record in records:
                 if self._has_changed(record):
                     await write_requirement(context.store, context.subjects, context.name, record)
             return self._make_visible(together, branch_members)
+
+    async def read_branches(self, refused: Published) -> BranchMembers:
+        """Return the members on the branches of a refused commit, because queries read them anyway."""
+        known = self._registry.view.published.get(str(refused.contribution.id))
+        is_read = known is not None and known.stamp.incarnation == refused.stamp.incarnation
+        return await self._branch_members(refused) if is_read and refused.contribution.branches else {}
+
+    def is_waiting(self, published: Published) -> bool:
+        """Return whether the data cube of a refused contribution has not been admitted meanwhile."""
+        return str(published.contribution.id) in self._waiting
 
     def forget(self, data_cubes: Collection[str]) -> None:
         """Forget the waiting contributions of data cubes that have left or were admitted."""
@@ -602,7 +734,7 @@ class Admission:
         contribution, registry = published.contribution, self._registry
         before = registry.view.published.get(str(contribution.id))
         masks = before.contribution.masks if before else contribution.masks
-        if all(members <= masks.get(level, frozenset()) for level, members in contribution.masks.items()):
+        if contribution._masks_at_most(masks):
             return None
         for id_, announced in tuple(registry.announced.items()):
             if announced.application != contribution.application or announced.id == contribution.id:
@@ -650,9 +782,10 @@ class Admission:
             required={**view.required, **{each.id: self._record(each.published, topology) for each in admitted}},
             branch_members={
                 key: held
-                for key, held in branch_members.items()
-                if key[0] in view.published.keys() | {e.id for e in admitted}
-            },
+                for key, held in view.branch_members.items()
+                if key[0] in view.published.keys() - {each.id for each in admitted}
+            }
+            | branch_members,
         )
         self.forget([each.id for each in admitted])
         return admitted
@@ -694,15 +827,15 @@ class Admission:
                 return first.because_of(problem)
             together[other] = self._waiting[other]
 
-    async def _branch_members(self, published: Published, known: BranchMembers) -> BranchMembers:
-        """Return the members that data cubes hold on branches. Only those of changed branches are fetched."""
-        view, contribution = self._registry.view, published.contribution
+    async def _branch_members(self, published: Published) -> BranchMembers:
+        """Return the members that a data cube holds on its branches. Only those of changed branches are fetched."""
+        view, contribution = self._registry.view.newest, published.contribution
         id_, before = str(contribution.id), view.published.get(str(contribution.id))
-        kept = {key: members for key, members in known.items() if key[0] != id_}
+        kept: BranchMembers = {}
         levels = [level.name for level in self._levels(published)]
         for branch, version in contribution.branches.items() if levels else ():
             same = before is not None and before.contribution.branches.get(branch) == version
-            held = known.get((id_, branch)) if same else None
+            held = view.branch_members.get((id_, branch)) if same else None
             kept[id_, branch] = held or await self._registry.client.members(contribution, levels, branch, version)
         return kept
 

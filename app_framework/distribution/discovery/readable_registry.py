@@ -60,11 +60,15 @@ class ReadableRegistry:
         Raises:
             ServiceUnavailableError: the data cubes lack a level by which the rules filter, so nothing can be shown.
         """
-        return self._readable(self._whole.view)
+        return self._readable(self._whole.view.newest)
 
     def routed_by(self, where: Sequence[Restriction]) -> Sequence[Restriction]:
         """Return the filter of the readable rows, so that the nodes that answer tell nothing about other members."""
         return () if self.rule is None else restrictions([self.rule])
+
+    def why_not(self, data_cube: str) -> str:
+        """Return why a data cube cannot be queried now, without the text of a refusal, which names members."""
+        return self._whole.why_not(data_cube).partition(": ")[0]
 
     @contextmanager
     def reading(self) -> Iterator[View]:

@@ -142,6 +142,7 @@ class QueryCubeRecord:
     state: Text  # ``started``, ``stopped`` by `stop_distribution`, or ``left`` with its node
     applications: tuple[str, ...]  # the applications that it lists
     rules: str = ""  # the digest of its cube rules; empty without any
+    tables: tuple[str, ...] = ()  # the tables of its node that its own lookups read
 
     @property
     def id(self) -> str:
@@ -212,8 +213,8 @@ def masked_by(entries: Iterable[Entry], application: str) -> list[str]:
 
 
 def _stored(record: CubeRecord | QueryCubeRecord) -> dict[str, object]:
-    """Return the fields of a record. Without cube rules, it is that of an earlier release."""
-    return {name: value for name, value in fields_of(record).items() if name != "rules" or value}
+    """Return the fields of a record. Without cube rules and lookups, it is that of an earlier release."""
+    return {name: value for name, value in fields_of(record).items() if name not in ("rules", "tables") or value}
 
 
 def uneven_rules(
@@ -424,6 +425,11 @@ class RequirementsWatch:
             await asyncio.sleep(RETRY_S)
             with suppress(FrameworkError):
                 await self.read()
+
+    def list_peers(self) -> list[QueryCubeRecord]:
+        """Return the records of this query cube on all nodes."""
+        entries = (each for key, each in self._entries.items() if key.startswith(f"{self._keys.query_cubes}."))
+        return [record for each in entries if (record := QueryCubeRecord.parse(each.value)).name == self._query_cube]
 
     def note_announced(self, cube: CubeRecord) -> None:
         """Record the state that a data cube announces.

@@ -6,9 +6,10 @@ cubes that do not answer. A query has the same one from beginning to end.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from hashlib import blake2b
 from itertools import product
 from types import MappingProxyType
 from typing import TYPE_CHECKING
@@ -43,6 +44,15 @@ ARRIVING = "it is joining now, and its contribution is not known yet"
 NOT_JOINED_YET = "not joined yet; see `required-nodes`"
 
 
+@dataclass(frozen=True, slots=True)
+class UnreadCube:
+    """A data cube whose newest contribution is not known, although it sends heartbeats."""
+
+    node: str
+    application: str
+    reason: str  # that of the mark
+
+
 @dataclass(frozen=True, eq=False)
 class View:
     """The data cubes, their members and the required data cubes, as one query sees them."""
@@ -60,6 +70,78 @@ class View:
     branch_members: Mapping[tuple[str, str], Mapping[str, Members]] = field(default_factory=dict)
     # The newest contributions of the data cubes that were refused, by id.
     refused: Mapping[str, Contribution] = field(default_factory=dict)
+    unread: Mapping[str, UnreadCube] = field(default_factory=dict)  # by id
+    # In `newest`, the members of refused commits for which another data cube answers, by id and level.
+    foreign: Mapping[str, Mapping[str, Members]] = field(default_factory=dict)
+
+    @property
+    def newest(self) -> View:
+        """The view for queries, in which refused commits count too, except for members that others own."""
+        return self._newest if self.refused and not self.foreign else self
+
+    @cached_property
+    def _newest(self) -> View:
+        cubes, gate = dict(self.topology.contributions), self.topology.gate
+        # More masks hand members over, which needs an admission.
+        later = {
+            new.id: new if new._masks_at_most(old.masks) else replace(new, masks=old.masks)
+            for _, new in sorted(self.refused.items())
+            if (old := cubes.get(new.id)) and old.incarnation == new.incarnation and old.version <= new.version
+        }
+        if not later:
+            return self
+        # A data cube keeps the admitted members of which it still has rows.
+        owned = {
+            (id_, level): old.answered(level, gate.levels(old)) & later.get(id_, old).answered(level, gate.levels(old))
+            for id_, old in cubes.items()
+            for level in gate.levels(old)
+        }
+        foreign: dict[str, dict[str, Members]] = {str(id_): {} for id_ in later}
+        published = dict(self.published)
+        for id_, new in later.items():
+            levels, masks = gate.levels(new), dict(new.masks)
+            others = [each.id for each in cubes.values() if each.id != id_ and each.application == new.application]
+            for level in levels:
+                held = new.answered(level, levels)
+                owned[id_, level] = held.difference(*(owned[each, level] for each in others if not gate.data_overlap))
+                foreign[str(id_)][level] = held - owned[id_, level]
+                masks[level] = masks.get(level, frozenset()) | foreign[str(id_)][level]
+            cubes[id_] = replace(new, masks={level: each for level, each in masks.items() if each})
+            published[str(id_)] = replace(published[str(id_)], contribution=cubes[id_])
+        return replace(self, topology=replace(self.topology, contributions=cubes), published=published, foreign=foreign)
+
+    @cached_property
+    def condition(self) -> str:
+        """A digest of all that may change an answer or its marks on nodes that the query does not read."""
+        cubes, outlines = self.topology.contributions.values(), self.topology.outlines.values()
+        # Default members, and those along which values repeat, come from all nodes.
+        has_default = any(one.slicing and one.default is None for each in outlines for one in each.hierarchies)
+        watched = [*self.refused.values(), *cubes] if self.refused or has_default or len(outlines) > 1 else []
+        parts: list[object] = [sorted((str(each.id), each.version, *each.branches.values()) for each in watched)]
+        parts += [sorted(self.unread.items()), [sorted(map(len, each.masks.values())) for each in watched]]
+        for each in cubes:
+            tables = [(table.at_start, table.changed) for table in (each.joined or {}).values()]
+            parts.append((each.behind, tables, tables and each.branches))
+        return blake2b(repr(parts).encode(), digest_size=8).hexdigest()
+
+    def table_for(
+        self, application: str, branch: str, pinned: Mapping[str, MembersByLevel], named: Sequence[Collection[str]]
+    ) -> RoutingTable:
+        """Return the routing table of a query. Replicas with its branch or its versions exclude the other ones.
+
+        Args:
+            application: the application.
+            branch: the branch.
+            pinned: the members of the data cubes of which it requests an older version.
+            named: the nodes in `version`, and those in `min-version`.
+        """
+        table = self.table_with(application, branch, pinned) if pinned else self.table(application, branch)
+        if not table.overlap or (branch == MASTER and not any(named)):
+            return table
+        cubes = self.topology.applications[application].cubes
+        groups = [{str(each.id) for each in cubes if branch in each.branches}]
+        groups += [{id_ for id_, holder in table.holders.items() if holder.node in nodes} for nodes in named]
+        return table.prefer(groups, self.table(application))
 
     def branch_of(self, data_cube: str, branch: str) -> str:
         """Return the branch from which a data cube answers. It is master if the data cube does not have the branch."""

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import ApplicationContext, auto_configuration, bean, on_component
-from app_framework.security import AccessRule, DataUse, Role
+from app_framework.distribution.writing.guard import TableRoutes
+from app_framework.security import AccessRule, DataUse, Principal, Role
 from app_framework.security.access_rules import READS
 from app_framework.security.lineage import DataKind, Lineage
 from app_framework.web.app import Routes, WebApp, import_later
@@ -24,6 +25,7 @@ ACCESS_RULES = (
 )
 DATA_USE = {
     DataUse.READS_CUBES: ["GET /cubes/{cube}/distribution"],
+    DataUse.CHANGES_TABLE: ["POST /cubes/{cube}/tables/{table}/delete", "POST /cubes/{cube}/tables/{table}/rows"],
     DataUse.CHANGES_EVERYTHING: [
         "POST /cubes/{cube}/distribution/mask",
         "POST /cubes/{cube}/distribution/roll-over",
@@ -43,7 +45,7 @@ class DistributionHttpAutoConfiguration:
     @bean(order=-2)
     def distribution_routes(self, context: ApplicationContext) -> Routes:
         """Routes of `/cubes/{cube}/distribution`, which return an error for cubes that are not distributed."""
-        about = "State of data cubes and query cubes, and the members that data cubes answer for."
+        about = "State of data cubes and query cubes, the members that data cubes answer for, and writes."
         return Routes(
             import_later(
                 "app_framework.distribution.http.routes:distribution_router",
@@ -54,6 +56,24 @@ class DistributionHttpAutoConfiguration:
             access_rules=ACCESS_RULES,
             data_use=DATA_USE,
         )
+
+    @bean
+    def forwarded_write_rights(self, context: ApplicationContext) -> TableRoutes:
+        """The rights of the routes of tables, which also apply to writes that other nodes forward."""
+
+        def check(principal: Principal | None, path: str, branch: str) -> None:
+            from app_framework.web.access import AccessCheck
+
+            access = AccessCheck(context[WebApp].settings.access_rules, principal)
+            access.check_route("POST", path)
+            access.check_branch(branch, "POST")
+
+        return TableRoutes(check)
+
+    @bean
+    def lookup_table_lineage(self, context: ApplicationContext) -> Lineage:
+        """The tables of this node that the own measures of each query cube look up."""
+        return _trace_query_cubes(context, "table", lambda cube: cube._looked_up)
 
     @bean
     def data_cube_lineage(self, context: ApplicationContext) -> Lineage:

@@ -6,7 +6,7 @@ curl -X POST http://localhost:8080/cubes/sales/distribution/mask -d '{"level": "
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from decimal import Decimal
 from typing import Annotated, Literal, NotRequired
 
@@ -16,6 +16,8 @@ from starlette.responses import Response
 from typing_extensions import TypedDict
 
 from app_framework.distribution import DataCube, Distribution, MaskReport, NotDistributedError, QueryCube
+from app_framework.distribution.discovery.description import without_members
+from app_framework.distribution.http.write_routes import add_writes
 from app_framework.olap import Manager
 from app_framework.web.autowired import Autowired
 from app_framework.web.encoding import dumps, loads_exact
@@ -27,8 +29,7 @@ DataCubeName = Annotated[str, Path(description="The name of a data cube.")]
 Find = Callable[[], Distribution | None]
 
 _CODES = ("UNKNOWN_CUBE", "CONFLICT", "NO_QUORUM")
-_WITH_MEMBERS = frozenset({"masks", "members", "refused", "trouble"})
-"""The parts of a description that have members, their number, or reasons that may name them."""
+
 _MASK_CODES = (*_CODES, "INVALID_QUERY", "UNKNOWN_LEVEL")
 
 
@@ -90,6 +91,7 @@ class MaskChange(TypedDict):
     complete: Annotated[bool, about("Whether every query cube knows it. Only then delete the rows.")]
     acknowledged: Annotated[list[str], about("The query cubes that know it, as `name@node`.")]
     failures: Annotated[dict[str, str], about("The other query cubes, with the reason.")]
+    differing: NotRequired[Annotated[list[Member], about("The masked members whose new owner has other rows.")]]
     masks: dict[str, list[Member]]
 
 
@@ -102,6 +104,7 @@ def distribution_router(find: Find) -> APIRouter:
     router = APIRouter(tags=["distribution"])
     _add_states(router, find)
     _add_masks(router, find)
+    add_writes(router, find)
     return router
 
 
@@ -172,13 +175,7 @@ def _distribution_of(cube: str, manager: Manager, find: Find) -> Distribution:
 def _state(cube: str, manager: Manager, distribution: Distribution) -> Response:
     """Answer with the state of a cube. Users who see only a part of it do not learn of members."""
     described = distribution.describe(cube)
-    return _json(_without_members(described) if manager.restricts(cube) else described)
-
-
-def _without_members(described: object) -> object:
-    if isinstance(described, Mapping):
-        return {key: _without_members(each) for key, each in described.items() if key not in _WITH_MEMBERS}
-    return [_without_members(each) for each in described] if isinstance(described, list) else described
+    return _json(without_members(described) if manager.restricts(cube) else described)
 
 
 def _data_cube(cube: str, manager: Manager, find: Find) -> DataCube:
@@ -196,6 +193,7 @@ def _report(cube: DataCube, report: MaskReport) -> Response:
             "complete": report.complete,
             "acknowledged": list(report.acknowledged),
             "failures": dict(report.failures),
+            **({"differing": report.differing} if report.differing else {}),
             "masks": {level: list(members) for level, members in cube.masks.items()},
         }
     )

@@ -84,6 +84,8 @@ class FederatedModel:
         aggregations: Aggregations = AGGREGATIONS,
         differences: Mapping[str, str] | None = None,
         rules: Iterable[CubeRule] = (),
+        inherited: Iterable[MeasureDefinition] = (),
+        tables: Iterable[Table] = (),
     ) -> FederatedModel:
         """Return the federated model of a query cube. The caller closes it.
 
@@ -98,6 +100,8 @@ class FederatedModel:
             aggregations: the aggregations that measures of the applications may use.
             differences: the names that an application lacks because its data cubes differ, each with the reason.
             rules: the cube rules of the query cube. Mistakes in them are problems of the model.
+            inherited: the lookups and Python measures of the data cubes on its node, and those built on them.
+            tables: the tables of its node that lookups read, without rows.
 
         Raises:
             ModelError: the applications cannot be merged to one cube.
@@ -108,10 +112,18 @@ class FederatedModel:
         own = _read(measures or {}, (*path, "measures"), cube.merged, problems)
         cube.own = own_dimensions(dimensions or {}, (*path, "dimensions"), problems)
         cube.definition()
-        database = Database.open(tables=[cube.table], limits=limits, inline=inline)
+        database = Database.open(tables=[cube.table, *tables], limits=limits, inline=inline)
         refused = {*(measures or {})} - {each.name for each in own}
+        taken = {*(measures or {}), *cube.merged.measures}
+        own[:0] = {each.name: each for each in inherited if each.name not in taken}.values()
+        absent = {name for each in applications.values() for name in each.merged_measures} - taken
+        unavailable = {
+            name: f"measure {name!r} needs a table or a Python function on the node of the query cube. Define it in"
+            " the `measures` of the query cube, or query a node that has the data cube."
+            for name in absent - {each.name for each in own}
+        }
         try:
-            model = _built(cube, own, refused, database, problems, dict(differences or {}))
+            model = _built(cube, own, refused, database, problems, unavailable | dict(differences or {}))
         except BaseException:
             database.close()
             raise

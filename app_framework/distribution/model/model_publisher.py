@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from hashlib import blake2b
 from typing import TYPE_CHECKING, cast
 
 from app_framework.database.errors import ModelError, ModelProblem
@@ -33,6 +34,7 @@ from app_framework.olap.model.calculation import (
     Cumulative,
     DateShift,
     Filtered,
+    Lookup,
     Rank,
     Shift,
 )
@@ -48,7 +50,7 @@ from app_framework.olap.model.dimension import (
     Subtrees,
     place_of,
 )
-from app_framework.olap.model.language import SIGNS
+from app_framework.olap.model.language import LOOKUP, PYTHON, SIGNS
 from app_framework.olap.model.tree import name_parts
 from app_framework.olap.query import member_json
 
@@ -70,10 +72,37 @@ def outline_of(model: CubeModel, concealment: Concealment | None = None) -> Publ
             has every problem.
     """
     assert model.definition is not None, "every model that was built has its definition"
-    concealed = (concealment or Concealment()).of(model)
+    named = (concealment or Concealment())._read(model)
+    concealed = _conceal_merged(model, named)
     if problems := list(_undistributable(model, model.definition, concealed)):
         raise ModelError(problems)
-    return _ModelPublisher(model, model.definition, concealed).outline()
+    outline = _ModelPublisher(model, model.definition, concealed).outline()
+    merged = (each for each in model.definition.measures if each.name in concealed.measures - named.measures)
+    return replace(outline, merged_measures={each.name: _digest(each) for each in merged})
+
+
+def list_merged_measures(model: CubeModel, outline: PublishedModel) -> list[MeasureDefinition]:
+    """Return the measures that a query cube on the same node computes after the merge, with full names of levels."""
+    assert model.definition is not None, "every model that was built has its definition"
+    publisher = _ModelPublisher(model, model.definition, Concealment(tuple(outline.concealed_hierarchies)).of(model))
+    return [
+        replace(each, options=publisher.name_options(each, model.measures[each.name]))
+        for each in model.definition.measures
+        if each.name in outline.merged_measures
+    ]
+
+
+def _digest(measure: MeasureDefinition) -> str:
+    text = json.dumps([" ".join(measure.argument.split()), _json(measure.options)], sort_keys=True)
+    return f"{measure.kind} {blake2b(text.encode(), digest_size=6).hexdigest()}"
+
+
+def _conceal_merged(model: CubeModel, concealed: Concealed) -> Concealed:
+    """Return concealed parts together with lookups, Python measures and those that use them."""
+    own = {name for name in model.measure_names if model.measures[name].kind in (LOOKUP, PYTHON)}
+    if not own:
+        return concealed
+    return replace(concealed, measures=concealed.measures.union(own, revealing(model, set(), own)))
 
 
 class _ModelPublisher:
@@ -116,15 +145,19 @@ class _ModelPublisher:
     def _measure(self, definition: MeasureDefinition, measure: Measure) -> PublishedMeasure:
         summed = self._model.measures.get(name_parts(measure.name)[0], measure)
         arguments = summed.arguments if isinstance(summed, AggregateMeasure) else ()
-        options = {key: self._option(key, value, measure) for key, value in definition.options.items()}
-        if not options.get("ignore", True):  # query cubes see none of the levels
-            del options["ignore"]
+        options = self.name_options(definition, measure)
         return PublishedMeasure(
             definition.name, definition.kind, " ".join(definition.argument.split()), _type(measure.type),
             cast("Mapping[str, Json]", json.loads(json.dumps(options))),
             tuple(_type(argument.type) for argument in arguments),
             definition.caption, definition.format, definition.description, definition.folder, definition.visible,
         )  # fmt: skip
+
+    def name_options(self, definition: MeasureDefinition, measure: Measure) -> dict[str, object]:
+        options = {key: self._option(key, value, measure) for key, value in definition.options.items()}
+        if not options.get("ignore", True):  # query cubes see none of the levels
+            del options["ignore"]
+        return options
 
     def _option(self, key: str, value: object, measure: Measure) -> object:
         """Return an option with full names of levels and hierarchies. Short ones may be ambiguous elsewhere."""
@@ -141,7 +174,7 @@ class _ModelPublisher:
             visible = self._concealed.visible(self._model)
             ignored = cast("Shift | Cumulative | DateShift | Rank | Ancestor", calculation).ignored
             return [level.full_name for level in visible.levels if level.full_name in ignored]
-        if key == "by" and isinstance(value, Mapping) and isinstance(calculation, DateShift):
+        if key == "by" and isinstance(value, Mapping) and isinstance(calculation, DateShift | Lookup):
             return {self._level(name): count for name, count in value.items()}
         if key == "per":
             return [self._level(name) for name in cast("Sequence[object]", value)]
@@ -240,11 +273,14 @@ class Concealment:
         """Return the parts of a cube that the names refer to, and the measures that would reveal them.
 
         Hierarchies with a level from a measure are always concealed. The rows of a member may be on several nodes, and
-        none of them knows the value of the measure over all of them.
+        none of them knows the value of the measure over all of them. So are the measures that follow the merge.
 
         Raises:
             ModelError: a name is unknown or ambiguous, or refers to something that must not be concealed.
         """
+        return _conceal_merged(model, self._read(model))
+
+    def _read(self, model: CubeModel) -> Concealed:
         reader = _ConcealmentReader(self, model)
         hierarchies = [reader.hierarchy(i, name) for i, name in enumerate(self.hierarchies)]
         measures = [reader.measure(i, name) for i, name in enumerate(self.measures)]

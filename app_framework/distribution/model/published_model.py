@@ -208,6 +208,10 @@ class PublishedModel:
     # the levels whose members are read from a calendar table; None without `calendars`, or from an earlier release
     listed: tuple[str, ...] | None = field(default=None, compare=False)
 
+    # Lookups, Python measures and those built on them, each with a digest of its definition. They are listed as
+    # concealed, because a query cube takes code and tables only from its own node.
+    merged_measures: Annotated[Mapping[str, str], Field(alias="merged-measures")] = field(default_factory=dict)
+
     def __post_init__(self) -> None:
         if self.of_trees:
             measures = [*self.measures]
@@ -300,6 +304,7 @@ class PublishedModel:
             **({"alike": {name: list(others) for name, others in self.alike.items()}} if self.alike else {}),
             **({"calendars": dict(self.calendars)} if self.calendars else {}),
             **({"listed": list(self.listed)} if self.calendars and self.listed is not None else {}),
+            **({"merged-measures": dict(self.merged_measures)} if self.merged_measures else {}),
             **({"tree-measures": [*apart.values()]} if apart else {}),
         }
 
@@ -354,13 +359,18 @@ def own_measures(
     reader = MeasureReader(problems, AGGREGATIONS)
     for name, document in measures.items():
         definition = reader.measure(name, document, (*path, name))
-        if definition is not None and definition.kind not in COMPUTED:
+        if definition is not None and definition.kind not in (*COMPUTED, LOOKUP, PYTHON):
             text = (
                 f"a query cube has no rows to apply {definition.kind!r} to. Its measures use those of its applications."
             )
             problems.append(ModelProblem(definition.path, "NOT_DISTRIBUTABLE", text, of_key=True))
         elif definition is not None:
             yield definition
+
+
+def list_lookup_tables(measures: Iterable[MeasureDefinition]) -> set[str]:
+    """Return the names of the tables that some measures look up."""
+    return {each.argument.partition(".")[0] for each in measures if each.kind == LOOKUP}
 
 
 def check_model(model: PublishedModel, aggregations: Aggregations) -> None:

@@ -69,7 +69,20 @@ class _Comparison:
             {name: others for each in models for name, others in each.alike.items()},
             {name: dates for name, dates in models[0].calendars.items() if {name, dates} <= levels},
             listed=models[0].listed,
+            merged_measures=self._share_merged(),
         )
+
+    def _share_merged(self) -> dict[str, str]:
+        """Return the measures that follow the merge, and that all data cubes define in the same way."""
+        models, shared = self._models, {}
+        hidden = {name for each in models.values() for name in each.concealed_measures - each.merged_measures.keys()}
+        for name in sorted({name for each in models.values() for name in each.merged_measures} - hidden):
+            found = {id_: each.merged_measures.get(name) for id_, each in models.items()}
+            if reason := self._difference(f"measure {name!r}", found):
+                self._note(reason, name)
+            else:
+                shared[name] = next(iter(models.values())).merged_measures[name]
+        return shared
 
     def _levels(self, hierarchy: str) -> list[str]:
         """Return the full names of the levels of a hierarchy that all data cubes define in the same way."""

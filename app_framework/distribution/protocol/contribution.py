@@ -10,8 +10,8 @@ from __future__ import annotations
 
 import json
 from collections.abc import Container, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, TypeVar
+from dataclasses import asdict, dataclass, field, replace
+from typing import TYPE_CHECKING, Literal, TypeVar
 
 from app_framework.database.model.datatype import DataType
 from app_framework.distribution.discovery.liveness import ContributionVersion
@@ -43,6 +43,20 @@ class DataCubeId:
 
 
 @dataclass(frozen=True, slots=True)
+class JoinedTable:
+    """A table of a node whose rows must not contradict those on other nodes."""
+
+    table: str
+    readers: Mapping[str, tuple[str, ...]]  # the columns that each level and aggregate reads
+    at_start: str = ""  # a digest of its rows when the cube started; empty if there were none
+    changed: Whole = 0  # the last version that changed it since then; 0 for none
+    is_large: bool = False  # whether it has too many rows to compare them
+
+
+TableRole = Literal["facts", "joined", "local"]
+
+
+@dataclass(frozen=True, slots=True)
 class Contribution:
     """A data cube as a query cube knows it."""
 
@@ -61,6 +75,9 @@ class Contribution:
     # the document databases and keyed tables that its rows come from, such as ``databases/Shop``. Their access rules
     # also apply to query cubes.
     sources: tuple[str, ...] = ()
+    joined: Mapping[str, JoinedTable] | None = None  # by path; None from release 0.3, which sends no digests
+    tables: Mapping[str, TableRole] = field(default_factory=dict)  # the tables that query cubes may write to
+    behind: Mapping[str, str] = field(default_factory=dict)  # see `Database.behind`
 
     def having(self, members: Mapping[str, Paths], version: int) -> Contribution:
         """Return the same contribution with the members of another version."""
@@ -88,6 +105,10 @@ class Contribution:
         masks = {each: self.masks[each] for each in levels if each in self.masks}
         return self.members[self.outline.hierarchy_of(level).full_name].unmasked(level, masks)
 
+    def _masks_at_most(self, masks: Mapping[str, frozenset[object]]) -> bool:
+        """Return whether all masked members are among some others."""
+        return all(members <= masks.get(level, frozenset()) for level, members in self.masks.items())
+
     def to_json(self) -> dict[str, object]:
         """Return everything except the members, as a JSON document."""
         return {
@@ -101,6 +122,9 @@ class Contribution:
             "masks": masks_json(self.masks),
             "priority": self.priority,
             "sources": list(self.sources),
+            **({} if self.joined is None else {"joined": {path: asdict(each) for path, each in self.joined.items()}}),
+            **({"tables": dict(self.tables)} if self.tables else {}),
+            **({"behind": dict(self.behind)} if self.behind else {}),
         }
 
     @staticmethod
@@ -153,6 +177,9 @@ class ContributionDocument:
     masks: Mapping[str, tuple[object, ...]]
     priority: Whole | None
     sources: tuple[str, ...] = ()
+    joined: Mapping[str, JoinedTable] | None = None
+    tables: Mapping[str, TableRole] = field(default_factory=dict)
+    behind: Mapping[str, str] = field(default_factory=dict)
 
     def contribution(self, aggregations: Aggregations) -> Contribution:
         """Return the contribution. Its measures may use only these aggregations.
@@ -171,6 +198,9 @@ class ContributionDocument:
             typed_masks(self.masks, self.outline),
             self.priority,
             sources=self.sources,
+            joined=self.joined,
+            tables=self.tables,
+            behind=self.behind,
         )
 
 

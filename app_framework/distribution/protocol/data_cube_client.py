@@ -233,23 +233,35 @@ class DataCubeClient:
         self, contribution: Contribution, endpoint: str, data: bytes, timeout_s: float
     ) -> list[bytes]:
         """Return the answer to a query, unless the data cube is lost before."""
-        id_, headers = str(contribution.id), {INCARNATION: contribution.incarnation}
-        with self._counted(id_) as lost:
-            fetching = self._fetch(contribution.id, endpoint, data, timeout_s, timeout_s, headers)
-            task = asyncio.get_running_loop().create_task(fetching)
+        try:
+            return await self.send(contribution.id, endpoint, data, timeout_s, {INCARNATION: contribution.incarnation})
+        except RemoteError as error:
+            raise self._meaning(contribution, error, timeout_s) from error
+        except DeadlineExceededError as error:
+            raise QueryTimeoutError(timeout_s) from error
+        except MessengerError as error:
+            if isinstance(error, NoRespondersError):
+                self.unreachable(str(contribution.id))
+            raise DataCubeFailedError(contribution.id.node, _reason(error)) from error
+
+    async def send(
+        self, cube: DataCubeId, endpoint: str, data: bytes, timeout_s: float, headers: Mapping[str, str] | None = None
+    ) -> list[bytes]:
+        """Return the answer to any request.
+
+        Raises:
+            DataCubeFailedError: the data cube was lost before it answered.
+            MessengerError, RemoteError: the request failed.
+        """
+        with self._counted(str(cube)) as lost:
+            task = asyncio.get_running_loop().create_task(
+                self._fetch(cube, endpoint, data, timeout_s, timeout_s, headers)
+            )
             try:
                 await asyncio.wait((task, lost), return_when=asyncio.FIRST_COMPLETED)
                 if not task.done():
-                    raise DataCubeFailedError(contribution.id.node, "it has stopped sending heartbeats")
+                    raise DataCubeFailedError(cube.node, "it has stopped sending heartbeats")
                 return task.result()
-            except RemoteError as error:
-                raise self._meaning(contribution, error, timeout_s) from error
-            except DeadlineExceededError as error:
-                raise QueryTimeoutError(timeout_s) from error
-            except MessengerError as error:
-                if isinstance(error, NoRespondersError):
-                    self.unreachable(id_)
-                raise DataCubeFailedError(contribution.id.node, _reason(error)) from error
             finally:
                 if not task.done():
                     task.cancel()

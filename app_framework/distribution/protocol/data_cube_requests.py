@@ -36,3 +36,4 @@ class AdmissionReport:
     not_masked: str | None = None  # the reason why it cannot use some of them
     # The reason why it does not admit the data cube. With `not_masked`, it still uses an earlier contribution.
     refused: str | None = None
+    differing: tuple[object, ...] = ()  # the newly masked members whose new owner has other rows

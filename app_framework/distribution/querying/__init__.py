@@ -1,1 +1,1 @@
-"""The steps of a query to a query cube. Start reading at `scatter_gather.py`."""
+"""The steps of a query to a query cube. Start reading at `query_runner.py`."""

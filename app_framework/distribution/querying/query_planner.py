@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.discovery.view import ARRIVING, View, check_discovered, missing_of
-from app_framework.distribution.errors import DataNodeUnavailableError, InvalidContributionError
-from app_framework.distribution.protocol.contribution import path_levels
-from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
-from app_framework.distribution.querying.scatter_gather import all_of, requested_versions
+from app_framework.distribution.errors import DataNodeUnavailableError
 from app_framework.errors import near_matches
 from app_framework.olap.cube import MEMBERS_MAX
 from app_framework.olap.errors import (
@@ -24,14 +21,13 @@ from app_framework.olap.errors import (
     QueryProblem,
 )
 from app_framework.olap.long_queries import is_long
-from app_framework.olap.partial.paths import Paths, WrongPathsError, members_of
-from app_framework.olap.partial.plan_splitter import resolve_defaults
-from app_framework.olap.partial.query import PartialCuboid, PartialQuery
+from app_framework.olap.partial.plan_splitter import Split, push_limit, resolve_defaults, split
 from app_framework.olap.planner.plan import QueryPlan, plan_cell, plan_members, plan_query
+from app_framework.olap.protected_tables import list_looked_up
 
 if TYPE_CHECKING:
     from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
-    from app_framework.distribution.protocol.contribution import Contribution
+    from app_framework.distribution.querying.member_finder import MemberFinder
     from app_framework.olap.execution.drillthrough import Drillthrough
     from app_framework.olap.query import CubeQuery
 
@@ -44,11 +40,12 @@ class QueryPlanner:
 
     Args:
         registry: the registry of data cubes.
+        members: finds default members.
     """
 
-    def __init__(self, registry: DataCubeRegistry) -> None:
+    def __init__(self, registry: DataCubeRegistry, members: MemberFinder) -> None:
         self._registry = registry
-        self.members = MemberFinder(registry)
+        self._members = members
         self._long: RecentValues[object, tuple[View, CubeQuery, QueryPlan]] = RecentValues(LONG_PLANS_MAX)
 
     def plan(self, view: View, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> QueryPlan:
@@ -88,13 +85,36 @@ class QueryPlanner:
             self._check_undiscovered(view, error)
             raise
 
+    def find_level(self, view: View, level: str, prefix: str | None, limit: int, branch: str) -> str:
+        """Return the full name of a level whose members are requested. Raises the same errors as `plan`."""
+        known = self.branch_problems(view, branch)
+        if not 0 <= limit <= MEMBERS_MAX:
+            text = f"`limit` is a whole number from 0 to {MEMBERS_MAX:,}."
+            raise QueryError.of([QueryProblem(INVALID_QUERY, "limit", text)])
+        try:
+            return plan_members(view.federated.model, level, prefix, known).keys[0].level.full_name
+        except QueryError:
+            check_discovered(each for each in view.undiscovered if each.application not in view.topology.applications)
+            raise
+
+    async def split(self, view: View, plan: QueryPlan, query: CubeQuery, deadline_s: float) -> Split:
+        """Return the requests for a plan, with a limit if the nodes can apply it."""
+        found = split(await self.with_defaults(view, plan, query, deadline_s))
+        names = {name for each in plan.aggregates for name in each.applications}
+        if plan.limit is None or len(names) != 1:
+            return found
+        application, keys = view.topology.applications[names.pop()], {key.level.full_name for key in plan.keys}
+        # In another time zone, a member of a distributing level may have rows on two nodes.
+        is_whole = len(application.cubes) == 1 or not (keys.isdisjoint(application.levels) or plan.time_zone)
+        return push_limit(found, has_whole_cells=is_whole) if keys <= application.outline.levels.keys() else found
+
     async def with_defaults(self, view: View, plan: QueryPlan, query: CubeQuery, deadline_s: float) -> QueryPlan:
         """Return a plan with the default members of slicing hierarchies: the first ones over all nodes."""
         wanted: dict[str, object] = {}
         resolve_defaults(plan, lambda level: wanted.setdefault(level.full_name))
         if not wanted:
             return plan
-        found = {level: await self.members.first(view, level, query, deadline_s) for level in wanted}
+        found = {level: await self._members.first(view, level, query, deadline_s) for level in wanted}
         return resolve_defaults(plan, lambda level: found[level.full_name])
 
     def _check_undiscovered(self, view: View, error: QueryError) -> None:
@@ -112,8 +132,9 @@ class QueryPlanner:
             problems.append(no_number("version"))
         elif query.version is not None:
             nodes = sorted({each.contribution.id.node for each in view.published.values()})
+            own = [self._registry.context.node] if list_looked_up(view.federated.model.measures.values()) else []
             check_discovered(each for each in view.undiscovered if each.node in query.version)
-            for node in sorted(query.version.keys() - set(nodes)):
+            for node in sorted(query.version.keys() - {*nodes, *own}):
                 text = f"there is no data of a node {node!r}; there is: {', '.join(nodes) or 'none'}."
                 problems.append(QueryProblem(UNKNOWN_VERSION, f"version.{node}", text, near_matches(node, nodes)))
         return problems
@@ -131,110 +152,3 @@ def no_number(field: str) -> QueryProblem:
     """Return the mistake of a version that is a number."""
     text = "every node counts its own versions; write `version` as {node: number}."
     return QueryProblem(INVALID_QUERY, field, text)
-
-
-class MemberFinder:
-    """Finds the members of levels."""
-
-    def __init__(self, registry: DataCubeRegistry) -> None:
-        self._registry = registry
-        self._client = registry.client
-
-    async def find(
-        self,
-        view: View,
-        level: str,
-        prefix: str | None,
-        limit: int,
-        branch: str,
-        known: Sequence[QueryProblem],
-        deadline_s: float,
-    ) -> tuple[object, ...]:
-        """Return the members of a level in order.
-
-        Args:
-            view: the data cubes.
-            level: the name of the level.
-            prefix: if given, only texts that begin with it are returned.
-            limit: the most members to return.
-            branch: the branch to read.
-            known: the mistakes of the query that are already known.
-            deadline_s: the time until which data cubes may answer.
-
-        Raises:
-            QueryError: the level is unknown, or the query for its members is invalid.
-            DataNodeUnavailableError: the contribution of a data cube is not known, or it does not answer for a branch.
-            VersionMovedError: a data cube no longer has the known version of the branch.
-        """
-        if not 0 <= limit <= MEMBERS_MAX:
-            text = f"`limit` is a whole number from 0 to {MEMBERS_MAX:,}."
-            raise QueryError.of([QueryProblem(INVALID_QUERY, "limit", text)])
-        try:
-            name = plan_members(view.federated.model, level, prefix, known).keys[0].level.full_name
-        except QueryError:
-            applications = view.topology.applications
-            check_discovered([each for each in view.undiscovered if each.application not in applications])
-            raise
-        check_discovered([each for each in view.undiscovered if view.may_know(each, name)])
-        if branch == MASTER and not self._registry.is_restricted:
-            return view.topology.members(name, prefix, limit)
-        return await self._found(view, name, prefix, limit, branch, {}, deadline_s)
-
-    async def first(self, view: View, level: str, query: CubeQuery, deadline_s: float) -> object:
-        """Return the first member of a level, in the branch and the versions of a query; None if there is none.
-
-        The level is given by its full name.
-
-        Raises:
-            DataNodeUnavailableError: a data cube without a known contribution may have an earlier member.
-        """
-        check_discovered([each for each in view.undiscovered if view.may_know(each, level)])
-        requested = requested_versions(query)
-        if query.branch == MASTER and not requested and not self._registry.is_restricted:
-            return view.topology.first(level)
-        return next(iter(await self._found(view, level, None, 1, query.branch, requested, deadline_s)), None)
-
-    async def _found(
-        self,
-        view: View,
-        level: str,
-        prefix: str | None,
-        limit: int,
-        branch: str,
-        requested: Mapping[str, int],
-        deadline_s: float,
-    ) -> tuple[object, ...]:
-        data_cubes = [
-            each
-            for application in view.topology.applications.values()
-            if level in application.outline.levels
-            for each in application.cubes
-        ]
-        found = await all_of(self._paths(view, each, level, branch, requested, deadline_s) for each in data_cubes)
-        return members_of(found, level, prefix, limit)
-
-    async def _paths(
-        self,
-        view: View,
-        contribution: Contribution,
-        level: str,
-        branch: str,
-        requested: Mapping[str, int],
-        deadline_s: float,
-    ) -> Paths:
-        id_, hierarchy = str(contribution.id), contribution.outline.hierarchy_of(level)
-        own, known = view.branch_of(id_, branch), view.version_of(id_, branch)
-        version = requested.get(contribution.id.node, known)
-        if own == MASTER and version == known and not self._registry.is_restricted:
-            return contribution.members[hierarchy.full_name]
-        query = PartialQuery((PartialCuboid((level,)),), own, version)
-        try:
-            answer = await self._client.query(contribution, query, deadline_s)
-            return Paths.read([each for each in path_levels(hierarchy) if each.name == level], answer.tables)
-        except DataCubeFailedError as error:
-            raise DataNodeUnavailableError([missing_of(contribution.id.node, {})], error.reason) from error
-        except WrongPathsError as error:
-            raise InvalidContributionError(str(error)) from error
-
-    def __repr__(self) -> str:
-        return f"<MemberFinder of {self._registry}>"

@@ -10,6 +10,7 @@ missing if none of its data cubes can be queried.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from copy import copy
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import product
@@ -146,6 +147,33 @@ class RoutingTable:
         shares = {ids: kept for ids, share in self._shares.items() if (kept := share & wanted)}
         return self._assigned(level, shares, usable - {failed.id}, loads or {}, turn)
 
+    def prefer(self, groups: Iterable[Set[str]], now: RoutingTable) -> RoutingTable:
+        """Return the table in which only the replicas of a group answer for their members. The first group wins.
+
+        They also decide on the members that they hold `now`, but not in the branch or version of this table.
+        """
+        level, holders = self.levels[0].name, dict(self.holders)
+        decided: Members = frozenset()
+        for group in groups:
+            claimed = frozenset[object]().union(*(_answered(holders[id_], level) for id_ in group))
+            claimed = claimed.union(*(_answered(now.holders[id_], level) - decided for id_ in group))
+            decided |= claimed
+            for id_ in holders.keys() - group:
+                holders[id_] = replace(holders[id_], masked={level: claimed.union(holders[id_].masked.get(level, ()))})
+        table = copy(self)
+        table._shares = _shares(level, holders.values())
+        return table
+
+    def owns_all(self, where: Sequence[NamedFilter], without: str) -> bool:
+        """Return whether conditions list members of a distributing level for which other data cubes answer."""
+        others = [holder for holder in self.holders.values() if holder.id != without]
+        return any(
+            not frozenset(test.members).difference(*(_answered(each, level.name) for each in others))
+            for level in self.levels
+            for test in _filters(level, where)
+            if isinstance(test, In | _Paths)
+        )
+
     @cached_property
     def doubly_held(self) -> tuple[DistributingLevel, object, tuple[Holder, Holder]] | None:
         """A member that two data cubes would answer for although overlap is not allowed; None if there is none."""
@@ -266,8 +294,13 @@ class RoutingTable:
         """Return the shortest filters that restrict a data cube to some of its members."""
         others = _known(holder)[level.name] - members
         if len(members) <= min(len(others), MEMBERS_MAX):
-            return ((level.name, In(_sorted(members))),)
+            return ((level.name, In(sort_members(members))),)
         return tuple(_except(level.name, others))
+
+
+def select_members(level: DistributingLevel, members: Members, where: Sequence[NamedFilter]) -> Members:
+    """Return the members of a distributing level that may pass some conditions."""
+    return _passing(members, _filters(level, where))
 
 
 def _known(holder: Holder) -> Mapping[str, Members]:
@@ -360,12 +393,12 @@ def _within(member: object, bounds: Between) -> bool:
 
 def _except(level: str, members: Members) -> Iterator[tuple[str, Filter]]:
     """Yield the filters that exclude some members. Each is at most as long as a filter may be."""
-    listed = _sorted(members)
+    listed = sort_members(members)
     for start in range(0, len(listed), MEMBERS_MAX):
         yield level, NotIn(listed[start : start + MEMBERS_MAX])
 
 
-def _sorted(members: Members) -> tuple[object, ...]:
+def sort_members(members: Members) -> tuple[object, ...]:
     """Return members in a reproducible order, null last."""
     try:
         return tuple(sorted(members, key=lambda member: (member is None, member if member is not None else 0)))

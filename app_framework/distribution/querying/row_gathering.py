@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from app_framework.database.model.datatype import DataType
 from app_framework.distribution.errors import DataNodeUnavailableError
+from app_framework.distribution.model.common_types import widen_type
 from app_framework.distribution.model.shared_model import fitted
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
 from app_framework.distribution.querying.scatter_gather import (
@@ -25,14 +28,12 @@ from app_framework.olap.errors import (
     TooLargeError,
 )
 from app_framework.olap.execution.arrow import ArrowRows
-from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
-from app_framework.olap.partial.plan_splitter import split
+from app_framework.olap.execution.drillthrough import Drillthrough, RowSet, RowSetColumn
 from app_framework.olap.planner.statement import Statement
 
 if TYPE_CHECKING:
     from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
     from app_framework.distribution.discovery.view import View
-    from app_framework.olap.planner.plan import QueryPlan
 
 NodeRows = tuple[str, int, ArrowRows]
 """The node, the version and the rows of a data cube."""
@@ -53,17 +54,14 @@ class RowGatherer:
         self._limits = registry.context.limits
 
     async def gather(
-        self, view: View, cell: QueryPlan, drillthrough: Drillthrough, name: str, deadline_s: float
+        self, view: View, plans: Sequence[ApplicationPlan], drillthrough: Drillthrough, name: str, deadline_s: float
     ) -> RowSet:
         """Return the rows that a cell counts.
 
         Raises:
-            DataNodeUnavailableError, VersionMovedError, UnevenVersionsError: as for cells.
+            DataNodeUnavailableError, VersionMovedError: as for cells.
             QueryError, TooLargeError, QueryTimeoutError: as for cells.
         """
-        split_plan = split(cell)
-        plans = await self._gatherer.route(view, split_plan, drillthrough.query, deadline_s)
-        self._gatherer.check_complete(view, split_plan, plans)
         failed: set[str] = set()
         coming = [
             self._rows_of(view, plan, share, drillthrough, deadline_s, failed)
@@ -115,13 +113,14 @@ class RowGatherer:
         limit = drillthrough.query.limit
         columns = came[0][2].columns if came else ()
         for node, _, rows in came:
-            if rows.columns != columns:
+            if (wider := _widen(columns, rows.columns)) is None:
                 theirs = ", ".join(column.name for column in rows.columns)
                 mine = ", ".join(column.name for column in columns)
                 other = f"rows have other columns on node {node!r} ({theirs}) than on {came[0][0]!r} ({mine})"
                 text = f"{other}. List columns in `columns` that all nodes have."
                 raise QueryError.of([QueryProblem(INVALID_QUERY, "columns", text)])
-        rows = ArrowRows.together([each for _, _, each in came], limit)
+            columns = wider
+        rows = ArrowRows.together([each.cast(columns) for _, _, each in came], limit)
         if len(rows) > self._limits.rows_max:
             raise TooLargeError(self._limits.rows_max)
         versions = {node: version for node, version, _ in came}
@@ -136,3 +135,18 @@ class RowGatherer:
 
     def __repr__(self) -> str:
         return f"<RowGatherer of {self._registry}>"
+
+
+def _widen(known: Sequence[RowSetColumn], others: Sequence[RowSetColumn]) -> tuple[RowSetColumn, ...] | None:
+    """Return the columns for the rows of two nodes, None if they differ in more than the width of their types."""
+    if [each.name for each in known] != [each.name for each in others]:
+        return None
+    found = []
+    for one, other in zip(known, others, strict=True):
+        if one == other:
+            found.append(one)
+        elif kind := widen_type(DataType.parse(one.type), DataType.parse(other.type)):
+            found.append(replace(one, type=kind.name))
+        else:
+            return None
+    return tuple(found)

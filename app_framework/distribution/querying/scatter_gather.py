@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Coroutine, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
+from operator import itemgetter
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -75,6 +76,7 @@ class NodeWork:
     bytes: int = 0
     elapsed_ms: float = 0.0
     round_trips: int = 0
+    rewrites: list[str] = field(default_factory=list)
 
 
 @dataclass(slots=True)
@@ -84,7 +86,8 @@ class GatheredAnswer:
     parts: list[ApplicationPart] = field(default_factory=list)  # the partial answers by application
     versions: dict[str, int] = field(default_factory=dict)  # the versions of the nodes that answered
     # The missing nodes and members, as an answer lists them.
-    missing: list[dict[str, object]] = field(default_factory=list)
+    missing: list[Mapping[str, object]] = field(default_factory=list)
+    reads: dict[str, list[PartialCuboid]] = field(default_factory=dict)  # the requested cuboids by application
     reason: str = ""  # the reason why the first of them is missing
     # for each table, the number of documents that are left out because they are in conflict, by their collection
     left_out: dict[str, dict[str, int]] = field(default_factory=dict)
@@ -96,6 +99,8 @@ class GatheredAnswer:
         self.missing += [each for each in other.missing if each not in self.missing]
         self.reason = self.reason or other.reason
         self.left_out |= other.left_out
+        for application, cuboids in other.reads.items():
+            self.reads.setdefault(application, []).extend(cuboids)
         for id_, work in other.work.items():
             known = self.work.setdefault(id_, work)
             if known is not work:
@@ -104,6 +109,7 @@ class GatheredAnswer:
                 known.bytes += work.bytes
                 known.elapsed_ms += work.elapsed_ms
                 known.round_trips += work.round_trips
+                known.rewrites += work.rewrites
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,6 +125,17 @@ class ApplicationPlan:
     missing: tuple[MissingDataCube, ...]
 
 
+@dataclass(frozen=True, slots=True)
+class RoutedQuery:
+    """A split plan with the data cubes that answer it."""
+
+    split: Split
+    query: CubeQuery
+    plans: Sequence[ApplicationPlan]
+    # the answers that a batch has received already, by data cube
+    received: dict[str, PartialAnswer] = field(default_factory=dict)
+
+
 @dataclass(eq=False, repr=False)
 class ScatterGather:
     """Queries data cubes for one query after the other."""
@@ -132,21 +149,32 @@ class ScatterGather:
     def __post_init__(self) -> None:
         self._client = self.registry.client
 
-    async def gather(self, view: View, split: Split, query: CubeQuery, deadline_s: float) -> GatheredAnswer:
+    async def gather(self, view: View, routed: RoutedQuery, deadline_s: float) -> GatheredAnswer:
         """Return the partial answers of all data cubes that can contribute to a query.
 
         Raises:
             DataNodeUnavailableError: a data cube does not answer, no other one has its members, and the query does not
                 allow a partial answer.
             VersionMovedError: a data cube no longer has the version that is known here.
-            UnevenVersionsError: two data cubes of one node are known in different versions of its data.
             QueryError, PartTooLargeError, QueryTimeoutError: a data cube refused the query, its answer is too large, or
                 the time is over.
         """
-        plans = await self.route(view, split, query, deadline_s)
         self._turn += 1
-        gathering = _Gathering(self, view, query, deadline_s)
+        split, plans = routed.split, routed.plans
+        gathering = _Gathering(self, view, routed.query, deadline_s, routed.received)
         return await gathering.run(plans, undiscovered_data_cubes(view, split, plans), _hierarchies(split))
+
+    def write_request(self, view: View, id_: str, shares: Sequence[Share], query: CubeQuery) -> PartialQuery:
+        """Return the partial query for the shares of one data cube."""
+        contribution = view.published[id_].contribution
+        shared = view.topology.outlines[contribution.application]
+        return PartialQuery(
+            tuple(fitted(share.restricted, shared, contribution.outline) for share in shares),
+            view.branch_of(id_, query.branch),
+            requested_versions(query).get(contribution.id.node, view.version_of(id_, query.branch)),
+            dictionaries=self.dictionaries.lengths(),
+            define=defined_in((share.cuboid for share in shares), query),
+        )
 
     def plans(
         self, view: View, split: Split, query: CubeQuery, pinned: Mapping[str, MembersByLevel]
@@ -171,17 +199,20 @@ class ScatterGather:
         measures = frozenset(outline.measure) | defined
         application_model = ApplicationModel(frozenset(outline.levels), measures, self.replication, application)
         cuboids = project(split, view.federated.model, application_model, lambda hierarchy: default_of(view, hierarchy))
-        table = view.table_with(application, query.branch, pinned) if pinned else view.table(application, query.branch)
+        table = view.table_for(application, query.branch, pinned, (requested_versions(query), query.min_version))
         if query.branch != MASTER or pinned:
             _check_once(table, view.table(application), query, pinned, names_member=not self.registry.is_restricted)
         shares: list[Share] = []
         missing: dict[str, MissingDataCube] = {}
         usable = self.registry.usable & view.published.keys()
+        behind = {id_ for id_ in usable if id_ in view.unread or view.published[id_].contribution.behind}
         for number, cuboid in enumerate(cuboids):
             if cuboid is None:
                 continue
             where = _routed_by(self.registry.routed_by(cuboid.where), table, outline, query)
-            routes = table.route(where, usable, self._client.loads, self._turn)
+            routes = table.route(where, usable - behind, self._client.loads, self._turn)
+            if behind and routes.missing:  # no replica can take their place
+                routes = table.route(where, usable, self._client.loads, self._turn)
             shares += [Share(number, cuboid, data_cube) for data_cube in routes.queried]
             for each in (*routes.missing, *table.moved(where, usable)):
                 missing[each.id] = merged_missing(missing.get(each.id), each)
@@ -194,12 +225,7 @@ class ScatterGather:
             QueryTimeoutError: the members in these versions were not received in time.
             UnevenVersionsError: two data cubes of one node are known in different versions of its data.
         """
-        try:
-            async with asyncio.timeout_at(deadline_s):
-                pinned = await self._pinned(view, query)
-        except TimeoutError as error:
-            raise QueryTimeoutError(query.timeout_s) from error
-        plans = self.plans(view, split, query, pinned)
+        plans = self.plans(view, split, query, await self.read_pinned(view, query, deadline_s))
         _check_even(view, plans, query)
         return plans
 
@@ -219,7 +245,7 @@ class ScatterGather:
         usable = (self.registry.usable & view.published.keys()) - failed
         return plan.table.reroute(share.data_cube, usable, self._client.loads)
 
-    async def _pinned(self, view: View, query: CubeQuery) -> dict[str, MembersByLevel]:
+    async def read_pinned(self, view: View, query: CubeQuery, deadline_s: float) -> dict[str, MembersByLevel]:
         """Return the members that data cubes held in the requested versions.
 
         For a data cube that cannot be queried they are unknown, so it may be needed for every filter.
@@ -234,7 +260,11 @@ class ScatterGather:
                 found[id_] = None
                 if id_ in self.registry.usable:
                     branch = view.branch_of(id_, query.branch)
-                    found[id_] = await self._client.members_of_query(contribution, divided, branch, version)
+                    try:
+                        async with asyncio.timeout_at(deadline_s):
+                            found[id_] = await self._client.members_of_query(contribution, divided, branch, version)
+                    except TimeoutError as error:
+                        raise QueryTimeoutError(query.timeout_s) from error
         return found
 
 
@@ -246,8 +276,9 @@ class _Gathering:
     view: View
     query: CubeQuery
     deadline_s: float
+    received: dict[str, PartialAnswer]
     _gathered: GatheredAnswer = field(default_factory=GatheredAnswer, init=False)
-    _tables: dict[tuple[str, int], list[Table]] = field(default_factory=dict, init=False)
+    _tables: dict[tuple[str, int], list[tuple[str, Table]]] = field(default_factory=dict, init=False)
     _failed: set[str] = field(default_factory=set, init=False)
     _running: dict[asyncio.Task[PartialAnswer], tuple[ApplicationPlan, str, list[Share]]] = field(
         default_factory=dict, init=False
@@ -279,31 +310,22 @@ class _Gathering:
                 self._check_missing()
         finally:
             await self._cancel()
+        self._gathered.reads = list_reads(plans)
         self._gathered.parts = [self._part(plan, hierarchies) for plan in plans]
         self._gathered.missing = [missing_in(self.view, each) for each in self._missing.values()]
         return self._gathered
 
     def _send(self, plan: ApplicationPlan, shares: Sequence[Share]) -> None:
         """Send one partial query to each data cube, with all of its cuboids."""
-        by_cube: dict[str, list[Share]] = {}
-        for share in shares:
-            by_cube.setdefault(share.data_cube.id, []).append(share)
-        for id_, own in by_cube.items():
+        for id_, own in group_shares(shares).items():
             task = asyncio.get_running_loop().create_task(self._answer(id_, own), name=f"query to '{id_}'")
             self._running[task] = (plan, id_, own)
 
     async def _answer(self, id_: str, shares: Sequence[Share]) -> PartialAnswer:
-        view, query = self.view, self.query
-        contribution = view.published[id_].contribution
-        shared = view.topology.outlines[contribution.application]
-        partial_query = PartialQuery(
-            tuple(fitted(share.restricted, shared, contribution.outline) for share in shares),
-            view.branch_of(id_, query.branch),
-            requested_versions(query).get(contribution.id.node, view.version_of(id_, query.branch)),
-            dictionaries=self.gatherer.dictionaries.lengths(),
-            define=defined_in((share.cuboid for share in shares), query),
-        )
-        return await self._registry.client.query(contribution, partial_query, self.deadline_s)
+        if id_ in self.received:
+            return self.received.pop(id_)
+        request = self.gatherer.write_request(self.view, id_, shares, self.query)
+        return await self._registry.client.query(self.view.published[id_].contribution, request, self.deadline_s)
 
     def _ended(self, task: asyncio.Task[PartialAnswer], plan: ApplicationPlan, id_: str, shares: list[Share]) -> None:
         error = task.exception()
@@ -329,7 +351,7 @@ class _Gathering:
     def _take(self, plan: ApplicationPlan, id_: str, shares: Sequence[Share], answer: PartialAnswer) -> None:
         contribution = self.view.published[id_].contribution
         for share, table in zip(shares, answer.tables, strict=True):
-            self._tables.setdefault((plan.application, share.position), []).append(table)
+            self._tables.setdefault((plan.application, share.position), []).append((id_, table))
         versions = self._gathered.versions
         versions[contribution.id.node] = max(answer.version, versions.get(contribution.id.node, 0))
         for table, collections in answer.left_out.items():
@@ -347,10 +369,13 @@ class _Gathering:
         work.bytes += answer.bytes
         work.elapsed_ms += answer.elapsed_ms
         work.round_trips += 1
+        work.rewrites += [name for each in answer.rewrites for name in each]
 
     def _part(self, plan: ApplicationPlan, hierarchies: Set[str]) -> ApplicationPart:
         application_model, topology = plan.application_model, self.view.topology
-        tables = tuple(tuple(self._tables.get((plan.application, number), ())) for number in range(len(plan.cuboids)))
+        # In the order of their arrival, the last digits of a sum of doubles would change from query to query.
+        came = (self._tables.get((plan.application, number), []) for number in range(len(plan.cuboids)))
+        tables = tuple(tuple(table for _, table in sorted(each, key=itemgetter(0))) for each in came)
         known = (each for each in self.view.federated.model.hierarchies if each.full_name in hierarchies)
         unknown = [each.full_name for each in known if not all(map(application_model.has, each.levels))]
         return ApplicationPart(
@@ -379,6 +404,19 @@ class _Gathering:
         for task in self._running:
             task.cancel()
         await asyncio.gather(*self._running, return_exceptions=True)
+
+
+def group_shares(shares: Iterable[Share]) -> dict[str, list[Share]]:
+    """Return shares by their data cube."""
+    by_cube: dict[str, list[Share]] = {}
+    for share in shares:
+        by_cube.setdefault(share.data_cube.id, []).append(share)
+    return by_cube
+
+
+def list_reads(plans: Iterable[ApplicationPlan]) -> dict[str, list[PartialCuboid]]:
+    """Return the requested cuboids by application."""
+    return {plan.application: [each for each in plan.cuboids if each is not None] for plan in plans}
 
 
 def _hierarchies(split: Split) -> frozenset[str]:

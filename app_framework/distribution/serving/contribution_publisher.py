@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from hashlib import blake2b
 from typing import TYPE_CHECKING
 
+from app_framework.distribution.checks.digests import NodeDigests
 from app_framework.distribution.discovery.liveness import ContributionVersion
 from app_framework.distribution.errors import InvalidContributionError, StaleDeltaError, TooManyMembersError
 from app_framework.distribution.protocol.contribution import Contribution, ContributionDocument, path_levels
@@ -81,6 +82,7 @@ class Publisher:
     Attributes:
         contribution: the contribution without members.
         current: the contribution that was read last; None before the first.
+        digests: reads the digests of its rows.
     """
 
     def __init__(
@@ -99,6 +101,8 @@ class Publisher:
         self._executor = PartialExecutor(model, database, rows_max=limits.members_max)
         self._levels = {each.full_name: path_levels(each) for each in contribution.outline.hierarchies}
         self._hidden = hidden
+        local = [name for name, role in contribution.tables.items() if role == "local"]
+        self.digests = NodeDigests(database, model, limits.compared_rows_max, local)
         self._members_max = limits.members_max
         self._changes: deque[_Change] = deque(maxlen=limits.deltas_kept)
         self._changes_since = 0
@@ -112,7 +116,10 @@ class Publisher:
             OverloadedError, QueryTimeoutError: the database cannot read them now.
         """
         before = self.current.contribution if self.current else None
+        # First, because a table that catches up meanwhile has its rows only in a later version.
+        behind = {name: since for name, since in self._database.behind.items() if name in self.contribution.tables}
         version, members = await self._members(before)
+        joined = await self.digests.describe(version)
         if before is None:
             self._changes_since = self._members_version = version
         elif members != before.members:
@@ -121,6 +128,8 @@ class Publisher:
         branches = {name: b.version for name, b in self._database.branches.items() if name not in self._hidden}
         contribution = replace(self.contribution.having(members, version), branches=branches, masks=dict(masks))
         parts = [turn, masks_version, self._members_version, sorted(branches.items()), contribution.priority]
+        contribution = replace(contribution, joined=joined, behind=behind)
+        parts += [behind, [each.changed for each in joined.values()]]
         text = json.dumps([*parts, contribution.outline.digest, contribution.application])
         state = blake2b(text.encode(), digest_size=12).hexdigest()
         self.current = Published(contribution, turn, state, masks_version)

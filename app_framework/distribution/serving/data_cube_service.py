@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from app_framework._internal.trace import TRACEPARENT
+from app_framework.distribution.checks.digests import is_digest_request
 from app_framework.distribution.errors import OtherIncarnationError, PartTooLargeError, RulesMissingError
 from app_framework.distribution.protocol.data_cube_requests import (
     ANSWERS,
@@ -19,6 +20,8 @@ from app_framework.distribution.protocol.data_cube_requests import (
 )
 from app_framework.distribution.protocol.json_documents import read_json
 from app_framework.distribution.protocol.query_spans import ROWS, VERSION, answer_attributes, answer_span
+from app_framework.distribution.writing.table_service import TableService
+from app_framework.distribution.writing.table_write import WRITE
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.errors import UNKNOWN_BRANCH, QueryError, QueryProblem, TooLargeError
 from app_framework.olap.long_queries import LONG_BYTES, run_aside
@@ -29,6 +32,7 @@ if TYPE_CHECKING:
     from app_framework.distribution.protocol.subjects import SubjectNames
     from app_framework.distribution.serving.contribution_publisher import Publisher
     from app_framework.distribution.serving.masks import Acknowledgements
+    from app_framework.distribution.writing.guard import WriteGuard
     from app_framework.messaging import Call, Messenger, Service
     from app_framework.messaging.spans import Span
     from app_framework.olap.access.hidden_fields import Concealed
@@ -52,6 +56,7 @@ class DataCubeService:
         aggregates: returns the aggregates of the cube, which answer the queries that they cover.
         has_rules: whether cube rules decide what users may read. Only query cubes with rules are then answered.
         rewrites: which rewrites the planner applies.
+        guard: checks the rights for forwarded writes.
     """
 
     def __init__(
@@ -67,6 +72,7 @@ class DataCubeService:
         aggregates: Callable[[], AggregateStore] | None = None,
         has_rules: bool = False,
         rewrites: Rewrites | None = None,
+        guard: WriteGuard,
     ) -> None:
         self._has_rules = has_rules
         from app_framework.olap.access.hidden_fields import drillable
@@ -90,11 +96,13 @@ class DataCubeService:
             rewrites=rewrites,
         )
         self._services: list[Service] = []
+        tables, visible = publisher.contribution.tables, concealed.visible(model)
+        self._writes = TableService(database, tables, messenger, guard, limits, visible, concealed.branches)
 
     async def open(self, subjects: SubjectNames) -> None:
         """Begin to answer requests."""
-        handlers = (self._contribution, self._partial, self._rows, self._receive_report)
-        for endpoint, handler in zip(ENDPOINTS, handlers, strict=True):
+        handlers = (self._contribution, self._partial, self._rows, self._receive_report, self._writes.answer)
+        for endpoint, handler in zip((*ENDPOINTS, WRITE), handlers, strict=True):
             subject = subjects.of_data(self._id.node, self._id.cube, endpoint)
             self._services.append(await self._messenger.serve(subject, handler))
 
@@ -124,7 +132,7 @@ class DataCubeService:
         self._check_branch(query.branch)
         bounded = replace(query, timeout_s=max(0.001, min(query.timeout_s, call.remaining_s)))
         try:
-            return await self._executor.answer(bounded)
+            return await (self._publisher.digests if is_digest_request(query) else self._executor).answer(bounded)
         except TooLargeError as error:
             limit = min(query.rows_max, self._limits.rows_max) if error.limit is not None else None
             raise PartTooLargeError(limit, self._id.node) from error
@@ -153,6 +161,7 @@ class DataCubeService:
 
     async def _receive_report(self, call: Call) -> bytes:
         report = read_json(AdmissionReport, call.data, "a report of a query cube")
+        self._acknowledgements.note_differing(report.masks_version, report.differing)
         self._acknowledgements.note(report.query_cube, report.masks_version, report.not_masked, report.refused)
         return b""
 

@@ -22,6 +22,8 @@ class MaskReport:
     acknowledged: tuple[str, ...] = ()
     # the other query cubes, with the reason why they may not use the masks
     failures: Mapping[str, str] = field(default_factory=dict)
+    # the newly masked members whose new owner has other rows. Compare them before you delete them here
+    differing: tuple[object, ...] = ()
 
     @property
     def complete(self) -> bool:
@@ -41,6 +43,11 @@ class Acknowledgements:
         self._versions: dict[str, int] = {}
         self._not_masked: dict[str, str] = {}
         self._changed = asyncio.Event()
+        self._differing: dict[object, int] = {}  # the version of the masks in which each member was reported
+
+    def note_differing(self, version: int, members: Iterable[object]) -> None:
+        """Record the members that a version has masked, and whose new owner has other rows."""
+        self._differing |= dict.fromkeys(members, version)
 
     def note(self, query_cube: str, version: int, not_masked: str | None = None, refused: str | None = None) -> None:
         """Record the reply of a query cube to the masks of a version.
@@ -77,7 +84,8 @@ class Acknowledgements:
         text = f"it did not confirm the masks within {timeout_s:g} s"
         failures = {each: self._not_masked[each] for each in wanted if each in self._not_masked}
         failures |= dict.fromkeys(self._unknown(wanted, version), text)
-        return MaskReport(version, tuple(each for each in wanted if each not in failures), failures)
+        differing = tuple(member for member, reported in self._differing.items() if reported >= version)
+        return MaskReport(version, tuple(each for each in wanted if each not in failures), failures, differing)
 
     def _asking(self, known: Iterable[str]) -> list[str]:
         """Return the query cubes that send queries, with the newest state of the data cube or an earlier one."""

@@ -248,6 +248,14 @@ def row_pieces(rows: RowSet) -> Iterator[bytes]:
     yield from _ipc_pieces(schema, (_cast(batch, schema) for batch in rows.record_batches()))
 
 
+def write_ipc(rows: object) -> bytes:
+    """Return a table, or other rows that Arrow can read, as an IPC stream."""
+    import pyarrow as pa
+
+    table = pa.table(rows)
+    return b"".join(_ipc_pieces(table.schema, iter(table.to_batches())))
+
+
 class ArrowRows:
     """Rows of cells that another node sent as Arrow, as the input of a `RowSet`.
 
@@ -285,6 +293,13 @@ class ArrowRows:
             return ArrowRows(columns, int(metadata["count"]), versions, table.replace_schema_metadata(None))
         except (pa.ArrowException, OSError, KeyError) as error:
             raise ValueError(str(error)) from error
+
+    def cast(self, columns: Sequence[RowSetColumn]) -> ArrowRows:
+        """Return the rows with the same columns in wider types."""
+        import pyarrow as pa
+
+        schema = pa.schema([(column.name, arrow_type(column.type)) for column in columns])
+        return ArrowRows(columns, self.count, self.versions, self._table.cast(schema, safe=False))
 
     @staticmethod
     def together(parts: Sequence[ArrowRows], limit: int | None) -> ArrowRows:

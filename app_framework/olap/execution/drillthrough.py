@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from app_framework.database.versions.history import DataView
 
 COLUMNS_MAX = 1_000
-_SHARED = ("where", "any", "limit", "branch", "version", "timeout", "time-zone", "define")
+_SHARED = ("where", "any", "limit", "branch", "version", "timeout", "time-zone", "define", "min-version")
 """The fields with the same meaning in a query."""
 
 _FIELDS = ("coordinates", "columns", *_SHARED)
@@ -67,6 +67,7 @@ class Drillthrough:
         any: the alternatives to `where` of that query.
         time_zone: the time zone of that query.
         define: the levels that that query defines, if `coordinates` or the filters name them.
+        min_version: the `versions` of a write that the rows must include.
     """
 
     coordinates: Mapping[str, object] = field(default_factory=dict)
@@ -79,6 +80,7 @@ class Drillthrough:
     any: Sequence[Mapping[str, object]] = ()
     time_zone: str | None = None
     define: Mapping[str, Mapping[str, object]] = field(default_factory=dict)
+    min_version: Mapping[str, int] = field(default_factory=dict)
     query: CubeQuery = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:

@@ -96,7 +96,7 @@ def _value(name: str, value: str) -> object:
         return _names(value)
     if name == "order" and not is_json:
         return [{"by": each.removeprefix("-"), "descending": each.startswith("-")} for each in _names(value)]
-    if is_json or name in OBJECTS or (name == "version" and value.startswith("{")):
+    if is_json or name in OBJECTS or (name in ("version", "min-version") and value.startswith("{")):
         try:
             return loads_exact(value.encode())
         except ValueError as error:

@@ -22,7 +22,7 @@ from app_framework.olap import CellSet, CellStream, CubeQuery, Manager, QueryErr
 from app_framework.olap.change_explanation import ChangeQuestion, explain_change
 from app_framework.olap.errors import INVALID_REQUEST, QueryProblem, TooManyQuestionsError
 from app_framework.olap.execution import arrow
-from app_framework.olap.freshness import list_marks, read_state, write_marks
+from app_framework.olap.freshness import catch_up, list_marks, read_state, write_marks
 from app_framework.olap.http import query_address
 from app_framework.olap.http.answer_cache import AnswerCache, EncodedAnswer, ParsedQuery, QueryCache
 from app_framework.olap.http.streams import CubeStreams
@@ -146,10 +146,13 @@ async def list_members(
     limit: Annotated[int, Query(ge=1, le=MEMBERS_MAX, description="The most members to answer with.")] = 100,
     branch: Annotated[str, Query(description="The branch to read.")] = MASTER,
     version: Annotated[int | None, Query(description="The data version to read; the newest unless given.")] = None,
+    min_version: Annotated[str, Query(alias="min-version", description="As in a query, in JSON.")] = "{}",
 ) -> Response:
     """List the members of a level in their order."""
     target = manager.cube(cube)
     read = access_of(request).check_members(cube, level, CubeQuery(measures=("-",), branch=branch))
+    wanted = {"measures": ["-"], "branch": branch, "min-version": read_json(min_version.encode())}
+    await catch_up(target, CubeQuery.parse(wanted))
     state = None if branch == MASTER and version is None else CubeQuery(measures=("-",), branch=branch, version=version)
     try:
         tag = tag_of(read_state(target), target.versions(state), level, prefix, limit, branch)
@@ -331,6 +334,7 @@ async def _answer_query(cube: str, request: Request, manager: Manager, cache: An
     parsed = await _parse_cached(cube, request, manager, cache.queries)
     target, query = parsed.cube, parsed.query
     read = access_of(request).check_query(cube, query)
+    await catch_up(target, query)
     if parsed.has_periods:
         # With their dates in the query, tag and cached answer belong to one day.
         query = await while_connected(request, pin_periods(target, query))

@@ -11,7 +11,7 @@ shares, ranks, totals, order and limit are therefore the same as in a single cub
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from typing import TYPE_CHECKING, TypeVar, cast
@@ -51,6 +51,7 @@ class CellMerger:
         rows_max: the largest answer, in rows.
         dictionaries: the known texts that nodes send as numbers. Pass the same object whose lengths partial queries
             contain.
+        lookups: the rows of the tables that lookups read. `database` has these tables, without rows.
     """
 
     def __init__(
@@ -60,7 +61,10 @@ class CellMerger:
         rows_max: int = ROWS_MAX,
         *,
         dictionaries: KnownDictionaries | None = None,
+        lookups: Mapping[str, pa.Table] | None = None,
     ) -> None:
+        self._lookups = lookups or {}
+        self._statements: Sequence[tuple[str, Sequence[object]]] = ()  # those of the last answer
         self._model = model
         self._database = database
         self._rows_max = rows_max
@@ -124,11 +128,14 @@ class CellMerger:
             offers.enter_context(cursor.in_time_zone(plan.time_zone))
             for name, table in arrangement.tables.items():
                 offers.enter_context(cursor.registered(name, table))
+            for name, table in self._lookups.items():
+                offers.enter_context(cursor.registered(f"#lookup {name}", table))
             for name, paths in arrangement.paths.items():
                 kept = _paths_within(cursor, paths, split.plan.common_conditions)
                 offers.enter_context(cursor.registered(name, kept))
             run = offers.enter_context(running_functions(cursor, plan, self._rows_max))
             statement = write_sql(plan, self._rows_max if bounded else None, run_functions=run)
+            self._statements = [*(run.statements if run else ()), (statement.text, statement.parameters)]
             try:
                 return plan, statement, fetch(statement.text, statement.parameters, self._rows_max)
             except EngineError as error:
@@ -146,7 +153,13 @@ class CellMerger:
             rows = dict(zip(calculations.cuboids, rows.values(), strict=True))
         members = (self._plan(each, own) for (each, _), own in zip(split.measured, arrangement.measured, strict=True))
         measured = tuple((level, each) for (level, _), each in zip(plan.measured, members, strict=True))
-        return replace(plan, conditions=plan.late_conditions, facts=rows, measured=measured)
+        tree = plan.tree.at({name: self._write_lookup(name) for name in self._lookups})
+        return replace(plan, tree=tree, conditions=plan.late_conditions, facts=rows, measured=measured)
+
+    def _write_lookup(self, table: str) -> str:
+        columns = self._database.tables[table].columns.values()
+        typed = ", ".join(f"CAST({quote(each.name)} AS {each.type.sql}) AS {quote(each.name)}" for each in columns)
+        return f"(SELECT {typed} FROM {quote(f'#lookup {table}')})"
 
     def __repr__(self) -> str:
         return f"<CellMerger of cube {self._model.name!r}>"

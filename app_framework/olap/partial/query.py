@@ -120,6 +120,10 @@ class PartialCuboid:
     cells: tuple[PartialCell, ...] = ()  # the measures to aggregate
     # whether members without rows are wanted, too. Only a cuboid of one hierarchy without cells has them.
     members: bool = False
+    # With a limit, only the first cells are needed: by these levels and measures, each descending or not, and then by
+    # the keys. Nodes that do not know these fields send all cells.
+    order: tuple[tuple[str, bool], ...] = ()
+    limit: int | None = None
 
     def to_json(self) -> dict[str, object]:
         """Return the cuboid as JSON."""
@@ -129,6 +133,7 @@ class PartialCuboid:
             "where": [*where, [ALL_MEMBERS, True]] if self.members else where,
             "contexts": [[restriction.to_json() for restriction in context] for context in self.contexts],
             "cells": [[cell.measure, cell.context] for cell in self.cells],
+            **({} if self.limit is None else {"order": [*map(list, self.order)], "limit": self.limit}),
         }
 
     @staticmethod
@@ -142,7 +147,12 @@ class PartialCuboid:
         levels = tuple(_text(name, "the name of a level") for name in _list(entries.get("levels"), "levels"))
         where = _restrictions(entries.get("where"))
         kept = tuple(restriction for restriction in where if restriction.name != ALL_MEMBERS)
-        return PartialCuboid(levels, kept, contexts, cells, len(kept) < len(where))
+        terms = (_items(each, 2, "an order") for each in _list(entries.get("order", []), "`order`"))
+        order = tuple((_text(name, "an order"), bool(descending)) for name, descending in terms)
+        if {name for name, _ in order} - {*levels, *(cell.measure for cell in cells)}:
+            raise PartialQueryError("it is ordered by something that it does not have")
+        limit = _whole(entries["limit"], "`limit`") if "limit" in entries else None
+        return PartialCuboid(levels, kept, contexts, cells, len(kept) < len(where), order, limit)
 
 
 @dataclass(frozen=True, slots=True)
@@ -307,6 +317,7 @@ class PartialAnswer:
     size: int = 0  # the number of received bytes; 0 if the answer was not sent
     # for each table, the number of documents that it lacks because they are in conflict, by their collection
     left_out: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
+    rewrites: Sequence[Sequence[str]] = ()  # the names of the rewrites of each table; may be empty without any
 
     @property
     def rows(self) -> int:
@@ -324,6 +335,8 @@ class PartialAnswer:
         header = {"version": self.version, "elapsed_ms": self.elapsed_ms, "frames": [len(one) for one in streams]}
         if self.left_out:
             header["left_out"] = self.left_out
+        if any(self.rewrites):
+            header["rewrites"] = self.rewrites
         text = json.dumps(header).encode()
         text += b" " * (-(_LENGTH.size + len(text)) % ALIGNMENT_BYTES)
         return _full([_LENGTH.pack(len(text)) + text, *(memoryview(one) for one in streams)])
@@ -345,11 +358,12 @@ class PartialAnswer:
             version, elapsed_ms = int(str(header["version"])), float(str(header["elapsed_ms"]))
             lacking = cast("Mapping[str, Mapping[str, int]]", header.get("left_out", {}))
             left_out = {table: {name: int(count) for name, count in of.items()} for table, of in lacking.items()}
+            rewrites = tuple(tuple(map(str, each)) for each in cast("list[list[str]]", header.get("rewrites", [])))
         except (KeyError, TypeError, AttributeError, ValueError, struct.error, OSError, pa.ArrowException) as error:
             raise PartialAnswerError(str(error) or type(error).__name__) from error
         if start != len(data):
             raise PartialAnswerError(f"it has {len(data):,} bytes, but its header describes {start:,}")
-        return PartialAnswer(version, tuple(tables), elapsed_ms, len(data), left_out)
+        return PartialAnswer(version, tuple(tables), elapsed_ms, len(data), left_out, rewrites)
 
     def __repr__(self) -> str:
         return f"<PartialAnswer of version {self.version}: {len(self.tables)} frames, {self.rows:,} rows>"

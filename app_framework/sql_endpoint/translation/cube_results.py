@@ -19,7 +19,7 @@ from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap import CubeQuery, Drillthrough, Manager, QueryError
 from app_framework.olap.errors import IncompleteAnswerError
 from app_framework.olap.execution.arrow import arrow_type, to_table
-from app_framework.olap.freshness import read_state
+from app_framework.olap.freshness import catch_up, read_state
 from app_framework.olap.planner.cells import indented
 from app_framework.sql_endpoint.catalogue.catalog import CatalogCursor
 from app_framework.sql_endpoint.errors import (
@@ -152,11 +152,12 @@ class CubeResults:
         """Return the rows of a statement over the results."""
         return read_rows(self._cursor.connection, sql, self._cursor.limits.result_bytes_max)
 
-    def are_current(self, asked: Sequence[ExecutedQuery]) -> bool:
+    async def are_current(self, asked: Sequence[ExecutedQuery]) -> bool:
         """Return whether queries would have the same answers again. If so, they are logged as reads."""
         try:
             for each in asked:
                 cube = self._manager.cube(each.cube)
+                await catch_up(cube, each.query)
                 if (read_state(cube), dict(cube.versions(each.query))) != (each.model, each.versions):
                     return False
         except (ServiceUnavailableError, UserError):  # nodes are missing, or the cube is gone: ask again

@@ -232,7 +232,7 @@ class CubeStatement:
             text = f"The statement has {len(self.parameters)} parameters, and {len(arguments)} values came."
             raise SqlError(text, INVALID_VALUE)
         kept, self._results.missing = self._kept, []
-        if kept is not None and kept.arguments == tuple(arguments) and self._results.are_current(kept.asked):
+        if kept is not None and kept.arguments == tuple(arguments) and await self._results.are_current(kept.asked):
             return kept.rows
         async with self._limited(arguments):
             plan = await self._plan_for(arguments)

@@ -56,20 +56,13 @@ const nodesOf = ({ missing }) => (missing ?? []).map(({ node, members }) => {
   return which.length ? `${node} (${which.join("; ")})` : node;
 }).join(" and ");
 
-const describeMark = (mark) => {
-  const [node, table] = [nodesOf({ missing: [mark] }), mark.table ? `Table ${mark.table}` : "The data"];
-  if (mark.moving) return `Rows are being moved to node ${node}. They are counted on their owner.`;
-  if (mark.reason === "misplaced") return `Misplaced rows on node ${node} are not counted.`;
-  if (mark.reason === "differs") return `${table} on node ${node} differs from that on other nodes.`;
-  if (mark.reason === "behind") return `${table} on node ${node} ${mark.since ? `has been behind since ${new Date(mark.since).toLocaleString()}` : "is behind"}.`;
-  return `Node ${node} is refused, so its rows are not counted.`;
-};
+const WHY = { misplaced: "has misplaced rows", refused: "is refused", differs: "differs from other nodes", behind: "is behind" };
 
 // What a partial answer lacks, as sentences.
-export const describeMissing = ({ missing }) => {
-  const [away, marks] = [nodesOf({ missing: missing?.filter(({ reason }) => !reason) }), missing?.filter(({ reason }) => reason) ?? []];
-  return [...(away || !marks.length ? [`They are missing the data on ${away || "unavailable nodes"}.`] : []), ...marks.map(describeMark)].join(" ");
-};
+export const describeMissing = ({ missing }) => missing.map((mark) => {
+  const node = nodesOf({ missing: [mark] });
+  return mark.reason ? `${mark.table ? `Table ${mark.table} on` : "Node"} ${node} ${mark.moving ? "has an unfinished copy" : WHY[mark.reason]}.` : `They are missing the data on ${node}.`;
+}).join(" ");
 
 // Why a query has no answer now, as a sentence.
 export const describeAway = (error) => (nodesOf(error) && !error.missing[0].reason ? `Node ${nodesOf(error)} is away.` : error.message);

@@ -1,0 +1,50 @@
+"""The results of writes to query cubes, and the versions that the next queries of a client must see."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+KEPT_S = 60.0
+"""The time after which every node knows a write. A node that is lost for good must not fail queries for longer."""
+
+
+@dataclass(frozen=True, slots=True)
+class CubeCommit:
+    """The result of a write to a query cube.
+
+    Args:
+        table: the name of the table.
+        rows: the number of inserted rows, or of the rows that all nodes together have deleted.
+        versions: the version of each node that has the change. Other clients can pass it as ``min_version``.
+    """
+
+    table: str
+    rows: int
+    versions: Mapping[str, int]
+
+
+class WrittenVersions:
+    """The versions of a client's recent writes. Several threads may use it."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._known: Mapping[tuple[str, str, str], tuple[int, float]] = {}  # by cube, branch and node
+
+    def note(self, cube: str, branch: str, versions: Mapping[str, int]) -> None:
+        """Record a write."""
+        with self._lock:
+            now_s = time.monotonic()
+            known = {key: each for key, each in self._known.items() if each[1] > now_s}
+            for node, version in versions.items():
+                known[cube, branch, node] = max(known.get((cube, branch, node), (0, 0.0)), (version, now_s + KEPT_S))
+            self._known = known
+
+    def require(self, cube: str, query: Mapping[str, Any]) -> dict[str, Any]:
+        """Return a query that sees the recorded writes, unless it names versions itself."""
+        place, now_s = (cube, query.get("branch", "master")), time.monotonic()
+        found = {key[2]: version for key, (version, end_s) in self._known.items() if key[:2] == place and end_s > now_s}
+        return {"min-version": found, **query} if found and "version" not in query else {**query}

@@ -1,0 +1,168 @@
+"""Finds the marks of an answer: rows that are not counted, tables that differ, and data that is behind."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TYPE_CHECKING
+
+from app_framework._internal.marks import BEHIND, DIFFERS, Mark
+from app_framework.database.versions.branches import MASTER
+from app_framework.distribution.checks.digests import LOOKED_UP
+from app_framework.distribution.checks.joined_tables import TableComparison, TableCopy
+from app_framework.distribution.checks.uncounted_rows import UncountedRows
+from app_framework.distribution.discovery.view import View, missing_of
+from app_framework.distribution.errors import TablesDifferError
+from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
+from app_framework.olap.partial.query import TIME_ZONE, AnyRestriction, PartialCuboid, Restriction
+
+if TYPE_CHECKING:
+    from app_framework.distribution.checks.digest_reader import DigestReader
+    from app_framework.distribution.protocol.contribution import Contribution
+
+Reads = Mapping[str, Sequence[PartialCuboid]]
+"""The cuboids that a query reads, by application."""
+
+
+@dataclass(eq=False, repr=False)
+class AnswerCheck:
+    """Checks one answer.
+
+    Its methods raise `TablesDifferError`, and the errors of `DataCubeClient.query` for a node that it depends on.
+    """
+
+    reader: DigestReader
+    view: View
+    asked: Set[str]  # the data cubes that have answered
+    is_strict: bool  # whether the query refuses partial answers
+    marks: list[Mark] = field(default_factory=list, init=False)
+
+    async def check_applications(self, reads: Reads) -> None:
+        """Add the marks for the rows and the joined tables of data cubes."""
+        view, known = self.view, self.view.topology.applications
+        for cube in view.refused.values():
+            cuboids = reads.get(cube.application, ()) if cube.application in known else _list_shared(cube, reads)
+            if cuboids:
+                self._add(await UncountedRows(self.reader, view).mark(cube, _list_filters(cuboids)))
+        for id_, unread in view.unread.items():
+            if (cuboids := reads.get(unread.application, ())) and self._may_count(id_, unread.application, cuboids):
+                self._add([{**missing_of(unread.node, {}), "reason": unread.reason}])
+        for application, cuboids in reads.items():
+            cubes = [each for each in known[application].cubes if each.joined or each.behind]
+            if cuboids and cubes:
+                await self._check_tables(application, cubes, cuboids)
+
+    async def check_lookup(self, own: TableCopy, behind: Mapping[str, str]) -> None:
+        """Add the marks for a table of this node that lookups read."""
+        name = own.described.table
+        cubes = (each for each in self.view.topology.contributions.values() if each.id.node != own.node)
+        copies = [own, *self._list_copies(cubes, LOOKED_UP + name, frozenset())]
+        columns = set(own.described.readers[""]).intersection(*(each.described.readers[""] for each in copies))
+        await self._compare(LOOKED_UP + name, columns, copies)
+        self._add(_mark_behind(own.node, behind, {name}) if own.state[0] == MASTER else ())
+
+    async def _check_tables(
+        self, application: str, cubes: Sequence[Contribution], cuboids: Sequence[PartialCuboid]
+    ) -> None:
+        registry = self.reader.registry
+        filters = [registry.routed_by(()), *(one for each in cuboids for one in (each.where, *each.contexts))]
+        names = {name for each in filters for name in _list_names(each)}
+        names |= {name for each in cuboids for name in (*each.levels, *(cell.measure for cell in each.cells))}
+        names |= {level for each in cubes for level in each.masks}
+        levels = self.view.topology.applications[application].levels
+        names |= {*levels} if self.view.topology.gate.data_overlap else set()
+        # Nodes may have other columns behind the same level, which cannot be compared.
+        alike: dict[tuple[str, frozenset[str]], list[Contribution]] = {}
+        routing = set()
+        for cube in cubes:
+            unread, read = set[str](), set[str]()
+            for path, table in (cube.joined or {}).items():
+                readers = [name for name in table.readers if name in names or name.rpartition(".")[0] in names]
+                (read if readers else unread).add(table.table)
+                if readers:
+                    alike.setdefault((path, frozenset().union(*map(table.readers.__getitem__, readers))), []).append(
+                        cube
+                    )
+                    routing |= {path} if {*readers} & {*levels} else set()
+            is_behind = cube.behind and self.reader.find_state(cube)[0] == MASTER
+            if is_behind and self._may_count(str(cube.id), application, cuboids):
+                self._add(_mark_behind(cube.id.node, cube.behind, cube.behind.keys() - (unread - read)))
+        lists_members = any(each.members for each in cuboids) and not registry.is_restricted
+        for (path, columns), having in alike.items():
+            # If the table decides which nodes are queried, its stale copy may have left one out.
+            copies = self._list_copies(having, path, self.view.published.keys() if path in routing else self.asked)
+            await self._compare(path, columns, copies, lists_members=lists_members)
+
+    def _list_copies(self, cubes: Iterable[Contribution], path: str, read: Set[str]) -> list[TableCopy]:
+        """Return the copies of a table, also on nodes that filters leave out, because a correction may be there."""
+        usable, versions, found = self.reader.registry.usable, self.reader.versions, []
+        for cube in cubes:
+            id_, state, table = str(cube.id), self.reader.find_state(cube), (cube.joined or {}).get(path)
+            if table and (id_ in self.asked or (id_ in usable and (not versions or cube.id.node in versions))):
+                is_newest, reader = state == (MASTER, cube.version), partial(self.reader.read, cube)
+                found.append(TableCopy(cube.id.node, cube.incarnation, table, state, is_newest, id_ in read, reader))
+        return found
+
+    async def _compare(
+        self, path: str, columns: Iterable[str], copies: Sequence[TableCopy], *, lists_members: bool = False
+    ) -> None:
+        registry, database = self.reader.registry, self.view.federated.database
+        try:
+            comparison = TableComparison(registry, database, path, tuple(sorted(columns)), copies, lists_members)
+            found = await comparison.find_contradiction()
+        except DataCubeFailedError as error:
+            # Only a node that is down may stay unchecked, and only if the answer does not have its rows.
+            if error.refused or any(each.node == error.node and each.is_read for each in copies):
+                if self.is_strict:
+                    raise
+                self._add([missing_of(error.node, {})])
+            others = [each for each in copies if each.node != error.node]
+            await self._compare(path, columns, others, lists_members=lists_members)
+            return
+        marks = [
+            {**missing_of(node, {}), "reason": DIFFERS, "table": copies[0].described.table} for node in found.nodes
+        ]
+        if found.is_initial and self.is_strict and self.reader.branch == MASTER:
+            raise TablesDifferError(marks)
+        self._add(marks)
+
+    def _may_count(self, id_: str, application: str, cuboids: Sequence[PartialCuboid]) -> bool:
+        """Return whether rows that a data cube has not told of may belong to the answer."""
+        table, routed_by = self.view.table(application), self.reader.registry.routed_by
+        if id_ in self.asked:
+            return True
+        is_replaced = table.overlap and not self.asked.isdisjoint(table.holders)
+        return not is_replaced and not all(table.owns_all(routed_by(each), id_) for each in _list_filters(cuboids))
+
+    def _add(self, marks: Iterable[Mark]) -> None:
+        self.marks += [each for each in marks if each not in self.marks]
+
+
+def _list_shared(cube: Contribution, reads: Reads) -> list[PartialCuboid]:
+    """Return the cuboids of other applications to which a data cube would add, if it were admitted."""
+    outline, cuboids = cube.outline, (each for several in reads.values() for each in several)
+    return [
+        each
+        for each in cuboids
+        if any(cell.measure in outline.measure for cell in each.cells)
+        or (not each.cells and outline.levels.keys() >= {*each.levels})
+    ]
+
+
+def _list_filters(cuboids: Iterable[PartialCuboid]) -> list[Sequence[Restriction]]:
+    """Return the filters of cuboids. Members are published in UTC, so in another time zone they select none."""
+    return [() if any(one.name == TIME_ZONE for one in each.where) else each.where for each in cuboids]
+
+
+def _list_names(where: Iterable[Restriction]) -> Iterator[str]:
+    for each in where:
+        if isinstance(each.filter, AnyRestriction):
+            yield from (name for several in each.filter.alternatives for name in _list_names(several))
+        else:
+            yield each.name
+
+
+def _mark_behind(node: str, behind: Mapping[str, str], tables: Set[str]) -> list[Mark]:
+    mark = {**missing_of(node, {}), "reason": BEHIND}
+    return [{**mark, "table": table, "since": since} for table, since in behind.items() if table in tables]

@@ -1,0 +1,341 @@
+"""Digests of the rows of one node, by which a query cube compares it with others. No value leaves the node.
+
+A request is a cuboid whose first restriction names one of these kinds:
+
+| kind        | arguments      | answer                                                                            |
+| ----------- | -------------- | --------------------------------------------------------------------------------- |
+| `FACTS`     |                | `member`, `n`, `digest` of the facts, by the level of the cuboid if it has one    |
+| `SAMPLE`    | hashes or none | `hash`, `n` of the facts with these hashes, or with the smallest ones             |
+| `TABLE`     | path, columns  | `n`, `digest` of a joined table                                                   |
+| `ROWS`      | path, columns  | `key`, `time`, `value` of each of its rows, and whether its key is `initial`      |
+| `USED`      | path           | each `key` that facts join, the time `since` of its row, their last time `until`  |
+| `UNMATCHED` | path           | the same, but only where another row could take the place of none or an older one |
+"""
+# ruff: noqa: S608 - names are quoted, values are bound
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from app_framework._internal.recent import RecentValues
+from app_framework.database.errors import NoSuchBranchError, VersionGoneError
+from app_framework.database.model.quoting import quote
+from app_framework.database.versions.branches import MASTER
+from app_framework.distribution.protocol.contribution import JoinedTable
+from app_framework.olap.errors import UNKNOWN_VERSION, QueryError, QueryProblem
+from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
+from app_framework.olap.model.dimension import Join, Path, levels_of
+from app_framework.olap.partial.executor import bind, has_only_new_facts
+from app_framework.olap.partial.query import (
+    PartialAnswer,
+    PartialCuboid,
+    PartialQuery,
+    PartialQueryError,
+    Restriction,
+    Table,
+)
+from app_framework.olap.planner.cells import BaseRows, ConditionWriter
+from app_framework.olap.query import In
+
+if TYPE_CHECKING:
+    from app_framework.database import Database
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.versions.history import DataView
+
+DIGEST = "#digest"
+FACTS, SAMPLE, TABLE, ROWS, USED, UNMATCHED = "facts", "sample", "table", "rows", "used", "unmatched"
+LOOKED_UP = "#"
+"""The beginning of the path of a table that lookups read, before its name."""
+SAMPLE_ROWS = 10_000
+KEPT_BYTES = 16 << 20
+ENTRY_BYTES = 2_000
+"""A generous size of an entry of a cache without its rows."""
+
+
+def request_digest(
+    kind: str, *arguments: object, levels: tuple[str, ...] = (), where: Iterable[Restriction] = ()
+) -> PartialCuboid:
+    """Return the request for a digest."""
+    return PartialCuboid(levels, (Restriction(DIGEST, In((kind, *arguments))), *where))
+
+
+def is_digest_request(query: PartialQuery) -> bool:
+    """Return whether a query asks for a digest instead of cells."""
+    return any(one.name == DIGEST for cuboid in query.cuboids[:1] for one in cuboid.where[:1])
+
+
+@dataclass(slots=True)
+class _ComparedTable:
+    join: Join  # without a reference for a table that lookups read
+    described: JoinedTable
+    first_version: int | None = None
+    first_keys: Table | None = None
+
+    @property
+    def latest(self) -> str:
+        return self.join.reference.latest if self.join.reference else ""
+
+    @property
+    def keys(self) -> list[str]:
+        reference, table = self.join.reference, self.join.table
+        columns = reference.target_columns if reference else table.key or table.columns
+        return sorted(each for each in columns if each != self.latest)
+
+
+class NodeDigests:
+    """Reads the digests of one node.
+
+    Args:
+        database: has the rows.
+        model: the model as query cubes see it; None for a node that only has tables for lookups.
+        rows_max: the most rows of a table that is compared key by key.
+        local: the tables that are not compared.
+    """
+
+    def __init__(self, database: Database, model: CubeModel | None, rows_max: int, local: Collection[str] = ()) -> None:
+        self._database = database
+        self._model = model
+        self._rows_max = rows_max
+        self._tables: dict[str, _ComparedTable] = {}
+        self._used = RecentValues[PartialCuboid, tuple[int, Table]](KEPT_BYTES, lambda kept: weigh(kept[1]))
+        for path, readers in _list_readers(model).items() if model else ():
+            join = self._cube.joins.joins[path]
+            if not join.flat and join.table.name not in local:  # trees have their own check
+                self._tables[".".join(path)] = _ComparedTable(join, JoinedTable(join.table.name, readers))
+
+    def add_lookups(self, tables: Iterable[str]) -> None:
+        """Compare tables that lookups read, too."""
+        for name in tables:
+            table = self._database.tables[name]
+            described = JoinedTable(name, {"": tuple(table.columns)})
+            self._tables.setdefault(LOOKED_UP + name, _ComparedTable(Join((), table, name), described))
+
+    async def describe(self, version: int) -> dict[str, JoinedTable]:
+        """Describe the compared tables in a version of master, by path. Only the first call reads their rows."""
+        found = {}
+        for path, table in tuple(self._tables.items()):
+            last = self._database.changes(table.described.table).last
+            changed = min(last, version) if table.first_version is not None and last > table.first_version else 0
+            if table.first_version is None or changed != table.described.changed:
+                await self._inspect(table, version, changed)
+            found[path] = table.described
+        return found
+
+    async def _inspect(self, table: _ComparedTable, version: int, changed: int) -> None:
+        def read(cursor: Cursor, view: DataView) -> tuple[JoinedTable, Table | None]:
+            source = _write_source(table.join, view)
+            is_large = cursor.count(f"SELECT count(*) FROM {source}") > self._rows_max
+            described = replace(table.described, changed=changed, is_large=is_large)
+            if table.first_version is not None:
+                return described, table.first_keys
+            ((_, digest),) = cursor.rows(f"SELECT {_write_total(table.join, table.join.table.columns)} FROM {source}")
+            keys = None if is_large else cursor.arrow(f"SELECT DISTINCT {_write_key(table)} FROM {source}")
+            return replace(described, at_start=str(digest)), keys
+
+        table.described, table.first_keys = await self._database.submit_job(
+            lambda cursor: self._database.read(cursor, lambda view: read(cursor, view), version)
+        ).wait()
+        if table.first_version is None:
+            table.first_version = version
+
+    async def answer(self, query: PartialQuery) -> PartialAnswer:
+        """Return a digest in the version of a query.
+
+        Raises:
+            PartialQueryError: there is no such digest.
+            QueryError: there is no such level, branch or version.
+        """
+        request, *where = query.cuboids[0].where
+        kind, *arguments = (request.filter.members if isinstance(request.filter, In) else ()) or ("",)
+        cuboid = replace(query.cuboids[0], where=tuple(where))
+
+        def read(cursor: Cursor, view: DataView) -> PartialAnswer:
+            if kind in (FACTS, SAMPLE):
+                sql, parameters = self._write_facts(view, cuboid, arguments if kind == SAMPLE else None)
+                return PartialAnswer(view.version, (cursor.arrow(sql, parameters, query.rows_max),))
+            table, columns = self._find_table(kind, arguments)
+            return PartialAnswer(view.version, (self._read_table(cursor, view, table, kind, columns),))
+
+        def job(cursor: Cursor) -> PartialAnswer:
+            if kind in (USED, UNMATCHED):
+                return self._read_used(cursor, query, self._find_table(kind, arguments)[0], cuboid, kind)
+            return self._database.read(cursor, lambda view: read(cursor, view), query.version, query.branch)
+
+        try:
+            return await self._database.submit_job(job, query.timeout_s).wait()
+        except (NoSuchBranchError, VersionGoneError) as error:
+            raise QueryError.of([QueryProblem(UNKNOWN_VERSION, "version", str(error))]) from error
+
+    @property
+    def _cube(self) -> CubeModel:
+        assert self._model is not None, "only data cubes are asked for facts"
+        return self._model
+
+    def _find_table(self, kind: object, arguments: Sequence[object]) -> tuple[_ComparedTable, list[str]]:
+        path, *columns = map(str, arguments or [""])
+        table = self._tables.get(path)
+        kinds = (TABLE, ROWS, USED, UNMATCHED) if table and table.join.reference else (TABLE, ROWS)
+        if table is None or kind not in kinds or {*columns}.difference(*table.described.readers.values()):
+            raise PartialQueryError("there is no such digest, table or column")
+        return table, columns
+
+    def _write_facts(
+        self, view: DataView, cuboid: PartialCuboid, sample: Sequence[object] | None
+    ) -> tuple[str, list[object]]:
+        tree, bound = self._cube.joins.at(view.sources), bind(self._cube, cuboid)
+        writer = ConditionWriter(facts := BaseRows(tree))
+        source, conditions = facts.select_rows(bound.joins, bound.where, writer)
+        rows, base = f"FROM {source} WHERE {' AND '.join(conditions) or 'true'}", tree.joins[()]
+        if sample is None:
+            member = facts.level(bound.levels[0]) if bound.levels else "CAST(NULL AS INTEGER)"
+            return (
+                f"SELECT {member} AS member, {_write_total(base, tree.base.columns)} {rows} GROUP BY 1",
+                writer.parameters,
+            )
+        hashes = f"SELECT CAST({_write_fast_hash(base, tree.base.columns)} >> 1 AS BIGINT) AS hash {rows}"
+        among = "WHERE hash IN (SELECT unnest(CAST(? AS BIGINT[])))" if sample else ""
+        sql = f"SELECT hash, count(*) AS n FROM ({hashes}) {among} GROUP BY 1 ORDER BY 1 LIMIT {SAMPLE_ROWS}"
+        return sql, [*writer.parameters, *([sample] if sample else [])]
+
+    def _read_table(
+        self, cursor: Cursor, view: DataView, table: _ComparedTable, kind: object, columns: Sequence[str]
+    ) -> Table:
+        join, source = table.join, _write_source(table.join, view)
+        identity = [*table.keys, *filter(None, [table.latest])]
+        if kind == TABLE:
+            return cursor.arrow(f"SELECT {_write_total(join, {*identity, *columns})} FROM {source}")
+        found = " AND ".join(f"{_write_column(join, each)} IS NOT NULL" for each in identity if join.reference)
+        rows = (
+            f"SELECT {_write_key(table)}, {_write_hash(join, columns)} AS value FROM {source} WHERE {found or 'true'}"
+        )
+        if table.first_keys is None:
+            return cursor.arrow(f"SELECT *, false AS initial FROM ({rows})")
+        with cursor.registered("#first", table.first_keys):
+            first = 'LEFT JOIN "#first" AS f ON f.key = r.key AND f.time = r.time'
+            return cursor.arrow(f"SELECT r.*, f.key IS NOT NULL AS initial FROM ({rows}) AS r {first}")
+
+    def _read_used(
+        self, cursor: Cursor, query: PartialQuery, table: _ComparedTable, cuboid: PartialCuboid, kind: object
+    ) -> PartialAnswer:
+        """Return the keys that facts join. While facts are only added, only the new ones are read."""
+        tree, database, limit = self._cube.joins, self._database, f"LIMIT {query.rows_max + 1}"
+
+        def read_all(view: DataView) -> tuple[int, Table]:
+            sql, parameters = self._write_used(view.sources, table, cuboid, kind)
+            return view.version, cursor.arrow(f"{sql} {limit}", parameters, query.rows_max)
+
+        def read_new(view: DataView, known: Table) -> tuple[int, Table]:
+            if tree.base.name not in view.sources:
+                return view.version, known
+            sql, parameters = self._write_used({tree.base.name: view.sources[tree.base.name]}, table, cuboid, kind)
+            both = f'SELECT key, since, max(until) AS until FROM (FROM "#known" UNION ALL ({sql})) GROUP BY ALL {limit}'
+            with cursor.registered("#known", known):
+                return view.version, cursor.arrow(both, parameters, query.rows_max)
+
+        found, kept = None, self._used.get(query.cuboids[0]) if query.branch == MASTER else None
+        if kept is not None and has_only_new_facts(database, tree, kept[0]):
+            with suppress(VersionGoneError):
+                found = database.read_changes(cursor, lambda view: read_new(view, kept[1]), kept[0])
+        if not (kept and found and found[0] == query.version and has_only_new_facts(database, tree, kept[0])):
+            found = database.read(cursor, read_all, query.version, query.branch)
+        if query.branch == MASTER:
+            self._used.keep(query.cuboids[0], found)
+        return PartialAnswer(found[0], (found[1],))
+
+    def _write_used(
+        self, sources: Mapping[str, str], table: _ComparedTable, cuboid: PartialCuboid, kind: object
+    ) -> tuple[str, list[object]]:
+        tree, join = self._cube.joins.at(sources), table.join
+        assert join.reference is not None
+        parent = tree.joins[join.path[:-1]]
+        source_of = dict(zip(join.reference.target_columns, join.reference.source_columns, strict=True))
+        bound = bind(self._cube, cuboid)
+        # A rule that reads this table may select other facts with the row of another node.
+        where = [one for one in bound.where if not any(join in tree.needed(each.joins) for each in levels_of(one))]
+        writer = ConditionWriter(facts := BaseRows(tree))
+        source, conditions = facts.select_rows({*bound.joins, join.path}, where, writer)
+        is_unmatched = f"{_write_column(join, join.reference.target_columns[0])} IS NULL"
+        conditions += [is_unmatched] if kind == UNMATCHED and not table.latest else []
+        keys = [source_of[each] for each in table.keys]
+        sql = (
+            f"SELECT {_write_hash(parent, keys)} AS key,"
+            f" CASE WHEN {is_unmatched} THEN '-inf'::DOUBLE ELSE {_write_time(join, table.latest)} END AS since,"
+            f" max({_write_time(parent, source_of.get(table.latest, ''))}) AS until"
+            f" FROM {source} WHERE {' AND '.join(conditions) or 'true'}"
+            f" GROUP BY {', '.join([*(_write_column(parent, each) for each in keys), '2'])}"
+        )
+        return sql, writer.parameters
+
+
+def weigh(table: Table) -> int:
+    """Return the bytes that a digest takes in a cache."""
+    return int(table.nbytes) + ENTRY_BYTES
+
+
+def _list_readers(model: CubeModel) -> dict[Path, dict[str, tuple[str, ...]]]:
+    """Return the columns that each level and aggregate reads, by the path of their joined table."""
+    readers = [
+        (each.full_name, each.joins | each.order.joins, {*each.expression.names, *each.order.names})
+        for each in model.levels
+    ]
+    readers += [
+        (n, each.joins, {*each.columns}) for n, each in model.measures.items() if isinstance(each, AggregateMeasure)
+    ]
+    found: dict[Path, dict[str, tuple[str, ...]]] = {}
+    for name, paths, columns in readers:
+        joins = model.joins.needed(paths)
+        links = {(each.path[:-1], one) for each in joins if each.reference for one in each.reference.source_columns}
+        for join in joins:
+            read = [each for each in join.table.columns if (join.path, each) in columns or (join.path, each) in links]
+            found.setdefault(join.path, {})[name] = tuple(read)
+    return found
+
+
+def _write_source(join: Join, view: DataView) -> str:
+    return f"{view.sources.get(join.table.name) or quote(join.table.name)} AS {quote(join.alias)}"
+
+
+def _write_column(join: Join, name: str) -> str:
+    return f"{quote(join.alias)}.{quote(name)}"
+
+
+def _write_key(table: _ComparedTable) -> str:
+    return f"{_write_hash(table.join, table.keys)} AS key, {_write_time(table.join, table.latest)} AS time"
+
+
+def _write_total(join: Join, columns: Iterable[str]) -> str:
+    return f"count(*) AS n, coalesce(sum({_write_fast_hash(join, columns)})::VARCHAR, '') AS digest"
+
+
+def _write_fast_hash(join: Join, columns: Iterable[str]) -> str:
+    """Write a hash of a row that is the same for 2 and 2.0. Another version of the engine may compute another one."""
+    values = []
+    for name in sorted(columns):
+        column, kind = _write_column(join, name), join.table.columns[name].type
+        if kind.numeric:  # a double alone would lose the last digits of long keys
+            values += [f"{column}::DOUBLE", f"TRY_CAST(trunc({column}) AS BIGINT)"]
+        else:
+            values.append(f"{column}::VARCHAR" if kind.family == "text" else column)
+    return f"hash(hash({', '.join(values)}))"
+
+
+def _write_hash(join: Join, columns: Iterable[str]) -> str:
+    """Write a hash that is the same for 2, 2.0 and 2.00, and in every version of the engine."""
+    texts = []
+    for name in columns:
+        text = f"{_write_column(join, name)}::VARCHAR"
+        if join.table.columns[name].type.family in ("decimal", "float"):
+            has_zeros = f"contains({text}, '.') AND NOT contains({text}, 'e')"
+            text = f"CASE WHEN {has_zeros} THEN rtrim(rtrim({text}, '0'), '.') ELSE {text} END"
+        texts.append(f"coalesce({text}, chr(30))")
+    return f"md5_number_lower(concat_ws(chr(31), {', '.join(texts)}))" if texts else "0::UBIGINT"
+
+
+def _write_time(join: Join, name: str) -> str:
+    if not name:
+        return "0::DOUBLE"
+    column = _write_column(join, name)
+    return f"{column}::DOUBLE" if join.table.columns[name].type.numeric else f"epoch({column})"

@@ -1,0 +1,142 @@
+"""Finds the rows of refused data cubes and commits that an answer does not count. Copies of counted rows are none."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from app_framework._internal.marks import MISPLACED, REFUSED, Mark
+from app_framework.database.errors import QueryTimeoutError
+from app_framework.database.model.datatype import DataType
+from app_framework.distribution.checks.digests import FACTS, SAMPLE, request_digest
+from app_framework.distribution.discovery.view import View, missing_of
+from app_framework.distribution.errors import PartTooLargeError
+from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError, VersionMovedError
+from app_framework.distribution.querying.routing import DistributingLevel, Members, select_members, sort_members
+from app_framework.errors import ServiceUnavailableError
+from app_framework.olap.errors import QueryError
+from app_framework.olap.partial.query import Restriction
+from app_framework.olap.partial.tree_shapes import read_members
+from app_framework.olap.query import In
+
+if TYPE_CHECKING:
+    from app_framework.distribution.checks.digest_reader import DigestReader
+    from app_framework.distribution.protocol.contribution import Contribution
+
+_UNKNOWN = (DataCubeFailedError, VersionMovedError, PartTooLargeError, QueryError, ServiceUnavailableError)
+"""The errors after which it is not known which rows a data cube has."""
+_MOVING: Mark = {"reason": MISPLACED, "moving": True}
+_WHOLE: Members = frozenset([None])
+"""The only member of an application without a distributing level."""
+
+
+@dataclass(frozen=True, slots=True)
+class UncountedRows:
+    """Compares the facts of data cubes that have the same members."""
+
+    reader: DigestReader
+    view: View
+
+    async def mark(self, cube: Contribution, filters: Sequence[Sequence[Restriction]]) -> list[Mark]:
+        """Return the marks for a refused contribution, given the filters of each cuboid of a query."""
+        application, foreign = (
+            self.view.topology.applications.get(cube.application),
+            self.view.foreign.get(str(cube.id)),
+        )
+        levels = self.view.table(cube.application).levels
+        names, owners = [level.name for level in levels], application.cubes if application else ()
+        owners = tuple(each for each in owners if each.id != cube.id)
+        if not owners or not levels or any(_find_family(cube, n) != _find_family(owners[0], n) for n in names):
+            return [] if foreign is not None else await self._mark_whole(cube, () if levels else owners)
+        lacking, moving = {}, {}
+        for level in levels:
+            held = cube.answered(level.name, names) if foreign is None else foreign[level.name]
+            owned = [(each, each.answered(level.name, names)) for each in owners]
+            lacking[level.label], moving[level.label] = await self._sort_members(cube, level, held, owned, filters)
+        reason: Mark = {"reason": REFUSED if foreign is None else MISPLACED}
+        return [
+            {**missing_of(cube.id.node, {label: each for label, each in members.items() if each}), **more}
+            for members, more in [(lacking, reason), (moving, _MOVING)]
+            if any(members.values())
+        ]
+
+    async def find_differing(self, cube: Contribution, level: str, members: Members) -> Members:
+        """Return the masked members of a data cube whose rows are not known to be those of their new owner."""
+        application, found = self.view.topology.applications[cube.application], set[object]()
+        for heir in application.cubes:
+            moved = members & cube.held(level) & heir.answered(level, application.levels)
+            if moved and cube.joined is not None and heir.joined is not None:
+                try:
+                    old, new = [await self._read_digests(each, level, moved) for each in (cube, heir)]
+                    found |= {each for each in moved if old.get(each) != new.get(each)}
+                except (*_UNKNOWN, QueryTimeoutError):
+                    found |= moved
+        return frozenset(found)
+
+    async def _mark_whole(self, cube: Contribution, owners: Sequence[Contribution]) -> list[Mark]:
+        """Return the mark for a data cube whose rows cannot be told apart by members."""
+        try:
+            lacking, moving = await self._compare(cube, "", _WHOLE, [(each, _WHOLE) for each in owners])
+        except _UNKNOWN:
+            lacking = moving = _WHOLE
+        more = {"reason": REFUSED} if lacking else _MOVING
+        return [{**missing_of(cube.id.node, {}), **more}] if lacking or moving else []
+
+    async def _sort_members(
+        self,
+        cube: Contribution,
+        level: DistributingLevel,
+        held: Members,
+        owners: Sequence[tuple[Contribution, Members]],
+        filters: Sequence[Sequence[Restriction]],
+    ) -> tuple[Members, Members]:
+        """Return the members that a query needs and whose rows are not counted, and those of an unfinished copy."""
+        registry = self.reader.registry
+        if self.view.topology.gate.data_overlap:
+            held = held.difference(*(members for _, members in owners))
+        routed = frozenset[object]().union(*(select_members(level, held, registry.routed_by(e)) for e in filters))
+        if not routed:
+            return routed, routed
+        try:
+            lacking, moving = await self._compare(cube, level.name, held, owners)
+        except _UNKNOWN:
+            return routed, frozenset()
+        # These members have readable rows, so the filters of a restricted user reveal nothing about others.
+        needed = frozenset[object]().union(*(select_members(level, routed, each) for each in filters))
+        return lacking & needed, moving & needed
+
+    async def _compare(
+        self, cube: Contribution, level: str, held: Members, owners: Sequence[tuple[Contribution, Members]]
+    ) -> tuple[Members, Members]:
+        """Return the members with rows that their owner lacks, and those of which it has more."""
+        own = await self._read_digests(cube, level, held)
+        lacking, moving = frozenset(own), frozenset[object]()
+        for owner, members in owners:
+            if both := lacking & members:
+                theirs = await self._read_digests(owner, level, both)
+                lacking -= {each for each in both if own[each] == theirs.get(each)}
+                fewer = frozenset(each for each in both if each in theirs and own[each][0] < theirs[each][0])
+                if fewer and await self._is_subset(cube, owner, _restrict(level, fewer)):
+                    lacking, moving = lacking - fewer, moving | fewer
+        return lacking, moving
+
+    async def _read_digests(self, cube: Contribution, level: str, members: Members) -> dict[object, tuple[int, str]]:
+        """Return the number and the digest of the facts of each member that has some."""
+        request = request_digest(FACTS, levels=(level,) if level else (), where=_restrict(level, members))
+        table = await self.reader.read(cube, request)
+        found = read_members(table["member"], DataType.parse(cube.outline.levels[level].type if level else "int32"))
+        return dict(zip(found, zip(table["n"].to_pylist(), table["digest"].to_pylist(), strict=True), strict=True))
+
+    async def _is_subset(self, cube: Contribution, owner: Contribution, where: Sequence[Restriction]) -> bool:
+        own = (await self.reader.read(cube, request_digest(SAMPLE, where=where))).to_pydict()
+        theirs = (await self.reader.read(owner, request_digest(SAMPLE, *own["hash"], where=where))).to_pydict()
+        return own["hash"] == theirs["hash"] and all(a <= b for a, b in zip(own["n"], theirs["n"], strict=True))
+
+
+def _restrict(level: str, members: Members) -> list[Restriction]:
+    return [Restriction(level, In(sort_members(members)))] if level else []
+
+
+def _find_family(cube: Contribution, level: str) -> str:
+    return DataType.parse(cube.outline.levels[level].type).family if level in cube.outline.levels else ""

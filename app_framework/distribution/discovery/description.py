@@ -1,0 +1,88 @@
+"""The data cubes of a query cube as its description and its health show them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Literal
+
+from app_framework.distribution.checks.joined_tables import started_equal
+from app_framework.distribution.protocol.contribution import DataCubeId
+
+if TYPE_CHECKING:
+    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.discovery.view import View
+
+NodeState = Literal["required", "discovering", "active", "suspect", "refused"]
+
+
+@dataclass(frozen=True, slots=True)
+class DataNode:
+    """State of one data cube, as a query cube knows it."""
+
+    node: str  # the node of the data cube
+    cube: str  # its name there; empty for a node of `required-nodes` that has not joined yet
+    application: str  # the application that it belongs to
+    # ``active`` data cubes are queried. A ``required`` one has sent no announcement since this query cube started.
+    state: NodeState
+    required: bool = False  # whether queries that need it are refused while it is not active
+    version: int | None = None  # the known version of its data
+    members: Mapping[str, int] | None = None  # the number of members that it holds of each distributing level
+    heard_s: float | None = None  # seconds since its last announcement; None if there was none
+    refused: str | None = None  # the reason why it, or its newest version, was refused
+
+
+def list_nodes(registry: DataCubeRegistry, now_s: float | None) -> tuple[DataNode, ...]:
+    """Return the state of each known data cube. `now_s` is the time of the event loop, if it is known."""
+    view = registry.view.newest
+    return tuple(
+        _read_node(registry, view, id_, now_s) for id_ in sorted({*registry.peers, *view.published, *view.required})
+    )
+
+
+def _read_node(registry: DataCubeRegistry, view: View, id_: str, now_s: float | None) -> DataNode:
+    peer, heard_s = registry.peers.get(id_), registry.beacon.heard_s.get(id_)
+    known = view.published[id_].contribution if id_ in view.published else None
+    source = registry.announced.get(id_) or view.required.get(id_)
+    data_cube = known.id if known else DataCubeId(source.node, source.cube) if source else DataCubeId(id_, "")
+    return DataNode(
+        data_cube.node,
+        data_cube.cube,
+        known.application if known else source.application if source else "",
+        peer.phase if peer else "required",
+        id_ in view.required,
+        known.version if known else None,
+        {each.label: len(known.held(each.name)) for each in view.table(known.application).levels} if known else None,
+        None if heard_s is None or now_s is None else round(now_s - heard_s, 3),
+        peer.refused if peer else None,
+    )
+
+
+def describe_node(node: DataNode) -> dict[str, object]:
+    """Return a data cube for the description of a query cube."""
+    known = {name: value for name in ("version", "members", "refused") if (value := getattr(node, name)) is not None}
+    return {"node": node.node, "cube": node.cube, "state": node.state, "required": node.required, **known}
+
+
+def list_unchecked_tables(view: View) -> list[str]:
+    """Return the joined tables that may differ between nodes without a mark."""
+    found = set()
+    for application in view.topology.applications.values():
+        known = [each.joined for each in application.cubes if each.joined is not None]
+        for path in {path for each in known for path in each}:
+            copies = [each[path] for each in known if path in each]
+            is_large = len(copies) > 1 and any(each.is_large for each in copies) and not started_equal(copies)
+            if is_large or len(known) < len(application.cubes):
+                found.add(copies[0].table)
+    return sorted(found)
+
+
+def without_members(document: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a description without members, their numbers, and the reasons that may name them."""
+
+    def strip(part: object) -> object:
+        if isinstance(part, Mapping):
+            return without_members(part)
+        return [*map(strip, part)] if isinstance(part, list) else part
+
+    return {key: strip(each) for key, each in document.items() if key not in ("masks", "members", "refused", "trouble")}

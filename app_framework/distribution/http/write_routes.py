@@ -1,0 +1,121 @@
+"""Routes of `/cubes/{cube}/tables`, which forward writes to the nodes with the rows.
+
+curl -X POST http://localhost:8080/cubes/world/tables/rates/rows -d '{"currency": "USD", "rate": 0.93}'
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import asdict, replace
+from typing import Annotated
+
+from fastapi import APIRouter, Path, Query
+from starlette.requests import Request
+from starlette.responses import Response
+from typing_extensions import TypedDict
+
+from app_framework.database.http.body_formats import charset, read_format
+from app_framework.database.http.routes import (
+    BODY_FORMATS,
+    ROW_CODES,
+    ROWS,
+    BranchChoice,
+    Delete,
+    TableName,
+    body_file,
+    check_file,
+    find_unpacked_max,
+)
+from app_framework.database.versions.branches import MASTER
+from app_framework.distribution import Distribution, NotDistributedError
+from app_framework.distribution.writing.cube_writer import CubeWriter
+from app_framework.distribution.writing.table_write import Caller, TableWrite
+from app_framework.olap import Manager
+from app_framework.web.access import access_of, note_write, principal_of
+from app_framework.web.autowired import Autowired
+from app_framework.web.encoding import dumps
+from app_framework.web.errors import InvalidBodyError
+from app_framework.web.openapi import JSON, about, answers
+from app_framework.web.properties import ServerProperties
+from app_framework.web.request_body import JsonBody
+
+QueryCubeName = Annotated[str, Path(description="The name of a query cube.")]
+NewOwner = Annotated[str | None, Query(description="The node for facts without an owner, and for `local-tables`.")]
+OnlyNode = Annotated[str | None, Query(description="The only node on which rows are deleted.")]
+_CODES = ("UNKNOWN_CUBE", "CONFLICT", "PARTLY_WRITTEN")
+
+
+class CubeCommit(TypedDict):
+    """A change of a table on several nodes."""
+
+    table: str
+    rows: Annotated[int, about("Number of inserted rows, or of the rows that all nodes together have deleted.")]
+    versions: Annotated[dict[str, int], about("The version of each node with the change, for `min-version`.")]
+
+
+def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> None:
+    """Add the routes. `find` returns the distributed cubes of this node, or None if there are none."""
+
+    def open_writer(request: Request, manager: Manager, cube: str, write: TableWrite) -> CubeWriter:
+        """Check the rights of the table's own route. The nodes with the table check them again by their rules."""
+        access = access_of(request)
+        access.check_route("POST", write.path)
+        access.check_branch(write.branch, "POST")
+        manager.cube(cube)
+        access.check_table(write.path, cube, write.table)
+        if (distribution := find()) is None or cube not in distribution.query_cubes:
+            raise NotDistributedError(cube, needed="query cube")
+        return CubeWriter(distribution.query_cubes[cube]._started.registry)
+
+    @router.post("/cubes/{cube}/tables/{table}/rows")
+    @answers(CubeCommit, *ROW_CODES, *_CODES, "NO_OWNER", takes=ROWS, body_formats=BODY_FORMATS)
+    async def insert_cube_rows(
+        cube: QueryCubeName,
+        table: TableName,
+        request: Request,
+        manager: Autowired[Manager],
+        properties: Autowired[ServerProperties],
+        node: NewOwner = None,
+        branch: BranchChoice = MASTER,
+    ) -> Response:
+        """Insert facts on every node that holds their member, or rows of a joined table on every node that has it.
+
+        It needs the rights of `/database/tables/{table}/rows`.
+        """
+        content_type, unpacked_max = request.headers.get("content-type", ""), find_unpacked_max(properties)
+        row_format = read_format(content_type, request.headers.get("content-encoding", ""))
+        write = TableWrite(table, branch, row_format, encoding=charset(content_type), unpacked_max=unpacked_max)
+        writer = open_writer(request, manager, cube, write)
+        if request.query_params.get("on-error", "refuse") != "refuse":
+            raise InvalidBodyError(
+                f"a query cube takes all rows or none; {write.path} can reject some", field="on-error"
+            )
+        async with body_file(request, properties.max_body_size) as file:
+            await check_file(file, row_format, unpacked_max)
+            write = replace(write, body=await asyncio.to_thread(file.read_bytes))
+        return await _forward(request, writer, write, node)
+
+    @router.post("/cubes/{cube}/tables/{table}/delete")
+    @answers(CubeCommit, "INVALID_QUERY", "UNKNOWN_BRANCH", "UNKNOWN_TABLE", *_CODES)
+    async def delete_cube_rows(
+        cube: QueryCubeName,
+        table: TableName,
+        body: JsonBody[Delete],
+        request: Request,
+        manager: Autowired[Manager],
+        node: OnlyNode = None,
+        branch: BranchChoice = MASTER,
+    ) -> Response:
+        """Delete the rows that match all filters, on every node with the table.
+
+        It needs the rights of `/database/tables/{table}/delete`.
+        """
+        write = TableWrite.of_filters(table, body.where, branch)
+        return await _forward(request, open_writer(request, manager, cube, write), write, node)
+
+
+async def _forward(request: Request, writer: CubeWriter, write: TableWrite, node: str | None) -> Response:
+    commit = await writer.write(replace(write, caller=Caller.of(principal_of(request))), node)
+    note_write(request, branch=write.branch, rows=commit.rows, nodes=",".join(commit.versions))
+    return Response(dumps(asdict(commit)), media_type=JSON)

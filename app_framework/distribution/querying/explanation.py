@@ -1,0 +1,74 @@
+"""The answer of a query cube, with the way in which it came about."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from app_framework.distribution.discovery.description import without_members
+from app_framework.distribution.querying.scatter_gather import GatheredAnswer, NodeWork, labels_of
+from app_framework.olap.freshness import write_marks
+from app_framework.olap.restricted_cube import without_statement
+
+if TYPE_CHECKING:
+    from app_framework.distribution.discovery.view import View
+    from app_framework.distribution.querying.routing import Members
+    from app_framework.olap.cellset import CellSet
+    from app_framework.olap.partial import Split
+    from app_framework.olap.query import CubeQuery
+
+MEMBERS_SHOWN_MAX = 20
+
+
+@dataclass(frozen=True, slots=True)
+class MergedAnswer:
+    """Cells, and the partial answers from which they were merged."""
+
+    cells: CellSet
+    query: CubeQuery
+    split: Split
+    gathered: GatheredAnswer
+    view: View
+    statements: Sequence[tuple[str, Sequence[object]]]  # those that have merged the cells, with their bound values
+    is_restricted: bool  # whether its user may see only a part of the cube
+
+    def explain(self) -> dict[str, object]:
+        """Return plan and SQL, and for each node members, rewrites, rows, bytes, time and round trips."""
+        labels = labels_of(self.view)
+        work = [each for _, each in sorted(self.gathered.work.items())]
+        explained: dict[str, object] = {
+            "cube": self.cells.cube,
+            "plan": repr(self.split.plan),
+            "rewrites": [*dict.fromkeys(name for each in work for name in each.rewrites)],
+            "sql": ";\n\n".join(text for text, _ in self.statements),
+            "parameters": [value for _, parameters in self.statements for value in parameters],
+            "nodes": [self._describe(each, labels) for each in work],
+            "bytes": sum(each.bytes for each in work),
+            "round_trips": max((each.round_trips for each in work), default=0),
+            "partial": False,
+            **write_marks(self.cells.missing),
+            "elapsed_ms": round(self.cells.elapsed_ms, 3),
+        }
+        return without_members(without_statement(explained, self.query)) if self.is_restricted else explained
+
+    def _describe(self, work: NodeWork, labels: Mapping[str, str]) -> dict[str, object]:
+        return {
+            "node": work.node,
+            "cube": work.cube,
+            "application": work.application,
+            "version": work.version,
+            "members": {labels[level]: _clip(members) for level, members in work.members.items()},
+            "rewrites": [] if self.is_restricted else [*dict.fromkeys(work.rewrites)],
+            "frames": work.cuboids,
+            "rows": work.rows,
+            "bytes": work.bytes,
+            "elapsed_ms": round(work.elapsed_ms, 3),
+            "round_trips": work.round_trips,
+        }
+
+
+def _clip(several: Sequence[Members]) -> list[object]:
+    listed = sorted(frozenset[object]().union(*several), key=lambda member: (member is None, str(member)))
+    more = len(listed) - MEMBERS_SHOWN_MAX
+    return listed if more <= 0 else [*listed[:MEMBERS_SHOWN_MAX], f"… {more:,} more"]

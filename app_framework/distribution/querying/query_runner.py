@@ -1,0 +1,325 @@
+"""Answers the queries to a started query cube.
+
+The steps of a query are plan, defaults, split, route, query, check and merge. It uses one view from beginning to end.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Literal, TypeVar
+
+from app_framework.distribution.checks.answer_check import AnswerCheck
+from app_framework.distribution.checks.digest_reader import DigestReader
+from app_framework.distribution.discovery.view import View, missing_of, missing_record, why_undiscovered
+from app_framework.distribution.errors import DataNodeUnavailableError, TablesDifferError
+from app_framework.distribution.protocol.query_spans import query_span
+from app_framework.distribution.querying.explanation import MergedAnswer
+from app_framework.distribution.querying.member_finder import MemberFinder
+from app_framework.distribution.querying.query_planner import QueryPlanner
+from app_framework.distribution.querying.row_gathering import RowGatherer
+from app_framework.distribution.querying.scatter_gather import (
+    GatheredAnswer,
+    RoutedQuery,
+    ScatterGather,
+    left_s,
+    list_reads,
+    requested_versions,
+)
+from app_framework.distribution.querying.view_choice import ViewChoice
+from app_framework.olap.errors import IncompleteAnswerError, QueryProblem
+from app_framework.olap.freshness import mark_members
+from app_framework.olap.long_queries import is_long, run_aside
+from app_framework.olap.partial.cell_merger import CellMerger
+from app_framework.olap.partial.paths import members_of
+from app_framework.olap.partial.plan_splitter import Replication, Split, resolve_defaults, split
+from app_framework.olap.partial.query import PartialCell, PartialCuboid, Table
+from app_framework.olap.protected_tables import list_looked_up
+from app_framework.olap.query import CubeQuery
+from app_framework.olap.restricted_cube import without_names
+
+if TYPE_CHECKING:
+    from app_framework._internal.marks import Mark
+    from app_framework.distribution.checks.answer_check import Reads
+    from app_framework.distribution.definition import OnIncomplete
+    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.querying.own_node import OwnNode
+    from app_framework.distribution.trees.check import TreeCheck
+    from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
+    from app_framework.olap.partial.tree_shapes import TreeNode
+    from app_framework.olap.planner.plan import QueryPlan
+    from app_framework.olap.relative_dates import RelativeDates
+
+T = TypeVar("T")
+QUERIES_CACHED = 256
+"""The number of queries whose versions are cached. Any change empties the cache."""
+
+
+@dataclass(eq=False, repr=False)
+class QueryRunner:
+    """Answers the queries of the users who see the same part of a query cube. `QueryCube` describes the methods."""
+
+    registry: DataCubeRegistry  # the data cubes as these users see them
+    dates: RelativeDates  # resolves relative periods; data cubes receive plain filters
+    own: OwnNode | None
+    trees: TreeCheck
+    replication: Replication
+    on_incomplete: OnIncomplete
+
+    def __post_init__(self) -> None:
+        self.gatherer = ScatterGather(self.registry, self.replication)
+        self.views = ViewChoice(self.registry, self.own)
+        self._name, self._limits = self.registry.context.name, self.registry.context.limits
+        self._members = MemberFinder(self.gatherer)
+        self._planner = QueryPlanner(self.registry, self._members)
+        self._versions: dict[CubeQuery, dict[str, int]] = {}
+        self._versions_for: tuple[object, ...] = ()
+
+    # -- plans and versions --------------------------------------------------------------------------------------------
+
+    def plan(self, query: CubeQuery, known: Sequence[QueryProblem] = (), view: View | None = None) -> QueryPlan:
+        """Return the plan of a query, by default in the current view."""
+        with self.hiding():
+            plain = self.dates.expand(query)
+            return self._planner.plan(view or self.registry.view.newest, plain.query, (*known, *plain.problems))
+
+    def plan_cell(self, cell: Drillthrough, known: Sequence[QueryProblem] = (), view: View | None = None) -> QueryPlan:
+        """Return the plan of the cell whose rows are requested."""
+        with self.hiding():
+            plain, view = self.dates.expand(cell.query), view or self.registry.view.newest
+            return self._planner.plan_cell(view, cell._with_filters(plain.query), (*known, *plain.problems))
+
+    def find_versions(self, query: CubeQuery | None) -> dict[str, int]:
+        """Return the data version of each node from which a query would be answered now."""
+        with self.hiding():
+            view, usable = self.registry.view.newest, self.registry.usable
+            if query is None:
+                return _find_all_versions(view, usable)
+            cached_for = view.serial, usable
+            if self._versions_for != cached_for or len(self._versions) >= QUERIES_CACHED:
+                self._versions, self._versions_for = {}, cached_for
+            return self._versions.get(query) or self._plan_versions(view, query)
+
+    def _plan_versions(self, view: View, query: CubeQuery) -> dict[str, int]:
+        wanted, ids = [self.plan(query, view=view)], set()
+        for each in wanted:  # grows during the loop
+            wanted += [members for _, members in each.measured]
+            split_plan = split(resolve_defaults(each, lambda level: view.topology.first(level.full_name)))
+            plans = self.gatherer.plans(view, split_plan, query, {})
+            if query.unavailable == "fail":
+                self.gatherer.check_complete(view, split_plan, plans)
+            ids |= {share.data_cube.id for plan in plans for share in plan.shares}
+        found = {view.published[id_].contribution.id.node: view.version_of(id_, query.branch) for id_ in ids}
+        looked_up = self._find_own_version(view, wanted[0], query)
+        found = {node: requested_versions(query).get(node, each) for node, each in sorted((looked_up | found).items())}
+        # The next query may use another replica, and long ones would fill the memory.
+        if not (looked_up or view.topology.gate.data_overlap or is_long(query)):
+            self._versions[query] = found
+        return found
+
+    def _find_own_version(self, view: View, plan: QueryPlan, query: CubeQuery) -> dict[str, int]:
+        return {self.own.name: self.own.find_state(view, query)[1]} if self.own and _list_lookups(plan) else {}
+
+    # -- cells ---------------------------------------------------------------------------------------------------------
+
+    async def prepare(self, query: CubeQuery) -> CubeQuery:
+        """Wait for the commits that a query must see, and return it with dates in its relative periods."""
+        with self.hiding():
+            await self.views.catch_up(query)
+            return await self.dates.pin(query)
+
+    async def answer(self, query: CubeQuery, *, arrow: bool = False) -> MergedAnswer:
+        """Answer a query."""
+        started, query = time.perf_counter(), await self.prepare(query)
+
+        async def work(view: View, deadline_s: float) -> MergedAnswer:
+            routed = await self.route(view, query, deadline_s)
+            return await self.finish(view, routed, query, deadline_s, started, arrow=arrow)
+
+        return await self._run("query", work, query)
+
+    async def route(self, view: View, query: CubeQuery, deadline_s: float) -> RoutedQuery:
+        """Return the requests for a prepared query, and the data cubes that get them."""
+        plan = await run_aside(lambda: self.plan(query, view=view), if_long=is_long(query))
+        return await self._route_plan(view, plan, self.dates.expand(query).query, deadline_s)
+
+    async def finish(
+        self,
+        view: View,
+        routed: RoutedQuery,
+        query: CubeQuery,
+        deadline_s: float,
+        started: float,
+        *,
+        arrow: bool = False,
+    ) -> MergedAnswer:
+        """Gather, check and merge the cells of a routed query. `started` is a value of `time.perf_counter`."""
+        split_plan, gathered = await self._gather(view, routed, deadline_s)
+        check = await self._check(view, query, gathered.reads, gathered.work, deadline_s)
+        versions = self._find_own_version(view, split_plan.plan, query)
+        lookups = await self._copy_lookups(check, _list_lookups(split_plan.plan), query)
+        missing = self._accept(check, gathered.missing)
+        model, database, known = view.federated.model, view.federated.database, self.gatherer.dictionaries
+        merger = CellMerger(model, database, self._limits.rows_max, dictionaries=known, lookups=lookups)
+        left = replace(query, timeout=left_s(deadline_s, query.timeout_s))
+        cells = await (merger.cells_arrow if arrow else merger.cells)(split_plan, gathered.parts, left)
+        cells.cube, cells.periods = self._name, self.dates.expand(query).periods
+        cells.versions = dict(sorted((versions | gathered.versions).items()))
+        cells.partial, cells.missing = bool(missing), missing
+        if not self.registry.is_restricted:  # most may belong to other users
+            cells.left_out = {table: sum(counts.values()) for table, counts in sorted(gathered.left_out.items())}
+        cells.elapsed_ms = (time.perf_counter() - started) * 1000
+        return MergedAnswer(cells, query, split_plan, gathered, view, merger._statements, self.registry.is_restricted)
+
+    async def _route_plan(self, view: View, plan: QueryPlan, query: CubeQuery, deadline_s: float) -> RoutedQuery:
+        split_plan = await self._planner.split(view, plan, query, deadline_s)
+        return RoutedQuery(split_plan, query, await self.gatherer.route(view, split_plan, query, deadline_s))
+
+    async def _gather(self, view: View, routed: RoutedQuery, deadline_s: float) -> tuple[Split, GatheredAnswer]:
+        """Return a split plan with the answers of the nodes, also to the plans of levels from measures."""
+        gathered = await self.gatherer.gather(view, routed, deadline_s)
+        plan = await self._resolve_trees(view, routed.split.plan, routed.query, gathered.work, deadline_s)
+        measured = []
+        for _, members in routed.split.plan.measured:
+            inner = await self._route_plan(view, members, routed.query, deadline_s)
+            own, answer = await self._gather(view, inner, deadline_s)
+            measured.append((own, answer.parts))
+            gathered.add(answer)
+        return replace(routed.split, plan=plan, measured=tuple(measured)), gathered
+
+    async def _resolve_trees(
+        self, view: View, plan: QueryPlan, query: CubeQuery, ids: Iterable[str], deadline_s: float
+    ) -> QueryPlan:
+        """Return a plan after checking its trees in the data cubes that answer it, and looking up their nodes."""
+        if not any(outline.trees for outline in view.topology.outlines.values()):
+            return plan
+        return await self.trees.resolve(self.registry, view, plan, query, ids, deadline_s)
+
+    # -- rows and members ----------------------------------------------------------------------------------------------
+
+    async def drill_through(self, cell: Drillthrough) -> RowSet:
+        """Return the rows that a cell counts."""
+        cell = cell._with_filters(await self.prepare(cell.query))
+
+        async def work(view: View, deadline_s: float) -> RowSet:
+            plan = await run_aside(lambda: self.plan_cell(cell, view=view), if_long=is_long(cell.query))
+            plain = cell._with_filters(self.dates.expand(cell.query).query)
+            routed = await self._route_plan(view, plan, plain.query, deadline_s)
+            self.gatherer.check_complete(view, routed.split, routed.plans)
+            ids = {share.data_cube.id for each in routed.plans for share in each.shares}
+            await self._resolve_trees(view, routed.split.plan, plain.query, ids, deadline_s)
+            reads = {
+                application: [replace(each, levels=tuple(cell.columns)) for each in cuboids]
+                for application, cuboids in list_reads(routed.plans).items()
+            }
+            missing = self._accept(await self._check(view, cell.query, reads, ids, deadline_s))
+            rows = await RowGatherer(self.registry, self.gatherer).gather(
+                view, routed.plans, plain, self._name, deadline_s
+            )
+            rows.missing = missing
+            return rows
+
+        return await self._run("drillthrough", work, cell.query)
+
+    async def list_members(self, level: str, prefix: str | None, limit: int, branch: str) -> tuple[object, ...]:
+        """Return the members of a level."""
+        with self.hiding():
+            levels = self.registry.view.federated.model.find_levels(level)
+        for measured in (each.measured for each in levels if each.measured is not None):
+            filters = {} if prefix is None else {level: {"prefix": prefix}}
+            cells = (await self.answer(CubeQuery((measured.of,), levels=(level,), where=filters, branch=branch))).cells
+            return mark_members((row[0] for row in cells.rows[:limit]), cells.missing)
+        query = await self.prepare(CubeQuery(("-",), branch=branch, timeout=self._limits.discovery_timeout_s))
+
+        async def work(view: View, deadline_s: float) -> tuple[object, ...]:
+            name = self._planner.find_level(view, level, prefix, limit, branch)
+            found = await self._members.find_paths(view, name, query, deadline_s)
+            reads = {each: [PartialCuboid((name,))] for each in view.federated.knowing(name)}
+            check = await self._check(view, query, reads, {id_ for id_, _ in found} & self.registry.usable, deadline_s)
+            return mark_members(members_of([paths for _, paths in found], name, prefix, limit), self._accept(check))
+
+        return await self._run("members", work, query)
+
+    async def list_nodes(self, tree: str, query: CubeQuery) -> Mapping[object, TreeNode]:
+        """Return the nodes of a tree in the branch and the versions of a query."""
+        with self.hiding():
+            return await self.views.run(
+                lambda view, until_s: self.trees.list_nodes(self.registry, view, tree, query, until_s), query
+            )
+
+    # -- marks ---------------------------------------------------------------------------------------------------------
+
+    async def list_marks(self, timeout_s: float) -> list[Mark]:
+        """Return the marks of a query for all levels and measures, without reading its cells."""
+        query = CubeQuery(("-",), unavailable="partial", timeout=timeout_s)
+
+        async def work(view: View, deadline_s: float) -> list[Mark]:
+            reads = {
+                name: [PartialCuboid(tuple(outline.levels), cells=tuple(map(PartialCell, outline.measure)))]
+                for name, outline in view.topology.outlines.items()
+            }
+            check = await self._check(view, query, reads, self.registry.usable, deadline_s)
+            await self._copy_lookups(check, list_looked_up(view.federated.model.measures.values()), query)
+            return check.marks
+
+        return await self.views.run(work, query)
+
+    async def _check(
+        self, view: View, query: CubeQuery, reads: Reads, asked: Iterable[str], deadline_s: float
+    ) -> AnswerCheck:
+        reader = DigestReader(self.registry, deadline_s, query.branch, requested_versions(query))
+        check = AnswerCheck(reader, view, {*asked}, is_strict=query.unavailable == "fail")
+        await check.check_applications(reads)
+        return check
+
+    async def _copy_lookups(self, check: AnswerCheck, tables: Collection[str], query: CubeQuery) -> dict[str, Table]:
+        """Return the rows of tables that lookups read, after comparing them with those on other nodes."""
+        found = {}
+        if tables and self.own:
+            state, behind = self.own.find_state(check.view, query), self.own.database.behind
+            for name in sorted(tables):
+                found[name], copy = await self.own.copy_table(name, state)
+                await check.check_lookup(copy, behind)
+        return found
+
+    def _accept(self, check: AnswerCheck, unavailable: Sequence[Mark] = ()) -> tuple[Mark, ...]:
+        """Return the `missing` of an answer, unless the query cube refuses marked ones."""
+        if check.marks and check.is_strict and self.on_incomplete == "refuse":
+            action = "The query cube refuses it (`on-incomplete`), unless the query requests a partial answer."
+            raise IncompleteAnswerError(check.marks, action)
+        named = {each["node"] for each in unavailable}
+        missing = (*unavailable, *(each for each in check.marks if each["node"] not in named))
+        return without_names(missing) if self.registry.is_restricted else missing
+
+    async def _run(
+        self,
+        kind: Literal["query", "drillthrough", "members"],
+        work: Callable[[View, float], Awaitable[T]],
+        query: CubeQuery,
+    ) -> T:
+        with query_span(self._name, kind), self.hiding():
+            return await self.views.run(work, query)
+
+    @contextmanager
+    def hiding(self) -> Iterator[None]:
+        """Remove members and tables from the errors of a block, if its users may see only a part."""
+        try:
+            yield
+        except (DataNodeUnavailableError, IncompleteAnswerError, TablesDifferError) as error:
+            if self.registry.is_restricted:
+                error.missing = without_names(error.missing)
+            raise
+
+
+def _list_lookups(plan: QueryPlan) -> frozenset[str]:
+    return plan.tables - plan.tree.base_tables
+
+
+def _find_all_versions(view: View, usable: frozenset[str]) -> dict[str, int]:
+    missing = [missing_of(each.contribution.id.node, {}) for id_, each in view.published.items() if id_ not in usable]
+    missing += map(missing_record, view.undiscovered)
+    if missing:
+        raise DataNodeUnavailableError(missing, why_undiscovered(view.undiscovered) if view.undiscovered else "")
+    return {each.contribution.id.node: each.contribution.version for each in view.published.values()}

@@ -1,0 +1,247 @@
+"""Forwards a write to the nodes with its rows.
+
+A data cube reads facts and computes their members, from which their nodes follow. If there are several, each first
+tries its part, so that invalid rows, missing rights and dead nodes refuse the whole write. Then all commit at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from operator import itemgetter
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import InvalidRowsError, UnknownTableError
+from app_framework.database.model.datatype import DataType
+from app_framework.database.versions.branches import MASTER
+from app_framework.distribution.discovery.view import View, check_discovered
+from app_framework.distribution.errors import NoOwnerError, PartlyWrittenError, WriteRefusedError, WriteUnavailableError
+from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
+from app_framework.distribution.protocol.data_cube_requests import ANSWERS
+from app_framework.distribution.querying.scatter_gather import all_of
+from app_framework.distribution.writing.table_write import (
+    MATCHED,
+    WRITE,
+    TableWrite,
+    WriteReply,
+    read_message,
+    write_message,
+)
+from app_framework.distribution.writing.targets import Target, list_targets, place_facts
+from app_framework.errors import UserError, near_matches
+from app_framework.messaging.errors import MessengerError, NoRespondersError, RemoteError
+from app_framework.olap.errors import QueryError
+from app_framework.olap.execution.arrow import write_ipc
+from app_framework.olap.long_queries import run_aside
+from app_framework.olap.partial.query import PartialAnswer, Table
+from app_framework.olap.partial.tree_shapes import read_members
+
+if TYPE_CHECKING:
+    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+
+STEP_S = 60.0
+"""The time in which a node that sends heartbeats must carry out a step."""
+LONG_ROWS = 20_000
+
+
+@dataclass(frozen=True, slots=True)
+class CubeCommit:
+    """The result of a write to a query cube.
+
+    Args:
+        table: the name of the table.
+        rows: the number of inserted rows, or of the rows that all nodes together have deleted.
+        versions: the version of each node that has the change. Pass it as `min_version` to a query on another node.
+    """
+
+    table: str
+    rows: int
+    versions: Mapping[str, int]
+
+
+@dataclass(frozen=True, slots=True)
+class _Part:
+    """The write for one node."""
+
+    target: Target
+    write: TableWrite
+    positions: Sequence[int] = ()  # those of its rows among all, if they are divided
+
+
+@dataclass(frozen=True, slots=True)
+class CubeWriter:
+    """Forwards the writes to one query cube."""
+
+    registry: DataCubeRegistry
+
+    async def write(self, write: TableWrite, node: str | None) -> CubeCommit:
+        """Carry out a write. `QueryCube.insert` describes `node` and the errors."""
+        if self.registry.is_restricted:
+            raise WriteRefusedError(
+                "Cube rules show you only a part of this cube, so you cannot change it.", "FORBIDDEN"
+            )
+        view = self.registry.view.newest
+        targets = self._find_targets(view, write.table, node)
+        if write.format is None:
+            parts = [_Part(each, write) for each in _pick_by_node(targets).values() if node in (None, each.id.node)]
+        else:
+            parts = await self._divide_rows(view, write, targets, node)
+        for part in parts:
+            self._check_reachable(part.target)
+        if len(parts) > 1:
+            tried = await all_of(self._send(replace(each, write=replace(each.write, step="try"))) for each in parts)
+            if write.format and not all(each.has_key for each in tried):
+                raise WriteRefusedError(
+                    f"These rows belong on nodes {', '.join(each.target.id.node for each in parts)}, and table"
+                    f" {write.table!r} has no key, so a write that fails in part could not be repeated. Give the table"
+                    " a `key`, or send the rows of each node separately."
+                )
+        # A caller that leaves must not stop some of the commits.
+        results = await asyncio.shield(asyncio.gather(*map(self._send, parts), return_exceptions=True))
+        commit = _sum_up(write, parts, results)
+        await self.registry.wait_until(
+            lambda: all(
+                self.registry.knows_version(name, write.branch, each) for name, each in commit.versions.items()
+            ),
+            self.registry.context.limits.announcement_s,
+        )
+        return commit
+
+    def _find_targets(self, view: View, table: str, node: str | None) -> list[Target]:
+        by_table = list_targets(view, self.registry.list_peers())
+        if table not in by_table:
+            check_discovered(view.undiscovered)
+            for cube in (each for each in view.topology.contributions.values() if not each.tables):
+                self._check_reachable(Target(cube.id, "facts", cube.application, cube))
+            raise UnknownTableError(table, near_matches(table, by_table))
+        nodes = _pick_by_node(by_table[table])
+        if node is not None and node not in nodes:
+            raise WriteRefusedError(f"Table {table!r} is not on a node {node!r}, but on {', '.join(nodes)}.")
+        return by_table[table]
+
+    async def _divide_rows(
+        self, view: View, write: TableWrite, targets: Sequence[Target], node: str | None
+    ) -> list[_Part]:
+        by_node = _pick_by_node(targets)
+        if any(each.role == "local" for each in by_node.values()):
+            if node is None:
+                raise NoOwnerError(f"new rows of the local table {write.table!r}")
+            return [_Part(by_node[node], write)]
+        divided = [each for each in targets if each.role == "facts" and view.table(each.application).levels]
+        if node is not None and not divided and len(by_node) > 1:
+            raise WriteRefusedError(f"Every node with table {write.table!r} gets its rows. Leave out `node`.")
+        parts = [_Part(each, write) for name, each in by_node.items() if all(name != one.id.node for one in divided)]
+        placed: dict[str, set[int]] = {}
+        for application in sorted({each.application for each in divided}):
+            own = [each for each in divided if each.application == application]
+            rows, found = await self._place(view, write, own, node)
+            for name, positions in found.items():
+                placed.setdefault(name, set()).update(positions)
+        for name, positions in ((name, sorted(each)) for name, each in sorted(placed.items())):
+            if name not in by_node:
+                raise WriteRefusedError(f"Node {name!r} holds these members, but has no table {write.table!r}.")
+            is_all = len(positions) == len(rows)
+            own_write = write if is_all else replace(write, format="arrow", body=write_ipc(rows.take(positions)))
+            parts.append(_Part(by_node[name], own_write, positions))
+        return parts
+
+    async def _place(
+        self, view: View, write: TableWrite, targets: Sequence[Target], node: str | None
+    ) -> tuple[Table, Mapping[str, list[int]]]:
+        """Return facts, and their positions by node.
+
+        One data cube usually suffices. Another one may have wider types, or the joined rows with their members.
+        """
+        application = view.topology.applications[targets[0].application]
+        kinds = {name: DataType.parse(application.outline.levels[name].type) for name in application.levels}
+        errors: list[Exception] = []
+        tables: list[Table] = []
+        for target in sorted(targets, key=lambda each: each.id.node != self.registry.context.node):
+            branch = write.branch if target.cube and write.branch in target.cube.branches else MASTER
+            try:
+                self._check_reachable(target)
+                reply = await self._send(_Part(target, replace(write, step="place", levels=(*kinds,), branch=branch)))
+            except (UserError, WriteUnavailableError) as error:
+                errors.append(error)
+                continue
+            rows, members = PartialAnswer.read([reply.body]).tables
+            tables.append(members)
+            if not any(each.false_count for each in members[MATCHED].chunks):
+                errors.clear()
+                break
+        if not tables:
+            raise next((each for each in errors if isinstance(each, UserError)), errors[0])
+
+        def place() -> Mapping[str, list[int]]:
+            opinions = [
+                zip(each[MATCHED].to_pylist(), *(read_members(each[n], kind) for n, kind in kinds.items()), strict=True)
+                for each in tables
+            ]
+            best = [max(each, key=itemgetter(0)) for each in zip(*opinions, strict=True)]
+            if errors and not all(each[0] for each in best):  # that node may know the member
+                raise errors[0]
+            found = (each[1:] for each in best)
+            return place_facts(view, application.name, write.branch, found, node, has_key=reply.has_key)
+
+        return rows, await run_aside(place, if_long=len(rows) > LONG_ROWS)
+
+    def _check_reachable(self, target: Target) -> None:
+        id_ = str(target.id)
+        if target.cube is not None and not target.cube.tables:
+            raise WriteUnavailableError(target.id.node, "it runs a release that accepts no forwarded writes")
+        if target.application and (target.cube is None or not self.registry.is_heard(id_)):
+            raise WriteUnavailableError(target.id.node, "it sends no heartbeat")
+
+    async def _send(self, part: _Part) -> WriteReply:
+        """Return the reply of a node.
+
+        Raises:
+            UserError: the node has refused the write.
+            WriteUnavailableError: it has not answered.
+        """
+        node = part.target.id.node
+        try:
+            message = await ANSWERS.pack(self.registry.context.messenger, write_message(part.write))
+            reply = read_message(WriteReply, await self.registry.client.send(part.target.id, WRITE, message, STEP_S))
+        except RemoteError as error:
+            if error.code in ("INTERNAL", "TIMEOUT"):
+                raise WriteUnavailableError(node, error.detail, may_have_arrived=True) from error
+            raise WriteRefusedError(f"Node {node!r}: {error.detail}", error.code) from error
+        except (MessengerError, DataCubeFailedError) as error:
+            may_have_arrived = not isinstance(error, NoRespondersError)
+            raise WriteUnavailableError(node, "it does not answer", may_have_arrived) from error
+        if reply.invalid_filters:
+            raise QueryError.of(reply.invalid_filters)
+        if problems := reply.invalid_rows:
+            if part.positions and part.write.format == "arrow":
+                problems = tuple(replace(each, row=each.row and part.positions[each.row - 1] + 1) for each in problems)
+            raise InvalidRowsError(part.write.table, problems)
+        return reply
+
+
+def _pick_by_node(targets: Sequence[Target]) -> dict[str, Target]:
+    """Return one cube of each node, because they share its tables."""
+    found: dict[str, Target] = {}
+    for each in sorted(targets, key=lambda each: (each.id.node, ("facts", "local", "joined").index(each.role))):
+        found.setdefault(each.id.node, each)
+    return found
+
+
+def _sum_up(write: TableWrite, parts: Sequence[_Part], results: Sequence[WriteReply | BaseException]) -> CubeCommit:
+    """Return the result of all commits, or raise the error that says where the change is."""
+    by_node = {part.target.id.node: result for part, result in zip(parts, results, strict=True)}
+    replies = {node: each for node, each in by_node.items() if isinstance(each, WriteReply)}
+    errors = {node: each for node, each in by_node.items() if isinstance(each, BaseException)}
+    versions = {node: each.version for node, each in sorted(replies.items())}
+    if errors:
+        unknown = [
+            node for node, each in errors.items() if getattr(each, "may_have_arrived", not isinstance(each, UserError))
+        ]
+        if not replies and not unknown:
+            raise next(iter(errors.values()))
+        reasons = " ".join(str(each) for each in errors.values() if isinstance(each, UserError))
+        raise PartlyWrittenError(versions, sorted(errors.keys() - unknown), sorted(unknown), reasons)
+    counts = [each.rows for each in replies.values()]
+    placed = {position for part in parts for position in part.positions}
+    return CubeCommit(write.table, max([len(placed), *counts]) if write.format else sum(counts), versions)

@@ -1,0 +1,135 @@
+"""The service of a node for writes that query cubes forward to its tables."""
+# ruff: noqa: S608 - names are quoted
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterator
+from contextlib import ExitStack, aclosing, contextmanager
+from dataclasses import dataclass
+from decimal import Decimal
+from io import BytesIO
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
+
+from app_framework.database.commits.staging import BATCH, ROW, try_insert
+from app_framework.database.errors import InvalidRowsError, UnknownTableError
+from app_framework.database.files.settings import FileSettings
+from app_framework.database.model.changes import Change, Insert
+from app_framework.database.model.quoting import names, quote
+from app_framework.distribution.errors import WriteRefusedError
+from app_framework.distribution.protocol.data_cube_requests import ANSWERS
+from app_framework.distribution.writing.table_write import MATCHED, TableWrite, WriteReply, read_message, write_message
+from app_framework.olap.errors import UNKNOWN_BRANCH, QueryError
+from app_framework.olap.execution.deletion import delete_where
+from app_framework.olap.execution.row_formats import RowFormatError, is_row_format, read_rows
+from app_framework.olap.execution.unpacked_size import UnpackedLimit
+from app_framework.olap.long_queries import LONG_BYTES, run_aside
+from app_framework.olap.partial.executor import bind
+from app_framework.olap.partial.query import PartialAnswer, PartialCuboid
+
+if TYPE_CHECKING:
+    from app_framework.database import Database
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.versions.history import DataView
+    from app_framework.distribution.limits import DistributionLimits
+    from app_framework.distribution.writing.guard import WriteGuard
+    from app_framework.messaging import Call, Messenger
+    from app_framework.olap.model.cube_model import CubeModel
+
+
+@dataclass(frozen=True, slots=True)
+class TableService:
+    """Places, tries and commits writes."""
+
+    database: Database
+    tables: Collection[str]  # the tables that may be changed
+    messenger: Messenger
+    guard: WriteGuard
+    limits: DistributionLimits
+    model: CubeModel | None = None  # computes the members of facts
+    concealed_branches: Collection[str] = ()
+
+    async def answer(self, call: Call) -> bytes:
+        """Carry out one step of a write."""
+        write = read_message(TableWrite, await self._receive(call))
+        if write.caller is not None:
+            self.guard.check(write.caller.principal, write.path, write.branch)
+        if write.table not in self.tables:
+            raise UnknownTableError(write.table, ())
+        if write.branch in self.concealed_branches:
+            raise WriteRefusedError(f"There is no branch {write.branch!r}.", UNKNOWN_BRANCH)
+        try:
+            reply = await (self._commit if write.step == "commit" else self._try)(write, call.remaining_s)
+        except InvalidRowsError as error:
+            reply = WriteReply(invalid_rows=tuple(error.problems))
+        except QueryError as error:
+            reply = WriteReply(invalid_filters=error.problems)
+        except RowFormatError as error:
+            raise WriteRefusedError(f"The body {error.reason}.") from error
+        return await ANSWERS.pack(self.messenger, write_message(reply))
+
+    async def _receive(self, call: Call) -> list[bytes]:
+        pieces, size = [], 0
+        async with aclosing(ANSWERS.unpack(self.messenger, call.data, timeout_s=call.remaining_s)) as coming:
+            async for piece in coming:
+                if (size := size + len(piece)) > self.limits.bytes_max:
+                    text = f"A write has at most {self.limits.bytes_max:,} bytes (`distribution.limits.part-size`)."
+                    raise WriteRefusedError(text, "TOO_LARGE")
+                pieces.append(piece)
+        return pieces
+
+    async def _commit(self, write: TableWrite, timeout_s: float) -> WriteReply:
+        with ExitStack() as stack:
+            is_long = len(write.body) > LONG_BYTES or write.format not in (None, "json", "arrow")
+            change = await run_aside(lambda: stack.enter_context(self._read_change(write)), if_long=is_long)
+            commit = await self.database.submit_commit([change], branch=write.branch, timeout_s=timeout_s).wait()
+        return WriteReply(commit.rows[0], commit.version)
+
+    async def _try(self, write: TableWrite, timeout_s: float) -> WriteReply:
+        table, database = self.database.tables[write.table], self.database
+
+        def read(cursor: Cursor, view: DataView) -> WriteReply:
+            with self._read_change(write) as change:
+                if not isinstance(change, Insert):
+                    return WriteReply()
+                source = view.sources.get(table.name) or quote(table.name)
+                with try_insert(cursor, table, database.references, source, change) as count:
+                    body = self._place(cursor, view, write) if write.step == "place" else b""
+                    return WriteReply(count, has_key=bool(table.key), body=body)
+
+        return await database.submit_job(
+            lambda cursor: database.read(cursor, lambda view: read(cursor, view), branch=write.branch), timeout_s
+        ).wait()
+
+    def _place(self, cursor: Cursor, view: DataView, write: TableWrite) -> bytes:
+        """Return the tried rows, and their members of the distributing levels."""
+        if self.model is None or self.model.joins.base.name != write.table:
+            raise UnknownTableError(write.table, ())
+        levels, tree = bind(self.model, PartialCuboid(write.levels)).levels, self.model.joins.at(view.sources)
+        joins, alias = tree.needed(path for each in levels for path in each.joins), quote(tree.joins[()].alias)
+        keys = [f"{quote(each.alias)}.{quote(each.reference.target_columns[0])}" for each in joins if each.reference]
+        columns = [f"{each.sql} AS {quote(each.full_name)}" for each in levels]
+        columns.append(f"{' AND '.join(f'{key} IS NOT NULL' for key in keys) or 'true'} AS {quote(MATCHED)}")
+        source = tree.from_clause(joins, f"{BATCH} AS {alias}")
+        members = cursor.arrow(f"SELECT {', '.join(columns)} FROM {source} ORDER BY {alias}.{ROW}")
+        rows = cursor.arrow(f"SELECT {names(tree.base.columns)} FROM {BATCH} ORDER BY {ROW}")
+        return b"".join(PartialAnswer(view.version, (rows, members)).chunks())
+
+    @contextmanager
+    def _read_change(self, write: TableWrite) -> Iterator[Change]:
+        table = self.database.tables[write.table]
+        if write.format is None:
+            yield delete_where(table, json.loads(write.body, parse_float=Decimal))
+        elif is_row_format(write.format, table.settings):
+            limit = UnpackedLimit(write.unpacked_max, "server.max-unpacked-size") if write.unpacked_max else None
+            yield read_rows(BytesIO(write.body), write.format, table, limit)
+        elif write.format == "json" and write.caller is None:  # the values of a program have no notation
+            yield read_rows(BytesIO(write.body), "json", table)
+        else:
+            with TemporaryDirectory(prefix="app-framework-") as folder:
+                (path := Path(folder, "body")).write_bytes(write.body)
+                settings = FileSettings(encoding=write.encoding)
+                with self.database.read_file(path, write.format, table.name, settings) as insert:
+                    yield insert

@@ -1,0 +1,112 @@
+"""A forwarded write and its reply, as nodes send them: a line of JSON, followed by the rows or the filters."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Literal, TypeVar
+
+from app_framework._internal.row_json import write_values
+from app_framework.database.errors import RowProblem
+from app_framework.database.files.formats import FileFormat
+from app_framework.database.model.columns import is_arrow
+from app_framework.distribution.protocol.json_documents import fields_of, read_json, write_json
+from app_framework.olap.errors import QueryProblem
+from app_framework.olap.execution.arrow import write_ipc
+from app_framework.olap.partial.query import CHUNK_BYTES
+from app_framework.security.principal import Principal
+
+if TYPE_CHECKING:
+    from app_framework.database.model.rows import ArrowStream
+
+WRITE = "write"
+"""The endpoint of the nodes."""
+MATCHED = "#matched"
+"""The column that says whether the node has the joined rows from which the members of a fact are computed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Caller:
+    """The sender of an HTTP request."""
+
+    name: str | None = None  # None without a login
+    roles: tuple[str, ...] = ()
+    groups: tuple[str, ...] = ()
+    attributes: Mapping[str, tuple[object, ...]] | None = None
+
+    @staticmethod
+    def of(user: Principal | None) -> Caller:
+        """Return the caller for a user."""
+        return Caller(user.name, (*sorted(user.roles),), (*sorted(user.groups),), user.attributes) if user else Caller()
+
+    @property
+    def principal(self) -> Principal | None:
+        """The user."""
+        if self.name is None:
+            return None
+        return Principal(self.name, frozenset(self.roles), frozenset(self.groups), self.attributes or {})
+
+
+@dataclass(frozen=True, slots=True)
+class TableWrite:
+    """An insert or a delete."""
+
+    table: str
+    branch: str
+    format: FileFormat | None  # that of the rows; None for a delete
+    body: bytes = b""  # the rows, or the filters as JSON
+    encoding: str = ""
+    unpacked_max: int | None = None  # the most bytes of compressed rows after unpacking
+    caller: Caller | None = None  # None for a component, which may write everything
+    # ``place`` returns the rows and their members, and ``try`` only finds out whether ``commit`` would be refused.
+    step: Literal["place", "try", "commit"] = "commit"
+    levels: tuple[str, ...] = ()  # for ``place``, the full names of the distributing levels
+
+    @staticmethod
+    def of_rows(table: str, rows: Iterable[Mapping[str, object]] | ArrowStream, branch: str) -> TableWrite:
+        """Return the insert of rows."""
+        if is_arrow(rows):
+            return TableWrite(table, branch, "arrow", write_ipc(rows))
+        return TableWrite(table, branch, "json", write_values(rows).encode())
+
+    @staticmethod
+    def of_filters(table: str, where: Mapping[str, object], branch: str) -> TableWrite:
+        """Return the delete of the rows that match filters."""
+        plain = {name: each.to_json() if hasattr(each, "to_json") else each for name, each in where.items()}
+        return TableWrite(table, branch, None, write_values(plain).encode())
+
+    @property
+    def path(self) -> str:
+        """The path of the table's own route."""
+        return f"/database/tables/{self.table}/{'rows' if self.format else 'delete'}"
+
+
+@dataclass(frozen=True, slots=True)
+class WriteReply:
+    """The result of one step on one node."""
+
+    rows: int = 0
+    version: int = 0
+    has_key: bool = False
+    invalid_rows: tuple[RowProblem, ...] = ()
+    invalid_filters: tuple[QueryProblem, ...] = ()
+    body: bytes = b""  # of ``place``: a partial answer with a table of the rows, and one of their members
+
+
+Message = TypeVar("Message", TableWrite, WriteReply)
+
+
+def write_message(message: Message) -> Iterator[bytes]:
+    """Yield a write or a reply in pieces."""
+    yield write_json({name: each for name, each in fields_of(message).items() if name != "body"}) + b"\n"
+    yield from (message.body[at : at + CHUNK_BYTES] for at in range(0, len(message.body), CHUNK_BYTES))
+
+
+def read_message(kind: type[Message], pieces: Iterable[bytes]) -> Message:
+    """Return a received write or reply.
+
+    Raises:
+        InvalidContributionError: the pieces are something else.
+    """
+    header, _, body = b"".join(pieces).partition(b"\n")
+    return replace(read_json(kind, header, "a forwarded write"), body=body)

@@ -1,0 +1,122 @@
+"""An answer of a query cube is exact, refused or marked."""
+
+import pytest
+
+from app_framework.distribution import DistributionLimits
+from app_framework.errors import ServiceUnavailableError
+from app_framework.testing import DistributionTestHelper
+from tests.distribution.shop import REGIONS, open_shop, query_as, rate, sale
+
+
+@pytest.fixture
+def shop(distribution):
+    a = open_shop(distribution, "a", sale(1, "north", 1), sale(2, "north", 2, "CHF"))
+    return a, open_shop(distribution, "b", sale(3, "south", 10)), distribution.query_node("world", REGIONS)
+
+
+def reasons(answer):
+    return {(each["node"], each["reason"]) for each in answer.missing}
+
+
+def test_a_misplaced_row_marks_only_the_answers_that_need_it(distribution, shop):
+    a, _, world = shop
+    a.add("sales", [sale(4, "south", 100), sale(5, "east", 1000)])
+    for answer in (world.query(["amount"]), world.drillthrough(), world.members("day")):
+        assert reasons(answer) == {("a", "misplaced")}
+    assert world.query(["amount"]).value == 1013
+    assert not world.query(["amount"], where={"region": ["north", "east"]}).partial
+    assert not query_as(world, {"currency": "CHF"}, ["amount"]).partial
+    assert query_as(world, {"currency": "USD"}, ["amount"]).missing == (
+        {"node": "a", "members": {}, "reason": "misplaced"},
+    )
+
+
+def test_a_query_cube_can_refuse_instead_of_marking(distribution, shop):
+    strict = distribution.query_node("strict", REGIONS, on_incomplete="refuse")
+    open_shop(distribution, "c", sale(4, "west"), measures={"amount": {"max": "amount"}}, check=False)
+    with pytest.raises(ServiceUnavailableError, match="node c is refused, so its rows for region west are not counted"):
+        strict.query(["amount"])
+    assert reasons(strict.query(["amount"], unavailable="partial")) == {("c", "refused")}
+    assert strict.query(["amount"], where={"region": "south"}).value == 10
+
+
+def test_masking_reports_a_row_that_came_after_the_copy(shop):
+    a, b, world = shop
+    a.add("sales", [sale(3, "south", 10)])
+    assert not world.query(["amount"]).partial
+    b.add("sales", [sale(4, "south", 100)])
+    assert [each.get("moving") for each in world.query(["amount"]).missing] == [True]
+    assert b.mask("region", ["south"]).differing == ("south",)
+
+
+def test_a_correction_on_one_node_is_refused_also_if_filters_leave_that_node_out(shop):
+    a, b, world = shop
+    a.add("rates", rate(3))
+    with pytest.raises(ServiceUnavailableError, match="Table 'rates' differs between nodes 'a' and 'b'"):
+        world.query(["euros"], where={"region": "south"})
+    with pytest.raises(ServiceUnavailableError, match="A table differs"):
+        query_as(world, {"currency": "USD"}, ["euros"])
+    assert not query_as(world, {"currency": "CHF"}, ["euros"]).partial
+    assert not world.query(["amount"]).partial
+    b.add("rates", rate(3))
+    assert (world.query(["euros"]).value, world.query(["euros"]).partial) == (43, False)
+
+
+def test_a_newer_rate_on_one_node_is_marked_once_another_one_needs_it(shop):
+    a, b, world = shop
+    a.add("rates", rate(3, since=5))
+    assert not world.query(["euros"]).partial
+    b.add("sales", [sale(4, "south", day=5)])
+    assert reasons(world.query(["euros"])) == {("a", "differs"), ("b", "differs")}
+
+
+def test_a_row_that_only_another_node_needs_is_not_deleted_silently(shop):
+    _, b, world = shop
+    b.delete("rates", {"currency": "CHF"})
+    assert reasons(world.query(["euros"])) == {("a", "differs"), ("b", "differs")}
+
+
+@pytest.mark.parametrize(
+    ("order", "local", "limit", "is_marked"),
+    [(2, [], 9, False), (1, [], 9, True), (1, ["orders"], 9, False), (1, [], 0, False)],
+)
+def test_shops_with_their_own_orders_keep_their_answers(order, local, limit, is_marked):
+    model = {"references": ["lines.order_id -> orders.id"], "keys": {"orders": ["id"]}, "local_tables": local}
+    with DistributionTestHelper(limits=DistributionLimits(compared_rows_max=limit)) as helper:
+        for name, number in (("a", 1), ("b", order)):
+            rows = {"lines": [{"region": name, "order_id": number}], "orders": [{"id": number, "buyer": name * 2}]}
+            helper.data_node(name, rows, dimensions={"Who": {"levels": {"who": "orders.buyer"}}}, **model)
+        world = helper.query_node("world", REGIONS)
+        answer = world.query(["count"], ["who"])
+        assert (answer.table, answer.partial) == ({"aa": 1, "bb": 1}, is_marked)
+        assert world.discovery().get("unchecked_tables") == (None if limit else ["orders"])
+
+
+def test_a_commit_with_too_many_members_is_not_hidden():
+    with DistributionTestHelper(limits=DistributionLimits(members_max=2)) as helper:
+        a, world = open_shop(helper, "a", sale(1, "north")), helper.query_node("world", REGIONS)
+        a.add("sales", [sale(2, "north", day=4), sale(3, "north", day=5)], wait=False)
+        helper.advance(1)
+        assert reasons(world.query(["amount"])) == {("a", "refused")}
+
+
+def test_members_and_defaults_respect_masks(distribution):
+    dimensions = {"Region": ["region"], "Day": {"slicing": True, "levels": ["day"]}}
+    a = open_shop(distribution, "a", sale(1, "north", 1, day=1), sale(2, "east", 2, day=2), dimensions=dimensions)
+    world = distribution.query_node("world", REGIONS)
+    a.mask("region", ["north"])
+    assert (world.members("region"), world.members("day"), world.query(["amount"]).value) == (("east",), (2,), 2)
+
+
+def test_only_the_replicas_with_a_version_or_a_branch_answer_for_it(distribution):
+    a, _ = (open_shop(distribution, name, sale(1, "north"), sale(2, "south")) for name in "ab")
+    world, before = distribution.query_node("world", REGIONS, data_overlap=True), {"a": a.version}
+    a.create_branch("trial")
+    a.delete("sales", {"region": "south"}, branch="trial")
+    world.add("sales", [sale(3, "north", 10)])
+    assert {world.query(["amount"], version=before).value for _ in range(2)} == {2}
+    assert {world.query(["amount"], branch="trial").value for _ in range(2)} == {1}
+    assert world.members("region", branch="trial") == ("north",)
+    distribution.kill(a)
+    assert isinstance(world.error(["amount"], branch="trial"), ServiceUnavailableError)
+    assert query_as(world, {"region": "north"}, ["amount"]).value == 11

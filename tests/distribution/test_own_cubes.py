@@ -1,0 +1,85 @@
+"""A query cube over the cubes of its own node, and over the tables that its node has."""
+
+import pytest
+
+from app_framework import Application
+
+
+def shop(budget_of="budget", **more):
+    columns = {"columns": {"item": "varchar", "amount": "int"}}
+    cubes = {"sales": {"sold": {"sum": "amount"}}, "budgets": {budget_of: {"max": "amount"}}}
+    return {
+        "database": {"tables": dict.fromkeys(cubes, columns)},
+        "schemas": {
+            name: {"base": name, "cubes": {name: {"dimensions": {"Item": ["item"]}, "measures": measures}}}
+            for name, measures in cubes.items()
+        },
+        "distribution": {"query-cubes": {"both": {"cubes": ["sales", "budgets"], **more}}},
+    }
+
+
+def test_one_line_joins_the_fact_tables_of_each_node(distribution):
+    settings = shop(measures={"left": {"formula": "budget - sold"}})
+    nodes = distribution.cluster(Application("shop"), nodes={"a": settings, "b": settings})
+    for sold, node in enumerate(nodes):
+        node.client.post("/cubes/both/tables/budgets/rows", json={"item": "tea", "amount": 10}).raise_for_status()
+        node.client.post("/database/tables/sales/rows", json={"item": "tea", "amount": sold}).raise_for_status()
+        answer = node.client.post("/cubes/both/query", json={"measures": ["left"], "levels": ["item"]}).json()
+        assert (answer["rows"], answer["partial"]) == ([["tea", 10 - sold]], False)
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        (shop("sold"), "measure 'sold'"),
+        (shop(cubes=["sales", "budget"]), "Did you mean.*budgets"),
+        (shop(measures={"vat": {"lookup": "taxes.vat", "by": {"item": "item"}}}), "no table 'taxes'"),
+    ],
+)
+def test_cubes_that_do_not_fit_stop_the_start(distribution, settings, message):
+    with pytest.raises(Exception, match=message):
+        distribution.cluster(Application("shop"), nodes={"a": settings})
+
+
+def test_a_node_without_facts_looks_up_in_its_own_table(distribution):
+    facts = shop() | {"distribution": {"data-cubes": {"sales": {"application": "shop"}}}}
+    measures = {"vat": {"lookup": "taxes.vat", "by": {"item": "item"}}}
+    office = {
+        "database": {"tables": {"taxes": {"columns": {"item": "varchar", "vat": "int"}, "key": ["item"]}}},
+        "distribution": {"query-cubes": {"world": {"applications": {"shop": {}}, "measures": measures}}},
+    }
+    _, node = distribution.cluster(Application("shop"), nodes={"a": facts, "q": office})
+    query = {"measures": ["sold", "vat"], "levels": ["item"]}
+    distribution.until(lambda: node.client.post("/cubes/world/query", json=query).is_success)
+    for table, row in (("sales", {"amount": 3}), ("taxes", {"vat": 7}), ("taxes", {"vat": 19})):
+        done = node.client.post(f"/cubes/world/tables/{table}/rows", json={"item": "tea", **row}).raise_for_status()
+        answer = node.client.post("/cubes/world/query", json={**query, "min-version": done.json()["versions"]})
+        assert answer.json()["rows"] == [["tea", 3, row.get("vat")]]
+
+
+@pytest.mark.slow
+def test_cubes_are_marked_while_their_table_cannot_follow_its_source(distribution):
+    cube = {"dimensions": {"Key": ["key"]}, "measures": {"total": {"sum": "value"}}}
+    settings = {
+        "tables": {"sales": {"copies": 2, "partitions": 6}},
+        "database": {"tables": {"facts": {"source": {"table": "sales"}, "columns": {"value": "bigint"}}}},
+        "schemas": {"S": {"base": "facts", "cubes": {"sales": cube}}},
+        "distribution": {"query-cubes": {"all": {"cubes": ["sales"]}}},
+    }
+    one, other = (
+        each
+        for each in distribution.cluster(Application("shop"), properties=settings)
+        if each is not distribution.leader
+    )
+
+    def reasons():
+        answers = [one.client.get(f"/cubes/{name}/query?measures=total").json() for name in ("sales", "all")]
+        return [each.get("code") or [mark["reason"] for mark in each.get("missing", ())] for each in answers]
+
+    distribution.until(lambda: reasons() == [[], []])
+    distribution.drop(one, 1.0, other)
+    distribution.advance(20)
+    assert reasons() == [["behind"], ["behind"]]
+    distribution.heal()
+    distribution.advance(20)
+    assert reasons() == [[], []]
