@@ -13,7 +13,7 @@ import functools
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Sequence
 from concurrent.futures import Executor
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal, TypeVar
 
 from app_framework._internal.background import wait_briefly
@@ -357,8 +357,8 @@ class DocumentDatabase:
 
     def pull(self) -> Pull:
         """Return the request to send to every other replica."""
-        seen = self.file.known  # before the cursors: a transaction may end between the two
-        return Pull(self.node, self.file.log, self.file.cursors(), seen)
+        seen, restarts = self.file.knowledge  # before the cursors: a transaction may end between the two
+        return Pull(self.node, self.file.log, self.file.cursors(), seen, restarts)
 
     @asynccontextmanager
     async def answer(self, pull: Pull) -> AsyncGenerator[Page, None]:
@@ -368,9 +368,21 @@ class DocumentDatabase:
             OutdatedReplicaError: it has to copy everything, see `DatabaseFile.changes`.
             RestoredFileError: the file of this replica is an older copy of itself.
         """
-        await self.admit(pull)
-        with self.file.changes(pull.cursors, pull.seen) as page:
-            yield page
+        await self._compare_restarts(pull)
+        await self.admit(pull.corrected(self.file.knowledge[1]))
+        with self.file.snapshot() as connection:
+            pull = pull.corrected(restarts := self.file.restarts_in(connection))
+            page = self.file.changes_in(connection, pull.cursors, pull.seen, is_replica=bool(pull.log))
+            yield page if pull.restarts is None else replace(page, restarts=restarts)
+
+    async def _compare_restarts(self, pull: Pull) -> None:
+        """Rename the changes here that another replica shows to be lost, and note whether it knows restarts at all."""
+        (seen, known), theirs = self.file.knowledge, pull.restarts
+        if theirs is not None and theirs.forks(known, seen, own=self.file.log):
+            await self.in_transaction(lambda: self.file.learn_restarts(theirs))
+        if pull.node and (tells := theirs is not None) != (pull.node in self.file.telling_nodes):
+            with suppress(DatabaseWriteError):  # the disk is full; the next pull tells it again
+                await self.in_transaction(lambda: self.file.note_telling(pull.node, tells=tells))
 
     async def admit(self, pull: Pull) -> None:
         """Record what another replica knows, because its request for changes confirms earlier answers.
@@ -393,14 +405,16 @@ class DocumentDatabase:
         Raises:
             RestoredFileError: the file of this replica is an older copy of itself.
         """
-        self._check(page.seen, page.log)
+        if not self.file.knowledge[1].forks(page.restarts, page.seen, own=page.log):
+            self._check(page.seen, page.log)
         return await self.in_transaction(lambda: self.file.apply(page))
 
     async def confirm_with_others(self) -> None:
         """Confirm the change numbers of this file, before anybody else gets its changes.
 
         If the file was restored from an older copy, it uses numbers again that other replicas already know. Only they
-        can notice that, and maybe only one of them. So this first gives all of them a moment to object.
+        can notice that, and maybe only one of them. So this first gives all of them a moment to object. Those that
+        come later learn of a restart; see `restarts`.
 
         Raises:
             RestoredFileError: one of them has objected.
@@ -411,7 +425,11 @@ class DocumentDatabase:
             await wait_briefly(self._confirmed, OBJECTION_S)
         if self.file.is_restored:
             raise RestoredFileError(str(self.file.path))
-        await self.in_transaction(self.file.confirm)
+        others = {each.node for each in self.record.members if each.exists} - {self.node}
+        if self._has_met_all() or not others.issubset(self.file.telling_nodes):
+            await self.in_transaction(self.file.confirm)
+        else:
+            await self.in_transaction(lambda: self.file.note_restart(self._now_ms()))
         self._confirmed.set()
 
     def _has_met_all(self) -> bool:

@@ -28,6 +28,7 @@ from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import DatabaseChangeError, DocumentConflictError
+from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.documents.placement.supervisor import ReplicaRules
 from app_framework.documents.storage.database_file import DatabaseFile, Page
 from app_framework.documents.storage.document import change_of
@@ -156,6 +157,8 @@ class ServiceSimulation:
         self.only_on_lost_disk: set[int | str] = set()
         """The numbers and the users of which no other disk had a copy."""
         self.deleted: set[str] = set()
+        self.may_come_back: set[str] = set()
+        """The documents that a returned disk had got after its start, and before it had met another replica."""
         self.reserved: dict[str, list[str]] = {}
         self.wrong: Counter[str] = Counter()
         self.done: Counter[str] = Counter()
@@ -341,6 +344,12 @@ class ServiceSimulation:
             node.crash()
             shutil.rmtree(node.folder)
             shutil.copytree(folder, node.folder)
+            for path in folder.glob(f"{DATABASE}-*/*.db"):
+                with closing(DatabaseFile(path)) as file:
+                    rows = file.writer.execute("SELECT key, vector FROM documents WHERE body IS NOT NULL")
+                    self.may_come_back |= {
+                        key for key, at in rows if ChangeVector.parse(at)[file.log] > file.unconfirmed
+                    }
 
     def _return_disk_with_all_off(self, node: Node) -> None:
         self._return_disk(node)
@@ -430,7 +439,9 @@ class ServiceSimulation:
                 wrong["a unique name was given twice"] += len(users) > 1
                 lost_users = [each for each in users if each not in self.only_on_lost_disk and not replica.read(each)]
                 wrong["document of a cluster transaction lost"] += len(lost_users)
-            wrong["deleted document is back"] += any(replica.read(key) is not None for key in self.deleted)
+            wrong["deleted document is back"] += any(
+                replica.read(key) is not None for key in self.deleted - self.may_come_back
+            )
         return +wrong
 
 

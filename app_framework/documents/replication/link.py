@@ -90,7 +90,7 @@ class Link:
         if log == self.log:
             self.state.source_gaps = NumberGaps.parse(gaps)
             self.state.source_end = max(self.state.source_end, end)
-            if end > self.state.position:
+            if end > self.state.position or self.state.position > self._database.file.known[log]:
                 self._wake.set()
 
     async def close(self) -> None:
@@ -147,9 +147,12 @@ async def pull_page(database: DocumentDatabase, state: LinkState, messenger: Mes
         if hashes:
             await _fetch_content(database, state.source, messenger, hashes)
         is_news = page.end != pull.cursors.get(page.log, 0) or not pull.seen.covers(page.seen)
+        is_news = is_news or (pull.restarts is not None and pull.restarts.merge(page.restarts) != pull.restarts)
         if is_news:
             state.documents += await database.apply(page)
         if state.log in ("", page.log):  # the node may still have the former file, whose numbers say nothing here
+            if page.end < state.position:  # the source has an earlier disk, and gives out numbers again
+                state.source_end = page.end
             state.position = page.end
             state.source_end = max(state.source_end, page.end)
         return is_news

@@ -11,11 +11,14 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from app_framework.documents.model.change_vector import ChangeVector
+from app_framework.documents.model.restarts import Restarts
 from app_framework.documents.model.versions import Version
 from app_framework.documents.storage.database_file import ChangedDocument, Item, Page, Pull, Revision
 from app_framework.errors import FrameworkError
 
 CHUNK_BYTES = 256 << 10
+RESTARTS = "@restarts"
+"""The key of the restarts among the cursors of a request, where nodes of version 0.3 ignore it."""
 _encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode  # `json.dumps` makes a new one each time
 
 
@@ -25,18 +28,21 @@ class BrokenPageError(FrameworkError):
 
 def pull_bytes(pull: Pull) -> bytes:
     """Return a request for changes as bytes."""
-    return _line([pull.node, pull.log, dict(pull.cursors), str(pull.seen)])
+    restarts = {} if pull.restarts is None else {RESTARTS: str(pull.restarts)}
+    return _line([pull.node, pull.log, {**pull.cursors, **restarts}, str(pull.seen)])
 
 
 def read_pull(data: bytes) -> Pull:
     """Return the request that another node sent."""
     node, log, cursors, seen = json.loads(data)
-    return Pull(node, log, cursors, ChangeVector.parse(seen))
+    restarts = Restarts.parse(cursors.pop(RESTARTS)) if RESTARTS in cursors else None
+    return Pull(node, log, cursors, ChangeVector.parse(seen), restarts)
 
 
 def page_chunks(page: Page) -> Iterator[bytes]:
     """Yield a page as bytes. A chunk ends after `CHUNK_BYTES`, but never within a line."""
-    chunk = bytearray(_line([page.log, page.end, str(page.seen)]))
+    restarts = [] if page.restarts is None else [str(page.restarts)]
+    chunk = bytearray(_line([page.log, page.end, str(page.seen), *restarts]))
     count = 0
     for item in page.items:
         count += 1
@@ -55,10 +61,10 @@ def read_page(lines: Iterable[bytes]) -> Page:
     """
     remaining = iter(lines)
     try:
-        log, end, seen = json.loads(next(remaining))
+        log, end, seen, *more = json.loads(next(remaining))
     except (StopIteration, ValueError):
         raise BrokenPageError("a page of changes has no beginning") from None
-    return Page(log, end, ChangeVector.parse(seen), _items(remaining))
+    return Page(log, end, ChangeVector.parse(seen), _items(remaining), Restarts.parse(more[0]) if more else None)
 
 
 def _items(lines: Iterator[bytes]) -> Iterator[Item]:

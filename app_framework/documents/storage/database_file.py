@@ -42,6 +42,7 @@ from app_framework.documents.errors import (
 )
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector, VectorSeries, entry_text
 from app_framework.documents.model.resolution import Resolution, Strategies, collection_of, resolve
+from app_framework.documents.model.restarts import Restarts
 from app_framework.documents.model.versions import Merge, Version, Versions, merge
 from app_framework.documents.storage.attachments import (
     SCHEMA as ATTACHMENTS,
@@ -213,6 +214,15 @@ class Pull:
     log: str  # the log id of its file
     cursors: Mapping[str, int]  # its position in each log that it has read
     seen: ChangeVector  # every change that it knows
+    restarts: Restarts | None = None  # those that it knows; None for mere readers, and for nodes of version 0.3
+
+    def corrected(self, restarts: Restarts) -> Pull:
+        """Return the request as the replica will mean it when it knows further restarts."""
+        pull = self
+        for fork in restarts.forks(self.restarts, self.seen, own=self.log):
+            cursors = {**pull.cursors, fork.log: min(pull.cursors.get(fork.log, 0), fork.after)}
+            pull = Pull(self.node, self.log, cursors, fork.rename(pull.seen), self.restarts)
+        return pull
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,6 +234,7 @@ class Page:
     seen: ChangeVector  # every change that the file knew at this moment
     # The changed documents and the new revisions. The iterator reads from the file, so use it at once.
     items: Iterable[Item]
+    restarts: Restarts | None = None  # those that the file knew; None if the page is not for another replica
 
 
 def _keep_no_revisions(collection: str) -> int:
@@ -271,6 +282,9 @@ class DatabaseFile:
         self.seen = ChangeVector.parse(self._meta["seen"])
         self.known = self.seen.advance(self.log, self.end)
         """Every change that is on the disk. `seen` and `end` already have those of a transaction that still runs."""
+        self._meta = {"restarts": "", "telling": "", "forks": "[]", **self._meta}
+        self.knowledge = self.known, Restarts.parse(self._meta["restarts"])
+        """`known` with the restarts of the same moment, for other threads."""
         self.gaps = NumberGaps.parse(self._meta.setdefault("gaps", ""))
         """The numbers that no change has."""
         self.may_skip: Callable[[], bool] = lambda: True
@@ -396,6 +410,7 @@ class DatabaseFile:
                 raise DatabaseWriteError(str(self.path), with_free_space(error, self.path)) from None
             raise
         self.known = self.seen.advance(self.log, self.end)
+        self.knowledge = self.known, Restarts.parse(self._meta["restarts"])
         self._must_skip &= not is_skipping
         if is_marking:
             with suppress(OSError):  # everything is written already; the next transaction renews the mark again
@@ -414,6 +429,35 @@ class DatabaseFile:
     def confirm(self) -> None:
         """Record that another replica knows nothing that this file has forgotten. Call it inside a transaction."""
         self.unconfirmed = None
+
+    def note_restart(self, now_ms: int) -> None:
+        """Go on although a replica that has not been met may know lost numbers. Call it inside a transaction."""
+        if self.unconfirmed is not None:
+            restarts = Restarts.parse(self._meta["restarts"]).add(self.log, after=self.unconfirmed, now_ms=now_ms)
+            self._set_meta("restarts", str(restarts))
+        self.confirm()
+
+    def learn_restarts(self, restarts: Restarts) -> None:
+        """Take over restarts, and rename the changes that they show to be lost. Call it inside a transaction."""
+        known = Restarts.parse(self._meta["restarts"])
+        for fork in restarts.forks(known, self.seen, own=self.log):
+            _rename_changes(self._writer, fork.log, fork.after, fork.lost_log)
+            self._writer.execute("UPDATE cursors SET sequence=min(sequence, ?) WHERE log=?", (fork.after, fork.log))
+            self.seen = fork.rename(self.seen)
+            base, _, base_seen = self._meta["base"].partition(" ")
+            self._set_meta("base", f"{base} {fork.rename(ChangeVector.parse(base_seen))}")
+            self._set_meta("purged", str(fork.rename(ChangeVector.parse(self._meta["purged"]))))
+            self._set_meta("forks", write([*parse(self._meta["forks"]), list(fork)]))
+        self._set_meta("restarts", str(known.merge(restarts)))
+
+    @property
+    def telling_nodes(self) -> list[str]:
+        """The nodes that pass restarts on. Changes that came through any other one would look like lost ones."""
+        return str(self._meta["telling"]).splitlines()
+
+    def note_telling(self, node: str, *, tells: bool) -> None:
+        """Add a node to `telling_nodes`, or remove it. Call it inside a transaction."""
+        self._set_meta("telling", "\n".join([each for each in self.telling_nodes if each != node] + [node] * tells))
 
     def set_aside(self) -> None:
         """Treat this file as an older copy from now on, also after the next start."""
@@ -567,6 +611,10 @@ class DatabaseFile:
 
         Call it inside a transaction: either the whole page counts, or nothing of it.
         """
+        if page.restarts is not None:
+            self.learn_restarts(page.restarts)
+            if Restarts.parse(self._meta["restarts"]).forks(page.restarts, page.seen, own=page.log):
+                return 0  # it has numbers with another meaning. The next pull lets its source rename them.
         changed = 0
         known = self.seen.advance(self.log, self.end)
         for items in _parts(page.items):
@@ -855,10 +903,19 @@ class DatabaseFile:
         with self.snapshot() as connection:
             yield self.changes_in(connection, cursors, seen)
 
-    def changes_in(self, connection: sqlite3.Connection, cursors: Mapping[str, int], seen: ChangeVector) -> Page:
+    def changes_in(
+        self,
+        connection: sqlite3.Connection,
+        cursors: Mapping[str, int],
+        seen: ChangeVector,
+        *,
+        is_replica: bool = False,
+    ) -> Page:
         """Return what `changes` yields, from a snapshot of the caller."""
         meta = dict(connection.execute("SELECT name, value FROM meta"))
-        if not self.can_continue(seen, meta):
+        # Replicas rename lost changes themselves. Another reader of this file would skip new ones with their numbers.
+        forks = parse(meta.get("forks", "[]")) if self.log in cursors and not is_replica else ()
+        if not self.can_continue(seen, meta) or any(seen[log] > after and not seen[lost] for log, after, lost in forks):
             raise OutdatedReplicaError
         after, end = cursors.get(self.log, 0), int(meta["end"])
         base, _, base_seen = meta["base"].partition(" ")
@@ -866,6 +923,13 @@ class DatabaseFile:
             after = int(base)  # this file began as a copy, and the follower knows everything in it
         known = ChangeVector.parse(meta["seen"]).advance(self.log, end)
         return Page(self.log, end, known, self._items(connection, after, seen))
+
+    @staticmethod
+    def restarts_in(connection: sqlite3.Connection) -> Restarts:
+        """Return the restarts that a snapshot knows."""
+        return Restarts.parse(
+            (connection.execute("SELECT value FROM meta WHERE name='restarts'").fetchone() or [""])[0]
+        )
 
     def can_continue(self, seen: ChangeVector, meta: Mapping[str, str]) -> bool:
         """Return whether a reader can continue after the changes that it knows, given `meta` of a snapshot.

@@ -1,0 +1,87 @@
+"""Restarts of logs, by which replicas notice that a node with an earlier disk has used numbers twice.
+
+A file that goes on after its opening without having met all other replicas records a restart. Restarts travel with the
+changes. So a replica that knows later numbers of that log, but not the restart, has them from a state that the disk has
+lost. It gives these changes another log id, which makes them new to everybody else.
+
+>>> restarts = NO_RESTARTS.add("A-x1", after=4, now_ms=1_000)
+>>> (fork,) = restarts.forks(NO_RESTARTS, ChangeVector.parse("A:7-x1,C:5-k9"), own="C-k9")
+>>> fork.log, fork.after, restarts.forks(restarts, ChangeVector.parse("A:7-x1"), own="C-k9")
+('A-x1', 4, [])
+"""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import dataclass
+from functools import lru_cache
+from itertools import groupby
+from typing import NamedTuple
+
+from app_framework.documents.model.change_vector import ChangeVector
+
+RESTARTS_MAX = 16
+"""The number of restarts that are remembered of each log."""
+
+
+class Fork(NamedTuple):
+    """Changes of a log whose numbers were given out again."""
+
+    log: str
+    after: int  # the last number that has one meaning
+    lost_log: str  # the new log id of the lost changes. Every replica with them chooses the same one.
+
+    def rename(self, vector: ChangeVector) -> ChangeVector:
+        """Return a vector of the lost state as it is from now on."""
+        return vector.renamed(self.log, self.lost_log, after=self.after)
+
+
+@dataclass(frozen=True, slots=True)
+class Restarts:
+    """The restarts that a replica knows."""
+
+    entries: tuple[tuple[str, int, int], ...]  # sorted: the log, the time, and the number after which it went on
+
+    @staticmethod
+    @lru_cache(maxsize=256)
+    def parse(text: str) -> Restarts:
+        """Return the restarts of a text from `str`."""
+        parts = (entry.split("/") for entry in text.split())
+        return Restarts(tuple((log, int(time_ms), int(after)) for log, time_ms, after in parts))
+
+    def add(self, log: str, *, after: int, now_ms: int) -> Restarts:
+        """Return these restarts with a new one."""
+        return self.merge(Restarts(((log, max(now_ms, self._last_ms(log) + 1), after),)))
+
+    def merge(self, other: Restarts | None) -> Restarts:
+        """Return these restarts with those of another replica."""
+        if other is None or other == self:
+            return self
+        by_log = groupby(sorted({*self.entries, *other.entries}), key=lambda entry: entry[0])
+        return Restarts(tuple(entry for _, entries in by_log for entry in [*entries][-RESTARTS_MAX:]))
+
+    def forks(self, known: Restarts | None, seen: ChangeVector, *, own: str) -> list[Fork]:
+        """Return the lost changes of a replica that these restarts reveal.
+
+        Args:
+            known: the restarts that the replica knows; None if it does not tell.
+            seen: the changes that it knows.
+            own: its log, whose numbers only it gives.
+        """
+        if known is None or known == self:
+            return []
+        forks: dict[str, Fork] = {}
+        for log, time_ms, after in sorted(self.entries, key=lambda entry: entry[2]):
+            if log != own and seen[log] > after and time_ms > (last_ms := known._last_ms(log)):
+                file = hashlib.sha256(f"{log} {last_ms} {time_ms}".encode()).hexdigest()[:10]
+                forks.setdefault(log, Fork(log, after, f"{log.partition('-')[0]}-{file}"))
+        return [*forks.values()]
+
+    def _last_ms(self, log: str) -> int:
+        return max((time_ms for each, time_ms, _ in self.entries if each == log), default=0)
+
+    def __str__(self) -> str:
+        return " ".join("/".join(map(str, entry)) for entry in self.entries)
+
+
+NO_RESTARTS = Restarts(())
