@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from app_framework.boot import Health, HealthIndicator
 from app_framework.cluster.node import ClusterNode
+from app_framework.cluster.state.links import describe_links
 
 
 class ClusterHealth(HealthIndicator):
-    """UP while the node is ACTIVE, knows a leader, and keeps no changes that have lost against others.
+    """UP while the node is ACTIVE, knows a leader and no broken link, and keeps no changes that have lost.
 
     DOWN means that the cluster cannot decide. The probes do not include it: a restart would not help, and the node
     still serves what it can alone. The detail `start` names the nodes that would restore the majority, and `advice`
@@ -34,10 +35,12 @@ class ClusterHealth(HealthIndicator):
         }
         if view.trouble:
             details["trouble"] = view.trouble
+        if links := describe_links(view.broken_links):
+            details["links"] = links
         reason = self._node.ready_reason()
         if reason is None:
-            conflicts = self._node.conflicts()
-            return Health.unknown(reason=conflicts, **details) if conflicts else Health.up(**details)
+            warning = self._node.conflicts() or links
+            return Health.unknown(reason=warning, **details) if warning else Health.up(**details)
         if view.state == "PASSIVE" or view.has_quorum or view.is_electing:
             return Health.unknown(reason=reason, **details)
         if start := view.nodes_to_start():

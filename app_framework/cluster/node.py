@@ -15,6 +15,7 @@ from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.event_loop import CallerLoop, ThreadLoop
 from app_framework.cluster.membership.conflicts import conflicts_folder, explain_conflicts
 from app_framework.cluster.service import ClusterService
+from app_framework.cluster.state.links import NO_FAULTS, Links
 from app_framework.cluster.state.view import UNTAGGED, ClusterView, Decision, NodeDocument
 
 if TYPE_CHECKING:
@@ -234,6 +235,11 @@ class ClusterNode(ClusterService, ClusterFeatures):
         registry = self.agent.session.status.registry if self.agent.session is not None else None
         members = self.view().nodes if registry is None else registry.members_by_tag()
         return [member.id for member in members if member.type != "witness"] or [self.name]
+
+    def _links(self) -> Links:
+        """Return the faults of the network. Unlike `view`, this is quick enough for each request."""
+        session = self._agent.session if self._agent is not None else None
+        return session.status.links if session is not None else NO_FAULTS
 
     def led_term(self) -> int:
         """Return the term in which this node leads; 0 while it does not."""

@@ -21,6 +21,7 @@ from app_framework.boot import (
 )
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.cluster.decision_store import DECISIONS, decision_store
+from app_framework.cluster.state.links import NO_FAULTS
 from app_framework.database.properties import DatabaseProperties
 from app_framework.documents.autoconfigure import UNUSED, DocumentTables, StorageService, follows_documents
 from app_framework.messaging.messengers import Messengers
@@ -81,6 +82,12 @@ class TablesAutoConfiguration:
         """The keyed tables of the cluster."""
         from app_framework.tables.keyed_tables import KeyedTables
 
+        def set_readiness(reason: str) -> None:
+            if reason:
+                context.availability.readiness.refuse(reason, owner="tables")
+            else:
+                context.availability.readiness.accept(owner="tables")
+
         folder = environment.bind(AppProperties).data_dir / "tables"
         return KeyedTables(
             node.name if node else context.node_name,
@@ -97,6 +104,8 @@ class TablesAutoConfiguration:
             declared={name: str(environment.origin(("tables", name), of_key=True)) for name in properties.tables},
             cluster=(lambda: node.cluster_uid) if node else lambda: "",
             known=node.known_entries if node else None,
+            links=node._links if node else lambda: NO_FAULTS,
+            on_refusing=set_readiness,
         )
 
     @bean(late=UNUSED)

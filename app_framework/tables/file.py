@@ -116,23 +116,24 @@ class TableFile:
     def begin_again(self, id_: str, kept: Mapping[int, PartitionRecord]) -> None:
         """Make an older copy of the file a new one, which copies its rows from other nodes.
 
+        Its own rows stay until their owners have compared them, because the disks of those may be older still.
+
         Args:
             id_: the new id.
-            kept: the records of the partitions that no other node has. Their rows stay.
+            kept: the records of the partitions that have no other active replica, so that they go on from here.
         """
         states = self.states()
         with self.transaction():
             self.id = id_
             self._writer.execute("UPDATE meta SET value=? WHERE name='id'", (id_,))
-            self._writer.execute("DELETE FROM partitions")
-            for table in ("rows", "log", "recent_changes", "expiring"):
-                self._writer.execute(
-                    f"DELETE FROM {table} WHERE partition NOT IN (SELECT value FROM json_each(?))",  # noqa: S608 (constants)
-                    (json.dumps([*kept]),),
-                )
+            for number in states.keys() - kept.keys():
+                self.save(number, replace(states[number], admitted=(), is_older=True))
             for number, record in kept.items():
-                self.save(number, states[number].restored(record))
-        self.log.read_again()
+                if (state := states.get(number)) is None or not state.is_whole:  # half a copy is no state to go on from
+                    state, rows = PartitionState(), self.rows(number)
+                    rows.keep(rows.after(0, -1))
+                    rows.clear()
+                self.save(number, state.restored(record))
         self.is_restored = False
         self.renew_mark("")
 
@@ -210,8 +211,7 @@ class TableFile:
         if entries:
             path = keep_conflicts(conflicts_folder(self.path.parent.parent), f"table-{table}", entries)
             _logger.warning(
-                "another node has changed entries of table %r, too, while this one was away; the %d values that lost "
-                "are kept in %s",
+                "table %r went on without changes that this node has; the %d values that lost are kept in %s",
                 table, len(entries), path,
             )  # fmt: skip
 

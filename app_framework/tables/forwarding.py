@@ -21,6 +21,8 @@ from app_framework.tables.requests import TableRequest, pack, unpack
 
 RETRY_S = 0.05
 TIMEOUT_S = 5.0
+HEARTBEAT_S = 0.6
+"""The time that a node without a majority waits before it refuses, in case that the network has just been repaired."""
 COPY_AFTER_S = 1.0
 """The time after which a copy answers for an owner that cannot be reached, if the request permits it."""
 READS = ("get", PURGE)
@@ -52,13 +54,20 @@ class ForwardingEngine(TableEngine):
         # With an id, the owner knows whether it has done the request.
         can_repeat = bool(request.id) or kinds.issubset(self.repeatable)
         is_unclear = is_repeated = False
+        refuses_s = loop.time() + HEARTBEAT_S
         while (began_s := loop.time()) < end_s:
             left_s = max(end_s - began_s, 2 * RETRY_S)  # with less time, the outcome might remain unclear
             newest = self.registry.record(table)
             if newest is not record and newest.settings != record.settings:
                 break  # it was deleted, and created again with other partitions
-            order = self.order_of(newest, number)
-            for place, node in enumerate(order):
+            order, links = self.order_of(newest, number), self.nodes.links()
+            if timeout_s is None and (refusal := self.refusal(newest, number)) is not None:
+                if not links.majority or began_s >= refuses_s:
+                    raise UnclearOutcomeError(table, number) if is_unclear else refusal
+                await asyncio.sleep(RETRY_S)
+                continue
+            asked = sorted(order, key=links.unreachable_from(self.nodes.name).__contains__) if links.broken else order
+            for place, node in enumerate(asked):
                 wait_s = left_s if place == len(order) - 1 or not can_repeat else min(left_s, SILENCE_S)
                 if node != self.nodes.name:
                     outcome, result = await self._ask(node, request, wait_s, can_repeat=can_repeat)
@@ -79,6 +88,15 @@ class ForwardingEngine(TableEngine):
         if is_unclear:
             raise UnclearOutcomeError(table, number)
         raise PartitionUnavailableError(table, number, node, self.reason(self.registry.record(table), number, node))
+
+    def refusal(self, record: TableRecord, number: int) -> PartitionUnavailableError | None:
+        """Return the error for a partition whose nodes run, but are all behind broken links."""
+        links, me = self.nodes.links(), self.nodes.name
+        order = self.order_of(record, number) if links.broken else ()
+        if not order or not links.unreachable_from(me).issuperset(order):
+            return None
+        reason = f"has a broken link to {me!r}; use {links.describe(order)}"
+        return PartitionUnavailableError(record.name, number, order[0], reason)
 
     def reason(self, record: TableRecord, number: int, node: str) -> str:
         """Return why a node does not run operations on a partition."""

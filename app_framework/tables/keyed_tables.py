@@ -23,6 +23,7 @@ from typing_extensions import override
 from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.json_text import parse
+from app_framework.cluster.state.links import NO_FAULTS, Links
 from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import KnownEntries, wait_for_records
 from app_framework.documents.databases import DocumentDatabases
@@ -47,6 +48,7 @@ from app_framework.tables.errors import (
     SeveralPartitionsError,
     UnknownTableError,
 )
+from app_framework.tables.forwarding import ForwardingEngine
 from app_framework.tables.nodes import BEACON_S, BEACONS, IDLE_BEACON_S, Sizes, TableNodes
 from app_framework.tables.operations import OPERATIONS, PURGE, REQUEST_MARK, EntryRow, prepared, shown
 from app_framework.tables.owned_tables import OwnedTables
@@ -64,6 +66,8 @@ ENTRY_BYTES_MAX = 1 << 20
 """The largest value."""
 REQUESTS_AT_ONCE = 1_024
 """The number of requests of other nodes that run at the same time."""
+REFUSING_S = 10.0
+"""The time for which a node refuses keys before it asks for no more traffic. Partitions move away sooner."""
 EXPIRED_EVERY_S = 2.0
 EXPIRED_AT_ONCE = 10_000
 
@@ -88,6 +92,8 @@ class KeyedTables(WaitingStorage):
         declared: the tables that the configuration of this node declares, each with the place where it does.
         cluster: returns the id of the cluster of the node; empty while it has none.
         known: returns entries of the consensus store as this node last knew them, also without a majority.
+        links: returns the faults of the network between the nodes.
+        on_refusing: called with the reason while this node keeps refusing keys, and with an empty one afterwards.
     """
 
     _af_companion = "app_framework.tables.http.autoconfigure:TablesHttpAutoConfiguration"
@@ -111,6 +117,8 @@ class KeyedTables(WaitingStorage):
         declared: Mapping[str, str] | None = None,
         cluster: Callable[[], str] = lambda: "",
         known: KnownEntries | None = None,
+        links: Callable[[], Links] = lambda: NO_FAULTS,
+        on_refusing: Callable[[str], None] = lambda reason: None,
     ) -> None:
         self.node = node
         self._folder = folder
@@ -119,8 +127,10 @@ class KeyedTables(WaitingStorage):
         self._purgeable = frozenset(purgeable)
         self._declared = declared or {}
         self._known = known
+        self._on_refusing = on_refusing
+        self._refusing_since_s: float | None = None
         self._clock = TableClock(clock or SystemClock(), folder / CLOCK_FILE)
-        self._nodes = TableNodes(node, self._clock, messenger, nodes, lacking, leads, is_starting)
+        self._nodes = TableNodes(node, self._clock, messenger, nodes, lacking, leads, is_starting, links)
         self._registry = TableRegistry(self._nodes, folder, store, cluster, lambda each: self._engines[each.engine])
         self._owned = OwnedTables(
             self._nodes, self._registry, folder, threads or ThreadPoolExecutor(4, thread_name_prefix="tables")
@@ -216,6 +226,7 @@ class KeyedTables(WaitingStorage):
             await self._nodes.measure(self._owned.measure)
             partitions = (each for table in self.records.values() for each in table.partitions)
             self._nodes.report_missing(node for each in partitions for node, _ in each.active)
+            self._report_refusals(loop.time())
             if not self._nodes.leads():
                 began_s = loop.time()
             elif loop.time() - began_s > SILENCE_S:  # a new leader first hears of everybody that is alive
@@ -227,6 +238,24 @@ class KeyedTables(WaitingStorage):
                     except Exception:  # the other tables still need the leader
                         _logger.exception("the copies of table %r cannot be placed, and it is tried again", record.name)
             await asyncio.sleep(IDLE_BEACON_S if self._is_idle else BEACON_S)
+
+    def _report_refusals(self, now_s: float) -> None:
+        """Tell when the network keeps keys from this node for long, and when that is over."""
+        links = self._nodes.links()
+        refusals = (
+            engine.refusal(record, number)
+            for record in (self.records.values() if links.broken or links.majority else ())
+            if isinstance(engine := self._engine_of(record), ForwardingEngine)
+            for number in range(record.settings.partitions)
+        )
+        if (refusal := next(filter(None, refusals), None)) is None:
+            if self._refusing_since_s is not None:
+                self._on_refusing("")
+            self._refusing_since_s = None
+        elif self._refusing_since_s is None:
+            self._refusing_since_s = now_s
+        elif now_s - self._refusing_since_s >= REFUSING_S:
+            self._on_refusing(str(refusal))
 
     async def _remove_expired(self) -> None:
         """Remove expired entries that nobody reads."""

@@ -9,6 +9,7 @@ import sqlite3
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 
+from app_framework.cluster.state.links import NO_FAULTS, Links
 from app_framework.documents.subjects import ROOT
 from app_framework.messaging.beacon import Beacon
 from app_framework.messaging.bus import Message
@@ -26,6 +27,8 @@ SIZES_EVERY_S = 10.0
 STARTING_S = 15.0
 """The time after its start for which a node waits for nodes that it has not heard of, before it replaces their copies.
 After a power failure, all start at about the same time, and the disk of the first one may be an earlier copy."""
+STEADY_S = 30.0
+"""The time for which a node gets no partitions back if it has fallen silent twice within it, without a restart."""
 
 Sizes = Mapping[str, Sequence[int]]
 """The entries and bytes of each table."""
@@ -42,6 +45,7 @@ class TableNodes:
         lacking: returns the nodes that cannot have entries, because of their release or their starters.
         leads: returns whether this node leads the cluster.
         is_starting: returns whether the application of this node is starting. Until then, others own its partitions.
+        links: returns the faults of the network between the nodes.
     """
 
     def __init__(
@@ -53,6 +57,7 @@ class TableNodes:
         lacking: Callable[[], Collection[str]],
         leads: Callable[[], bool],
         is_starting: Callable[[], bool] = lambda: False,
+        links: Callable[[], Links] = lambda: NO_FAULTS,
     ) -> None:
         self.name = name
         self.clock = clock
@@ -60,6 +65,9 @@ class TableNodes:
         self.is_in_cluster = members is not None
         self.members = members or (lambda: [name])
         self.leads = leads
+        self.links = links
+        self._returned_s: dict[str, float] = {}
+        self._steady_s: dict[str, float] = {}
         self.sizes: dict[str, Sizes] = {}
         """For each node, the entries and bytes that it has of each table, copies included."""
         self.missing: tuple[str, ...] = ()
@@ -93,7 +101,16 @@ class TableNodes:
     def situation(self) -> object:
         """Return a value that stays equal as long as everything does on which the placement of partitions depends."""
         alive = {replica: not self.beacon.is_silent(replica) for replica in self.beacon.heard_s}
-        return self.possible(), alive, {*self.starting}, self.starting_s > 0
+        steady = {node: self.is_steady(node) for node in self.possible()}
+        return steady, alive, self.links(), self.starting_s > 0
+
+    def excluded(self) -> frozenset[str]:
+        """Return the nodes that should own nothing, so that all owners reach each other and this node."""
+        return self.links().excluded(self.possible(), self.name)
+
+    def is_steady(self, node: str) -> bool:
+        """Return whether a node has started, and does not come and go."""
+        return node not in self.starting and asyncio.get_running_loop().time() >= self._steady_s.get(node, 0.0)
 
     def silent(self) -> set[str]:
         """Return the nodes that have not been heard of for some time."""
@@ -102,6 +119,11 @@ class TableNodes:
     def is_alive(self, replica: ReplicaId) -> bool:
         """Return whether a node has announced a file lately; with an empty id, whether it has announced itself."""
         return self.was_heard(replica) and not self.beacon.is_silent(replica)
+
+    def announced_s(self, replica: ReplicaId) -> float:
+        """Return the time of the last announcement of a file. Those over a link that works one way do not count."""
+        links = self.links()
+        return float("-inf") if (self.name, replica[0]) in links.broken else self.beacon.last_s(replica)
 
     def with_files(self) -> set[str]:
         """Return the nodes that have announced files lately."""
@@ -151,6 +173,7 @@ class TableNodes:
         self.sizes[beacon["node"]] = beacon.get("sizes", {})
         if beacon["node"] != self.name:
             self.clock.hear(beacon["node"], beacon.get("clock", {}), leads=self.leads())
+            self._note_return(beacon["node"], is_starting=beacon.get("starting", False))
         self._note(beacon["node"], ("", *beacon["files"]), is_starting=beacon.get("starting", False))
 
     def report_missing(self, active: Iterable[str]) -> None:
@@ -178,6 +201,13 @@ class TableNodes:
     def _has_others(self) -> bool:
         """Return whether another node may know the time of the cluster."""
         return self.messenger is not None and any(node != self.name for node in self.members())
+
+    def _note_return(self, node: str, *, is_starting: bool) -> None:
+        if not is_starting and self.was_heard((node, "")) and not self.is_alive((node, "")):
+            now_s = asyncio.get_running_loop().time()
+            if now_s < self._returned_s.get(node, float("-inf")) + STEADY_S:
+                self._steady_s[node] = now_s + STEADY_S
+            self._returned_s[node] = now_s
 
     def _note(self, node: str, files: Collection[str], *, is_starting: bool) -> None:
         (self.starting.add if is_starting else self.starting.discard)(node)

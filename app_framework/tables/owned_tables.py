@@ -11,7 +11,7 @@ import json
 import logging
 import secrets
 from collections import defaultdict
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
 from concurrent.futures import Executor
 from contextlib import suppress
 from dataclasses import replace
@@ -163,7 +163,12 @@ class OwnedTables(ForwardingEngine):
                     raise
                 self.registry.keep(record)
             self._replicas[record.name] = self._open_replicas(record, file)
-        self._replicas[record.name].receive_records(self.registry.records[record.name].partitions)
+        replicas, partitions = self._replicas[record.name], self.registry.records[record.name].partitions
+        replicas.receive_records(partitions)
+        # A consensus store with an earlier state may name a former file of this node, which nobody has any more.
+        owners = (each.owner for each, here in zip(partitions, replicas.partitions, strict=True) if here.state.is_whole)
+        if any(node == self.nodes.name and file != replicas.file.id for node, file in owners):
+            self._tasks.start(self._open_older_copy(record.name, replicas.file), "former file")
         self.stop_asking_former_owners(record)
 
     def _open_replicas(self, record: TableRecord, file: TableFile) -> TableReplicas:
@@ -178,7 +183,7 @@ class OwnedTables(ForwardingEngine):
             replace=lambda: self._tasks.start(self._open_older_copy(record.name, file), "older copy"),
             starting_s=self.nodes.starting_s,
             is_ahead=bool(self._age.is_ahead),
-            announced_s=self.nodes.beacon.last_s,
+            announced_s=self.nodes.announced_s,
         )
 
     async def close(self, record: TableRecord) -> None:
@@ -226,7 +231,8 @@ class OwnedTables(ForwardingEngine):
             for number, partition in enumerate(table.partitions if table.id == record.id else ()):
                 changed = without_older_copy(partition, node, id_)
                 is_whole = number in states and states[number].is_whole
-                if changed.owner != (node, id_) or is_whole:  # otherwise, it came after the copy was made
+                # Otherwise, it came after the copy was made, and no other node can bring its entries.
+                if changed.owner != (node, id_) or is_whole or len(partition.nodes) > 1:
                     table = table.change(number, changed)
             return table
 
@@ -237,8 +243,8 @@ class OwnedTables(ForwardingEngine):
         _logger.warning(
             "table %r has an older copy of its file here; %s",
             record.name,
-            f"no other node has {len(kept)} of its {len(newest.partitions)} partitions, so what was changed in them "
-            "after the copy is lost"
+            f"it had the only active copy of {len(kept)} of its {len(newest.partitions)} partitions, so later changes "
+            "of them are lost unless another node still has them"
             if kept
             else "it copies the entries again",
         )
@@ -258,6 +264,11 @@ class OwnedTables(ForwardingEngine):
         """Hand messages from the replicas of another node over to those of this one."""
         assert self.nodes.messenger is not None
         document = json.loads(await unpack(self.nodes.messenger, message.data))
+        if cut := self.nodes.links().unreachable_from(self.nodes.name):
+            # A follower that gets no answers has to count as silent, or every write would wait for it.
+            document["messages"] = [
+                (n, each) for n, each in document["messages"] if each[0] != "pull" or each[1][0] not in cut
+            ]
         for name, replicas in self._replicas.items():
             if self.registry.records[name].id == document["table"]:
                 replicas.receive(document["messages"])
@@ -275,20 +286,40 @@ class OwnedTables(ForwardingEngine):
             await self.registry.change(record.name, self._placed)
 
     def _placed(self, table: TableRecord) -> TableRecord:
-        table, handed_over = table.placed(self.nodes.possible()), 0
+        possible, excluded, handed_over = self.nodes.possible(), self.nodes.excluded(), 0
+        if not excluded or any(node not in possible for each in table.partitions for node in each.nodes):
+            table = table.placed(possible)  # this also removes the copies that `_moved_off` has added
+        # After a restart, this disk and the consensus store may be earlier ones that have used the next epochs.
+        leaps = table.name not in self._replicas or self._replicas[table.name].file.numbers_after > 0
         for number, partition in enumerate(table.partitions):
-            better = next_record(partition, self.nodes.may_be_alive, self.nodes.was_heard)
-            if better is None and handed_over < HANDED_OVER_AT_ONCE:
+            better = self._moved_off(partition, excluded) if excluded else None
+            better = better or next_record(partition, self.nodes.may_be_alive, self.nodes.was_heard)
+            if better is None and handed_over < HANDED_OVER_AT_ONCE and partition.nodes[0] not in excluded:
                 better = self._handed_over(partition)
                 handed_over += better is not None
+            if better is not None and leaps and better.epoch != partition.epoch:
+                better = partition.leap(active=better.active)
             if better is not None:
                 table = table.change(number, better)
         return table
 
+    def _moved_off(self, partition: PartitionRecord, excluded: Collection[str]) -> PartitionRecord | None:
+        """Return the record that fails over from a node with a broken link, or adds a copy to fail over to."""
+        nodes, owner = self.nodes, partition.owner[0]
+        better = next_record(
+            partition, lambda each: each[0] not in excluded and nodes.may_be_alive(each), nodes.was_heard
+        )
+        if better is not None or owner not in excluded:
+            return better
+        heirs = nodes.with_files() & {*nodes.possible()} - {*excluded} - nodes.links().unreachable_from(owner)
+        if not heirs or not heirs.isdisjoint(partition.nodes):
+            return None
+        return partition.change(nodes=(*partition.nodes, min(heirs)))
+
     def _handed_over(self, partition: PartitionRecord) -> PartitionRecord | None:
         """Return the record with the node as owner that should be it, if it is active and alive."""
         for replica in partition.active[1:]:
-            is_free = replica[0] not in self.nodes.starting and self.nodes.is_alive(replica)
+            is_free = self.nodes.is_steady(replica[0]) and self.nodes.is_alive(replica)
             if replica[0] == partition.nodes[0] and is_free:
                 rest = tuple(each for each in partition.active if each != replica)
                 return partition.change(epoch=partition.epoch + 1, active=(replica, *rest))
@@ -311,6 +342,21 @@ class OwnedTables(ForwardingEngine):
             with suppress(LookupError):
                 return "ok", read_result(replicas.read(request.number, operations[0]["key"]), now_ms)
         return await replicas.execute(request.number, work_of(operations, now_ms, request.id))
+
+    def refusal(self, record: TableRecord, number: int) -> PartitionUnavailableError | None:
+        """Return the error for a partition whose owner, or its other copies, the network keeps from this node."""
+        links, me = self.nodes.links(), self.nodes.name
+        if not links.broken and not links.majority:
+            return None
+        (owner,), active = self.order_of(record, number), dict(record.partitions[number].active)
+        unreachable = links.unreachable_from(me)
+        if not links.majority.isdisjoint(active):
+            reason = f"{me!r} cannot use while it is cut off from the majority; try {links.describe(links.majority)}"
+        elif owner not in unreachable and links.leader in unreachable:  # it may not learn of new owners
+            reason = f"{me!r} cannot use while its link to the leader is broken; use {links.describe([links.leader])}"
+        else:
+            return super().refusal(record, number)
+        return PartitionUnavailableError(record.name, number, owner, reason)
 
     def reason(self, record: TableRecord, number: int, node: str) -> str:
         """Return why the owner does not run operations, as far as this node knows."""

@@ -7,6 +7,9 @@ answers reads. It numbers the changes, and a write is acknowledged when every ac
 A partition that nobody uses rests: its owner lets the lease end, and its followers stop pulling. Meanwhile, they know
 from the announcements of their nodes that the others are alive. The next request renews the lease in one round trip.
 
+A replica gives up rows only in `_discard`, after the owner has compared their logs; see `history`. For that, no two
+histories may share an epoch, so an owner begins a new one with a random number after each start.
+
 All methods are called inside a transaction of the table's file, and return the effects that follow when it has ended.
 There is no clock and no network here, so tests run the same code in simulated time.
 """
@@ -19,6 +22,8 @@ from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple, Protocol
+
+from app_framework.tables.history import Epochs, Restart, fate_after
 
 LEASE_S = 1.0
 """An owner answers reads only while every active replica has confirmed it within this time."""
@@ -171,6 +176,9 @@ class PartitionState:
         is_whole: whether the rows are a state that an owner had.
         forgotten: traces of removed rows up to this number are gone.
         admitted: the replica that this owner is adding to the active ones, and already waits for.
+        restarts: the places of the log after which acknowledged changes may be missing.
+        acknowledged: changes up to this number were acknowledged. It lags, so that writes do not pay for it.
+        is_older: whether the rows are from an older copy of the file. They stay until the owner has compared them.
     """
 
     record: PartitionRecord | None = None
@@ -182,6 +190,9 @@ class PartitionState:
     is_whole: bool = False
     forgotten: int = 0
     admitted: tuple[ReplicaId, ...] = ()
+    restarts: tuple[Restart, ...] = ()
+    acknowledged: int = 0
+    is_older: bool = False
 
     def restored(self, record: PartitionRecord) -> PartitionState:
         """Return the state with which the only replica goes on after its file was replaced by an older copy.
@@ -189,7 +200,8 @@ class PartitionState:
         No number is given out twice, and feeds begin again, because they may know changes that are lost.
         """
         end, epochs = self.end + LOST_NUMBERS, [*self.epochs, (record.epoch, self.end)]
-        return replace(self, record=record, epoch=record.epoch, end=end, epochs=epochs, forgotten=end, admitted=())
+        restarts = (*self.restarts, Restart(self.end, is_older=True))
+        return PartitionState(record, record.epoch, end, epochs, None, is_whole=True, forgotten=end, restarts=restarts)
 
     def has_changed_since(self, saved: PartitionState | None) -> bool:
         """Return whether something else than `end` differs from a state that was saved."""
@@ -202,6 +214,9 @@ class PartitionState:
             or self.admitted != saved.admitted
             or self.copied_at != saved.copied_at
             or self.epochs != saved.epochs
+            or self.restarts != saved.restarts
+            or self.acknowledged != saved.acknowledged
+            or self.is_older != saved.is_older
         )
 
     def as_json(self) -> dict[str, Any]:
@@ -216,6 +231,9 @@ class PartitionState:
             "is_whole": self.is_whole,
             "forgotten": self.forgotten,
             "admitted": self.admitted,
+            "restarts": self.restarts,
+            "acknowledged": self.acknowledged,
+            "is_older": self.is_older,
         }
 
     @classmethod
@@ -232,6 +250,9 @@ class PartitionState:
             stored["is_whole"],
             stored["forgotten"],
             tuple((node, file) for node, file in stored["admitted"]),
+            tuple(Restart(*each) for each in stored.get("restarts", ())),
+            stored.get("acknowledged", 0),
+            stored.get("is_older", False),
         )
 
 
@@ -365,6 +386,8 @@ class PartitionReplica:
         """The time until which `tick` has nothing to do, as long as the other replicas are announced."""
         self._may_rest: set[ReplicaId] = set()
         """The followers whose last pull said that they can rest."""
+        self._can_save: set[ReplicaId] = set()
+        """The followers that know restarts, and save changes on request. Those of version 0.3 do not."""
         self._resting: set[ReplicaId] = set()
         """The followers whose last pull was answered with a rest. It stays parked."""
         self._woken_s = -math.inf
@@ -390,7 +413,7 @@ class PartitionReplica:
         self._waiting: list[_Waiting] = []
         self.met = {me} if state.record is None else set[ReplicaId]()
         """The replicas with which this one has exchanged changes since its start. An owner does not write before it has
-        met the other active ones. Without others, it first begins an epoch, and has met itself."""
+        met the other active ones, and itself: by beginning an epoch, or by following an owner that has done so."""
         self._request = secrets.randbits(40)
         self._requested_s = now_s - 10
         self._answered_within_s = PULL_AGAIN_S
@@ -401,6 +424,19 @@ class PartitionReplica:
         """Whether this replica is the owner, as far as it knows; whether its node stops, so that others take over."""
         self._others: set[ReplicaId] = set()
         self._follow_record()
+        self.is_current = False
+        """Whether this replica has followed an owner since its start, or has noted the restart in its log."""
+        self._acknowledged = state.acknowledged
+        self._proposed_epochs: deque[int] = deque(maxlen=64)
+        self._diverged: dict[ReplicaId, tuple[Epochs, int]] = {}
+        """The logs of the followers whose changes this owner has yet to merge."""
+        self._merged: dict[ReplicaId, tuple[Epochs, int]] = {}
+        """The logs that it has merged."""
+        self._awaited: set[str] = set()
+        """The nodes that may have what the older copy of this owner lacks. It waits for them while all are starting."""
+        if self.is_owner and state.record and state.epochs and (state.epochs[-1][1], True) in state.restarts:
+            self._awaited = {*state.record.nodes} - {me[0]}
+            self.serves_after_s += starting_s if self._awaited else 0.0
 
     def _follow_record(self) -> None:
         """Take over who is the owner, and who must have a write. Both are needed often and change seldom."""
@@ -416,7 +452,7 @@ class PartitionReplica:
     @property
     def has_met(self) -> bool:
         """Whether this replica has met all other active ones; see `met`."""
-        return (self._others or {self.me}) <= self.met
+        return self.me in self.met and self._others <= self.met
 
     def committed(self) -> int:
         """Return the number up to which every active replica has everything."""
@@ -441,7 +477,8 @@ class PartitionReplica:
         others = self._others
         is_heard = now_s - self._received_s <= LEASE_S or (now_s < self.rests_until_s and self.rests(now_s))
         self.used_s, self.rests_until_s = now_s, -math.inf
-        state.record, state.admitted = record, ()
+        is_confirmed = record.epoch == state.epoch and now_s - self._received_s < SILENCE_S
+        state.record, state.admitted, state.acknowledged = record, (), self._acknowledged
         self._follow_record()
         # A replica that is not active any more may have removed its rows. If it has them, its next pull tells so.
         self._stored = {other: end for other, end in self._stored.items() if other in self._others}
@@ -457,22 +494,42 @@ class PartitionReplica:
             if former is not None and not is_heard:
                 self._heard_s[former] = now_s - SILENCE_S  # it was silent for some time, so nobody waits for it
             if self.is_owner:
-                self._repair, self._back_to = (), None  # the others follow its log from now on
-                self.met.add(self.me)
-                used = [each for each in state.epochs if each[1] < state.end]  # the others have no changes
-                state.epochs = [*used, (state.epoch, state.end)][-EPOCHS_MAX:]
-                # The previous owner may answer reads until the lease that this replica gave it has ended.
-                if record.epoch > 1:
-                    self.serves_after_s = max(self.serves_after_s, self._received_s + LEASE_S)
+                effects += self._begin_epoch()
         if not self.is_owner:
             # If only the next owner can have the writes, too, its first page tells whether it has them.
             is_told = was_owner and others == {record.owner} and {*record.active} == {self.me, record.owner}
             effects += self._give_up(lambda each: not (is_told and each.is_write))
-        if self.me[0] not in record.nodes and self.me not in record.active and (state.is_whole or state.copying != ""):
-            self._clear()  # the partition has moved, and all of its copies are elsewhere
+        if self._has_moved and is_confirmed and not self._is_empty:
+            self._discard(-1)  # the owner has just compared the logs. Otherwise, the next pull lets it do so.
         if not self.is_owner:
             return effects + self._pull(now_s)
         return effects + self._settle(now_s)
+
+    def _begin_epoch(self) -> list[Effect]:
+        """Continue the log as its owner. The other replicas follow it from now on."""
+        state = self.state
+        self._repair, self._back_to = (), None
+        self._diverged, self._merged = {}, {}
+        if state.epoch in self._proposed_epochs:  # otherwise, a lost state of this disk may have used the epoch
+            self.met.add(self.me)
+        used = [each for each in state.epochs if each[1] < state.end]  # the others have no changes
+        state.epochs = [*used, (state.epoch, state.end)][-EPOCHS_MAX:]
+        if not self.is_current and state.epoch > 1 and (restart := Restart(state.end, False)) not in state.restarts:
+            state.restarts = (*state.restarts, restart)[-EPOCHS_MAX:]
+        self.is_current = True
+        if state.epoch > 1:  # the previous owner may answer reads until the lease that this replica gave it has ended
+            self.serves_after_s = max(self.serves_after_s, self._received_s + LEASE_S)
+        return [] if state.is_whole else [ReplaceFile()]
+
+    @property
+    def _has_moved(self) -> bool:
+        """Whether all copies of the partition are on other nodes."""
+        record = self.state.record
+        return record is not None and self.me[0] not in record.nodes and self.me not in record.active
+
+    @property
+    def _is_empty(self) -> bool:
+        return not self.state.is_whole and self.state.copying == ""
 
     def _give_up(self, is_over: Callable[[_Waiting], bool]) -> list[Effect]:
         """Answer requests that this replica cannot finish."""
@@ -480,11 +537,23 @@ class PartitionReplica:
         self._waiting = [each for each in self._waiting if not is_over(each)]
         return [ClientReply(each.request, "unknown" if each.is_write else "refused") for each in over]
 
-    def _clear(self) -> None:
-        """Remove everything, and begin as a copy if the partition returns."""
+    def _discard(self, after: int, save_after: int | None = None) -> None:
+        """Give up changes, as the owner has decided after comparing the logs.
+
+        Args:
+            after: the number after which the owner's next page replaces them; -1 to remove all, and begin as a copy.
+            save_after: the number after which they may have been acknowledged, although the owner lacks them.
+        """
         state = self.state
+        if save_after is not None:
+            self.rows.keep(self.rows.after(save_after, -1))
+        if after >= 0:
+            self._back_to, self._repair = after, tuple(row.key for row in self.rows.after(after, -1))
+            return
         self.rows.clear()
         state.end, state.epochs, state.is_whole, state.copying = 0, [], False, ""
+        state.restarts, state.is_older = (), False
+        state.forgotten = state.acknowledged = self._acknowledged = 0
         self._repair, self._back_to = (), None
         self._request += 1  # the answer to an earlier request would continue rows that are gone
 
@@ -499,6 +568,7 @@ class PartitionReplica:
             self.state.end = depends_on = rows[-1].sequence
         depends_on = min(depends_on, self.state.end)  # a repeated request depends on everything that is there
         if not self._parked and not self._others:
+            self._acknowledged = self.state.end
             return [ClientReply(request, "ok", result)]
         self._waiting.append(_Waiting(depends_on, request, now_s, result, bool(rows)))
         return self._settle(now_s)
@@ -539,6 +609,7 @@ class PartitionReplica:
     def leave(self, now_s: float) -> list[Effect]:
         """Let the other replicas go on without this one. As the owner, it accepts no writes from now on."""
         self.is_leaving, self.rests_until_s = True, -math.inf
+        self.state.acknowledged = self._acknowledged
         return [] if self.is_owner else self._pull(now_s)
 
     def rests(self, now_s: float) -> bool:
@@ -605,11 +676,15 @@ class PartitionReplica:
         """Remove active replicas that are silent, or add one that has everything."""
         state = self.state
         silent = {other for other in record.active[1:] if now_s - self._heard(other) > SILENCE_S}
-        if not self._others and self.me not in self.met:
-            return [Propose(record.leap())]
-        if silent and not state.admitted:
+        if state.admitted or self.is_leaving:  # nodes that stop together all stay active
+            silent.clear()
+        if silent or (self.me not in self.met and self._others <= self.met):
             remaining = tuple(each for each in record.active if each not in silent)
-            return [Propose((record.change if silent <= self.met else record.leap)(active=remaining))]
+            proposed = (record.change if {self.me, *silent} <= self.met else record.leap)(active=remaining)
+            self._proposed_epochs.append(proposed.epoch)
+            return [Propose(proposed)]
+        if self._awaited and now_s < self.serves_after_s:
+            return []
         complete = max(self.committed(), state.epochs[-1][1] if state.epochs else 0)
         ready = [
             other
@@ -659,7 +734,7 @@ class PartitionReplica:
         state = self.state
         assert state.record is not None
         self.rests_until_s = -math.inf
-        if self.me[0] not in state.record.nodes and self.me not in state.record.active:
+        if self._has_moved and self._is_empty:
             self.rests_until_s = math.inf if not self._waiting else -math.inf  # the partition is on other nodes
             return []
         self._request += 1
@@ -667,10 +742,11 @@ class PartitionReplica:
         end = state.end if self._back_to is None else min(state.end, self._back_to)
         knows = (
             *((_epoch_at(state.epochs, end)[0], end) if state.is_whole else state.copied_at),
-            state.record.revision,
+            -1 if state.is_older else state.record.revision,  # an older copy must not be admitted
             self.is_ahead,
             self.is_leaving,
             not self._waiting and not self.is_leaving,  # whether it can rest
+            max(self._acknowledged, state.forgotten),
         )
         top = max(end, self.rows.top()) if self._back_to is None else end  # a copy may have newer rows than `end`
         position = (state.epochs, end, top, state.copying, state.is_whole, knows, self._repair)
@@ -689,16 +765,14 @@ class PartitionReplica:
         is_resting = now_s < self.rests_until_s and not self.is_owner and self.state.record is not None
         return self._pull(now_s) if is_resting and epoch == self.state.epoch and owner[0] != self.me[0] else []
 
-    def _receive_back(self, now_s: float, request: int, epoch: int, same: int) -> list[Effect]:
+    def _receive_back(
+        self, now_s: float, request: int, epoch: int, same: int, save_after: int | None = None
+    ) -> list[Effect]:
         """Prepare to take back the changes after `same`, which the owner does not have."""
         state = self.state
         if request != self._request or epoch != state.epoch or self.is_owner:
             return []
-        if same < 0:
-            self._clear()
-        else:
-            self._back_to = same
-            self._repair = tuple(row.key for row in self.rows.after(same, -1))
+        self._discard(same, save_after)
         return self._pull(now_s)
 
     def _receive_merge(
@@ -719,18 +793,19 @@ class PartitionReplica:
             return []
         self.rows.keep(row for key in lost if (row := self.rows.get(key)) is not None)
         if after is None:
-            self._clear()
+            self._discard(same if self.me in state.record.active else -1)  # an active one may become the owner
             return self._pull(now_s)
         self._requested_s = now_s + SILENCE_S  # a repeated request would begin again
         rows = self.rows.page(after, PAGE_ROWS + 1)
         until = rows[PAGE_ROWS - 1].key if len(rows) > PAGE_ROWS else None
         listed = [(key, sequence, value if sequence > same else None) for key, sequence, value in rows[:PAGE_ROWS]]
         offer = ("offer", self.me, request, epoch, same, after, until, max(state.end, self.rows.top()), listed)
-        return [Send(state.record.owner[0], offer)]
+        return [Send(state.record.owner[0], offer), *self._give_up(lambda each: True)]
 
     def _receive_page(
         self, now_s: float, request: int, epoch: int, rows: Sequence[Sequence[Any]], end: int, copying: str | None,
         is_whole: bool, log_end: int, epochs: Sequence[tuple[int, int]], forgotten: int, sent_s: float,
+        acknowledged: int = 0, restarts: Sequence[Sequence[Any]] = (), has_own_epoch: bool = True,
     ) -> list[Effect]:  # fmt: skip
         """Take over a page of the owner."""
         state = self.state
@@ -739,7 +814,15 @@ class PartitionReplica:
         self._received_s, self._answered_within_s = now_s, PULL_AGAIN_S
         if state.record is not None:
             self.met.add(state.record.owner)
+        if has_own_epoch:
+            self.met.add(self.me)
         effects = self._finish_writes()
+        if self._has_moved or state.is_older:  # a page shows that the owner lacks nothing of this replica
+            self._discard(-1)
+            return effects + self._pull(now_s)
+        if self._back_to is not None:
+            state.forgotten = min(state.forgotten, self._back_to)
+            state.acknowledged = self._acknowledged = min(self._acknowledged, self._back_to)
         self.rows.drop(self._repair)
         self.rows.put(Row(*row) for row in rows)
         if state.copying == "":
@@ -753,7 +836,10 @@ class PartitionReplica:
         else:
             state.end = state.copied_at[1] if copying is None else 0
         state.copying, state.is_whole, self._echo_s = copying, is_whole, sent_s
-        self.is_ahead = False
+        self.is_ahead, self.is_current = False, True
+        self._acknowledged = max(self._acknowledged, min(acknowledged, state.end))
+        if restarts or state.restarts:
+            state.restarts = tuple(Restart(*each) for each in restarts)
         self._repair, self._back_to = (), None
         state.epochs = [(number, start) for number, start in epochs]
         state.forgotten = max(state.forgotten, forgotten)
@@ -783,15 +869,28 @@ class PartitionReplica:
             return effects
         self._resting.discard(other)
         (self._may_rest.add if len(knows) > 5 and knows[5] else self._may_rest.discard)(other)
+        (self._can_save.add if len(knows) > 6 else self._can_save.discard)(other)
         began = dict(epochs).get(epoch)  # the follower knows it from this owner
         if began is not None and (top > state.end or began != dict(state.epochs).get(epoch, began)):
             return [ReplaceFile()]
         same = _common_end(epochs, top, state.epochs, state.end)
+        save_after: tuple[int, ...] = ()
         if same < top:
             self.rests_until_s = -math.inf
-        if same < top and is_whole and len(knows) > 3 and knows[3]:
-            self._heard_s[other] = now_s
-            return [*effects, Send(other[0], ("merge", request, state.epoch, same, "", ()))]
+            acknowledged = top if len(knows) > 3 and knows[3] else knows[6] if other in self._can_save else 0
+            fate = fate_after(same, state.epochs, state.restarts, acknowledged)
+            if any(_common_end(epochs, top, *log) == top for each, log in self._merged.items() if each != other):
+                fate = "drop"  # another follower has brought the same changes
+            if self.me not in self.met or (fate == "merge" and is_whole):
+                self._heard_s[other], self._diverged[other] = now_s, (epochs, top)
+                self.met.add(other)
+                return [Send(other[0], ("merge", request, epoch, same, "", ()))] * self._may_merge(other, now_s)
+            save_after = (same,) if fate != "drop" and other in self._can_save else ()
+        self._diverged.pop(other, None)
+        if other[0] in self._awaited:
+            self._awaited.remove(other[0])
+            if not self._awaited:
+                self.serves_after_s = min(self.serves_after_s, now_s + LEASE_S)
         needs = state.end if copying == "" else min([knows[1], *(start for e, start in state.epochs if e > knows[0])])
         if needs < state.forgotten:
             same = -1  # it has missed removals that are forgotten, so it copies everything again
@@ -803,7 +902,7 @@ class PartitionReplica:
                 if former[0] == other[0]:  # its node is back with another file, so nobody waits for this one
                     self._heard_s[former] = min(self._heard(former), now_s)
         if same < top:
-            return [*effects, Send(other[0], ("back", request, state.epoch, same))]
+            return [*effects, Send(other[0], ("back", request, state.epoch, same, *save_after))]
         self.met.add(other)
         assert state.record is not None
         knows_record = len(knows) < 3 or knows[2] >= state.record.revision  # nodes of earlier versions do not tell
@@ -814,15 +913,23 @@ class PartitionReplica:
         self._parked[other] = (request, end, copying, tuple(repair))
         return effects + self._settle(now_s)
 
+    def _may_merge(self, follower: ReplicaId, now_s: float) -> bool:
+        """Return whether it is the turn of a follower. The longest log comes first, because it has the last values."""
+        is_waiting = now_s < self.serves_after_s and self._awaited - {node for node, _ in self._diverged}
+        if self.me not in self.met or is_waiting:
+            return False
+        present = (each for each in self._diverged if now_s - self._heard(each) < 2 * SILENCE_S)
+        return follower == max(present, key=lambda each: (self._diverged[each][1], each))
+
     def _receive_offer(
         self, now_s: float, follower: Sequence[str], request: int, epoch: int, same: int, after: str, until: str | None,
         top: int, listed: Sequence[Sequence[Any]],
     ) -> list[Effect]:  # fmt: skip
         """Take over what a follower has changed after `same`, except for keys that were also changed here."""
         state = self.state
-        if not self.is_owner or epoch != state.epoch:
+        if not self.is_owner or epoch != state.epoch or (other := (follower[0], follower[1])) not in self._diverged:
             return []
-        self._heard_s[follower[0], follower[1]] = now_s
+        self._heard_s[other] = now_s
         page = self.rows.page(after, PAGE_ROWS)
         ends = ([until] if until is not None else []) + ([page[-1].key] if len(page) == PAGE_ROWS else [])
         end = min(ends, default=None)
@@ -833,19 +940,25 @@ class PartitionReplica:
         for key in sorted({*ours, *theirs}):
             our, their = ours.get(key), theirs.get(key)
             value = their.value if their is not None else None  # a removal that the follower has forgotten
-            if (their is not None and their.sequence <= same) or value == (our.value if our is not None else None):
+            differs = value != (our.value if our is not None else None)
+            if their.sequence <= same if their is not None else not differs:
                 continue
+            # Also the removal of a key that is not here, because a third replica may still bring the key.
             if our is None or our.sequence <= same:
                 state.end = max(state.end, self._numbers_after) + 1
                 taken.append(Row(key, state.end, value))
-            elif their is not None:
+            elif their is not None and differs:
                 lost.append(key)
         self.rows.put(taken)
+        state.acknowledged = self._acknowledged = state.end  # the follower gives them up, so no failover may undo them
+        if end is None:
+            self._merged[other] = self._diverged[other]
         return [Send(follower[0], ("merge", request, epoch, same, end, lost)), *self._settle(now_s)]
 
     def _settle(self, now_s: float) -> list[Effect]:
         """Answer what every active replica has, and send changes to the followers that wait for them."""
         done, fresh = self.committed(), self.lease_until_s() >= now_s
+        self._acknowledged = max(self._acknowledged, done)
         effects: list[Effect] = []
         waiting = []
         for each in self._waiting:
@@ -897,7 +1010,8 @@ class PartitionReplica:
         log = (state.end, state.epochs, state.forgotten)
         page = ("page", request, state.epoch, listed, last, copying, is_whole, *log, now_s)
         self._sent_s[follower] = now_s
-        return Send(follower[0], page)
+        history = (self._acknowledged, state.restarts, self.me in self.met) if follower in self._can_save else ()
+        return Send(follower[0], (*page, *history))
 
 
 def next_record(
@@ -942,7 +1056,7 @@ def without_older_copy(record: PartitionRecord, node: str, file: str) -> Partiti
     if others == record.active:
         return record
     active = others or ((node, file),)
-    return record.change(epoch=record.epoch + (active[0] != record.owner), active=active)
+    return (record.change if active[0] == record.owner else record.leap)(active=active)
 
 
 def _end_of_rest(now_s: float, rest_s: float) -> float:

@@ -160,7 +160,7 @@ class StoredPartitions:
         self._serving.clear()
         self.partitions = self._replicas(len(former), now_s, **self._lasting_options)
         for replica, before in zip(self.partitions, former, strict=True):
-            replica.met, replica.is_ahead = before.met, before.is_ahead
+            replica.met, replica.is_ahead, replica.is_current = before.met, before.is_ahead, before.is_current
 
 
 class TableReplicas(StoredPartitions):

@@ -587,12 +587,18 @@ def test_an_owner_with_an_earlier_disk_takes_over_what_the_other_replica_has_cha
         shutil.copy(folder / "A.db", folder / "snapshot")
         table.restart("A")
         table.settle()
+        table.record = table.proposed[-1]  # the epoch with which A goes on after its start
+        table.publish("AB")
+        table.settle()
         lost = change(chance.randrange(1, 12), "AB")
         table.files["A"].close()
         shutil.copy(folder / "snapshot", folder / "A.db")
         table.restart("A")
         table.now += 2 * SILENCE_S
         table.settle("A", rounds=2)
+        table.record = table.proposed[-1].leap(after=table.record.epoch)  # as the registry does for a forgotten one
+        table.publish("A")
+        table.settle("A", rounds=1)
         table.record = table.proposed[-1]
         table.publish("A")
         table.now += LEASE_S

@@ -37,6 +37,16 @@ class MemoryQuorum:
     group: list[str] = field(default_factory=list)  # the servers that have a copy
     replicas: int = 0  # the wanted number of copies
     created: bool = False
+    # The decisions on the restored disks of nodes that have not caught up yet.
+    restored: dict[str, Sequence[Change]] = field(default_factory=dict)
+
+    def catch_up(self, majority: Collection[str]) -> None:
+        """Let some nodes go on from the newest of their disks. If all are restored, later decisions are forgotten."""
+        disks = [self.restored.pop(node) for node in majority if node in self.restored]
+        if len(disks) == len(majority):
+            lost, self.store = self.store, LocalConsensusStore(None)
+            self.store.import_entries(max(disks, key=lambda rows: max((each.revision for each in rows), default=0)))
+            lost.close_now()
 
     def fill(self) -> None:
         """Give copies to running servers until there are enough."""
@@ -186,6 +196,8 @@ class MemoryBackend(ClusterBackend):
         seen = sum(self._sees(name) for name in quorum.group)
         if seen < max(len(quorum.group), quorum.replicas) // 2 + 1:
             raise NoQuorumError(f"{seen} of {len(quorum.group)} voting servers can be reached")
+        if quorum.restored:
+            quorum.catch_up({quorum.servers[name] for name in quorum.group if self._sees(name)})
 
 
 class _ReachableQuorumStore(ConsensusStore):
@@ -224,10 +236,13 @@ class _ReachableQuorumStore(ConsensusStore):
     @override
     async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncIterator[Change]:
         # Changes beyond a network split arrive when it has healed.
-        async with contextlib.aclosing(self._quorum.store.watch(prefix, after=after)) as changes:
+        store = self._quorum.store
+        async with contextlib.aclosing(store.watch(prefix, after=after)) as changes:
             async for change in changes:
                 while not self._closed and not self._sees_majority():  # noqa: ASYNC110 (a split tells nobody that it heals)
                     await asyncio.sleep(WATCH_RETRY_S)
+                if store is not self._quorum.store:
+                    return
                 yield change
 
     @override

@@ -128,6 +128,9 @@ class ClusterState(TypedDict):
     tolerates: Annotated[int, about("Number of voting nodes that may still fail.")]
     place: Annotated[str, about("Where decisions are stored: `sqlite` or `jetstream`.")]
     nodes: list[MemberDocument]
+    brokenLinks: NotRequired[
+        Annotated[list[dict[str, str]], about("Running nodes between which messages are lost, as `from` and `to`.")]
+    ]
 
 
 class Decision(TypedDict):

@@ -7,10 +7,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Literal, NoReturn
 
 from app_framework.cluster.service import ClusterService
+from app_framework.cluster.state.links import describe_links
 from app_framework.cluster.state.view import DAMAGED_FILES, ClusterView, Decision, NodeDocument
 from app_framework.web.errors import NoClusterError
 
@@ -41,6 +42,8 @@ def verdict(view: ClusterView) -> Verdict:
         why = f": {view.reason}." if view.reason else ". Register its URL at one of the members to add it."
         return Verdict("degraded", f"{view.node_id} is not a member of a cluster{why}")
     obstacles = _obstacles(view)
+    if not view.has_quorum and view.broken_links and view.quorum.holds and not view.reason:
+        return Verdict("degraded", f"{obstacles}{view.node_id} reaches no leader, so send changes to another node.")
     if view.is_electing and not view.reason:
         return Verdict(
             "degraded", f"{obstacles}A leader election is in progress; cluster changes wait until it completes."
@@ -48,6 +51,8 @@ def verdict(view: ClusterView) -> Verdict:
     if not view.has_quorum:
         return Verdict("no-quorum", _without_leader(obstacles, view))
     if any(node.id == view.node_id and node.status != "ACTIVE" for node in view.nodes):
+        others = tuple(each for each in view.broken_links if each != (view.node_id, view.leader_id))
+        obstacles = _obstacles(replace(view, broken_links=others))  # the last sentence names that link
         return Verdict("degraded", f"{obstacles}{_leads(view)} {_unheard(view)}")
     if obstacles:
         return Verdict("degraded", f"{obstacles}{_leads(view)} {_tolerates(view)}")
@@ -81,11 +86,14 @@ def alone(node: str) -> ClusterView:
 
 def _obstacles(view: ClusterView) -> str:
     """Return the nodes that do not take part as sentences, each with a space after it; empty if all do."""
-    absent, others = "", [node.id for node in view.nodes if node.status != "ACTIVE" and node.id != view.node_id]
+    running = {view.node_id, *(sender for sender, _ in view.broken_links)}
+    absent, others = "", [node.id for node in view.nodes if node.status != "ACTIVE" and node.id not in running]
     if others and (view.has_quorum or view.is_electing):
         absent = f"{_are(others, 'not active')}. "
     elif others and not view.quorum.is_lost:
         absent = f"{view.node_id} cannot reach {_joined(others)}. "
+    if view.broken_links:
+        absent += f"{describe_links(view.broken_links)} "
     is_full = not all(why.startswith(DAMAGED_FILES) for why in view.troubles.values())
     advice = "Free up disk space there, and it recovers automatically. " if is_full else ""
     return absent + (f"{view.trouble}. {advice}" if view.troubles else "")

@@ -21,6 +21,8 @@ from app_framework.messaging.messenger import Messenger
 HEARTBEAT_BYTES_MAX = 4096
 TROUBLE = "Trouble"
 """The header with the trouble of the sender."""
+HEARS = "Hears"
+"""The header with the nodes whose heartbeats the sender receives."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +48,7 @@ class Heartbeat:
     tolerates: int = 0  # the number of voters that may fail, from the leader; 0 from other nodes
     stopping: bool = False  # whether it is about to stop
     trouble: str = ""  # why it cannot store decisions, with its disk
+    hears: tuple[str, ...] | None = None  # the nodes whose heartbeats it receives; None if it does not tell
 
     def as_bytes(self) -> bytes:
         """Return the heartbeat as it is sent, without what `headers` has."""
@@ -53,12 +56,15 @@ class Heartbeat:
 
     def headers(self) -> dict[str, str]:
         """Return the headers of the message."""
-        return {TROUBLE: json.dumps(self.trouble)} if self.trouble else {}
+        headers = {TROUBLE: json.dumps(self.trouble)} if self.trouble else {}
+        return headers if self.hears is None else headers | {HEARS: json.dumps(self.hears)}
 
     @classmethod
     def from_bytes(cls, data: bytes, headers: Mapping[str, str] = NO_HEADERS) -> Heartbeat | None:
         """Return the heartbeat in a message; None if it is something else. Fields of newer versions are ignored."""
-        return None if len(data) > HEARTBEAT_BYTES_MAX else _decode(data, headers.get(TROUBLE, '""'))
+        if len(data) > HEARTBEAT_BYTES_MAX:
+            return None
+        return _decode(data, headers.get(TROUBLE, '""'), headers.get(HEARS))
 
 
 _FIELDS = tuple(field.name for field in fields(Heartbeat))
@@ -68,15 +74,16 @@ _KEPT = 64
 
 @lru_cache(_KEPT)
 def _encode(heartbeat: Heartbeat) -> bytes:
-    sent = {name: getattr(heartbeat, name) for name in _FIELDS if name != "trouble"}
+    sent = {name: getattr(heartbeat, name) for name in _FIELDS if name not in ("trouble", "hears")}
     return json.dumps(sent, separators=(",", ":")).encode()
 
 
 @lru_cache(_KEPT)
-def _decode(data: bytes, trouble: str) -> Heartbeat | None:
+def _decode(data: bytes, trouble: str, hears: str | None) -> Heartbeat | None:
     try:
         known = {name: value for name, value in json.loads(data).items() if name in _FIELDS}
-        return Heartbeat(**{**known, "trouble": json.loads(trouble)})
+        heard = None if hears is None else tuple(map(str, json.loads(hears)))
+        return Heartbeat(**{**known, "trouble": json.loads(trouble), "hears": heard})
     except (ValueError, TypeError, AttributeError):
         return None
 
@@ -103,6 +110,10 @@ class HeartbeatMonitor(Beacon[str]):
     def forget(self, sender: str) -> None:
         super().forget(sender)
         self.last.pop(sender, None)
+
+    def heard(self) -> tuple[str, ...]:
+        """Return the nodes whose heartbeats arrive."""
+        return tuple(node for node in self.last if not self.is_silent(node))
 
     def reports(self) -> Mapping[str, HeartbeatReport]:
         """Return the reports that the supervisor needs."""

@@ -345,6 +345,7 @@ class ClusterSession:
             tolerates=self.election.tolerates if self.leads else 0,
             stopping=self._stopping,
             trouble=self.status.storage_trouble[:TROUBLE_CHARS_MAX],
+            hears=self.heartbeats.heard(),
         )
         headers = heartbeat.headers() | self.releases.headers()
         await self.heartbeats.send(f"{identity.subject}.pulse", heartbeat.as_bytes(), headers)

@@ -17,6 +17,7 @@ from app_framework.cluster.membership.heartbeat import HeartbeatMonitor
 from app_framework.cluster.membership.leader_election import LeaderElection
 from app_framework.cluster.membership.releases import MemberReleases
 from app_framework.cluster.state import registry as document
+from app_framework.cluster.state.links import NO_FAULTS, Links, LinkWatch, describe_links
 from app_framework.cluster.state.quorum import UNKNOWN, Quorum
 from app_framework.cluster.state.registry import Registry, eligible
 from app_framework.cluster.state.view import ClusterView, NodeDocument, NodeState
@@ -43,6 +44,7 @@ class ClusterStatus:
         emptied: the silent nodes that run with a new data folder.
         running: the silent nodes that run all the same.
         disk_trouble: the reason why the voting servers of this node cannot store decisions; empty if they can.
+        links: the faults of the network. Any thread may read them.
     """
 
     def __init__(
@@ -59,6 +61,9 @@ class ClusterStatus:
         self._changed = changed
         self.emptied = self.running = frozenset[str]()
         self.disk_trouble = ""
+        self.links = NO_FAULTS
+        self._link_watch = LinkWatch()
+        self._had_leader = False
         self._remembered: Registry | None = None
         self._last = UNKNOWN
         self._whole: tuple[Registry | None, bool, Quorum] = None, False, UNKNOWN
@@ -170,6 +175,7 @@ class ClusterStatus:
             quorum=quorum,
             is_electing=leader_id is None and self.is_electing(quorum),
             troubles=troubles,
+            broken_links=self.links.broken,
         )
         return replace(view, advice=_advice(view, registry)) if registry and not quorum.holds else view
 
@@ -212,6 +218,7 @@ class ClusterStatus:
     def tick(self) -> None:
         """Check for changes. Call it a few times a second."""
         before, self._last = self._last, self.quorum()
+        self._watch_links(self._last)
         if before is self._last or before == self._last:
             return
         if not self._last.holds and (before.holds or before.is_lost != self._last.is_lost):
@@ -219,6 +226,21 @@ class ClusterStatus:
         elif not before.holds and self._last.holds:
             _logger.info("a majority of the voting nodes can be reached again")
         self._changed()
+
+    def _watch_links(self, quorum: Quorum) -> None:
+        """Compare whom the members hear."""
+        urls = {each.id: each.url for each in self.registry.members} if self.registry else {}
+        heard, before = self._heartbeats.heard(), self.links.broken
+        reports = {node: self._heartbeats.last[node].hears for node in heard} | {self._store.me.identity.name: heard}
+        broken, unreliable = self._link_watch.update(urls, reports, self._store.clock.monotonic_s())
+        self._had_leader = self._had_leader or self.leader_id(quorum) is not None
+        # A node that starts without a majority serves what it can alone.
+        majority = quorum.silent if self._had_leader and not quorum.holds else frozenset()
+        leader = self.election.state.holder or ""
+        self.links = Links(broken, unreliable, majority, leader, urls) if unreliable or majority else NO_FAULTS
+        if broken != before:
+            _logger.log(logging.WARNING if broken else logging.INFO, describe_links(broken) or "no link is broken now")
+            self._changed()
 
 
 def raft_status(view: ClusterView, registry: Registry | None) -> Mapping[str, Any]:

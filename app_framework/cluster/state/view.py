@@ -92,6 +92,7 @@ class ClusterView:
         is_electing: whether a majority of the voting nodes is there and will soon have a leader.
         troubles: why nodes cannot store decisions, with their disks, by node.
         advice: what restores the majority, in sentences; empty if nothing is known to be missing.
+        broken_links: the pairs of running nodes in which the second one receives nothing from the first.
     """
 
     enabled: bool
@@ -113,6 +114,7 @@ class ClusterView:
     is_electing: bool = False
     troubles: Mapping[str, str] = field(default_factory=dict)
     advice: str = ""
+    broken_links: tuple[tuple[str, str], ...] = ()
 
     @property
     def lag(self) -> int:
@@ -139,6 +141,7 @@ class ClusterView:
 
     def as_json(self) -> dict[str, object]:
         """Return the body of `GET /api/cluster`."""
+        links = [{"from": sender, "to": receiver} for sender, receiver in self.broken_links]
         return {
             "enabled": self.enabled,
             "clusterId": self.cluster_id,
@@ -151,6 +154,7 @@ class ClusterView:
             "tolerates": self.tolerates,
             "place": self.place,
             "nodes": [node.as_json() for node in self.nodes],
+            **({"brokenLinks": links} if links else {}),
         }
 
 

@@ -181,7 +181,7 @@ class LocalConsensusStore(FollowedStore):
         self._end_watches()  # they begin again
         return revision
 
-    def import_entries(self, entries: Iterable[Entry]) -> None:
+    def import_entries(self, entries: Iterable[Entry | Change]) -> None:
         """Write entries with their own revisions into an empty store, all or none."""
         with self._writing("import") as db:
             rows = [(each.revision, each.key, each.value) for each in entries]
