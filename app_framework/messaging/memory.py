@@ -66,6 +66,8 @@ class MemoryNetwork:
         self._links: dict[tuple[str, str], MemoryLink] = {}
         self._group_of: dict[str, int] = {}
         self._split = self._silent = False
+        self._cuts: set[tuple[str, str]] = set()
+        """The directions in which everything is lost silently."""
         self._inboxes = itertools.count(1)
         self._latency = NO_FAULTS
         """The delay between two different nodes that have no other one."""
@@ -166,7 +168,7 @@ class MemoryNetwork:
     def reaches(self, a: str, b: str) -> bool:
         """Return whether messages from one node reach another now: both connected, not split, and none held."""
         there = all(any(bus.connected for bus in self._buses.get(name, ())) for name in (a, b))
-        link = self._links.get((a, b))
+        link, there = self._links.get((a, b)), there and (a, b) not in self._cuts
         return there and (not self._split or self._together(a, b)) and not (link is not None and link.is_held)
 
     def __repr__(self) -> str:
@@ -195,7 +197,7 @@ class MemoryNetwork:
             return "blocked" if self._silent else "refused"
         link, drop = self._links.get((a, b)), self._faults_between(a, b).drop
         is_blocked = (link is not None and link.is_held) or (drop and self._random.random() < drop)
-        return "blocked" if is_blocked else "open"
+        return "blocked" if is_blocked or (a, b) in self._cuts else "open"
 
     def _delay_s(self, a: str, b: str) -> float:
         """Return the time that a packet takes from one node to another."""
@@ -275,7 +277,7 @@ class MemoryNetwork:
         deliver = partial(self._deliver, a, receiver, message)
         link = self._links.get((a, b))
         faults = self._faults_between(a, b)
-        if self._split and not self._together(a, b):
+        if (self._split and not self._together(a, b)) or (a, b) in self._cuts:
             self._note(now_s, "lost", a, b, message)
         elif faults is NO_FAULTS and (link is None or link.is_idle):
             deliver()

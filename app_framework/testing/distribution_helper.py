@@ -38,6 +38,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any, Self, TypeAlias, TypeVar, cast
 
 from app_framework.boot.config.properties import parse_duration
+from app_framework.cluster.state.links import DISTRUST_S
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.database.model.changes import Change, Commit, Insert
@@ -61,7 +62,7 @@ if TYPE_CHECKING:  # methods import what cubes need, because that takes longer t
     from app_framework.distribution.serving.masks import MaskReport
     from app_framework.olap.cube import Cube
     from app_framework.olap.model.definition import CubeDefinition
-    from app_framework.testing.clusters.cluster import ApplicationCluster
+    from app_framework.testing.clusters.cluster import ApplicationCluster, DiskSnapshot
     from app_framework.testing.clusters.node import ApplicationNode
     from app_framework.testing.clusters.settings import ClusterSettings
     from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
@@ -335,6 +336,35 @@ class DistributionTestHelper(NetworkFaults):
             self._start(each)
         self._settled([self._data[name]] if check and name in self._data else ())
 
+    def stop(self, *nodes: NamedNode | str) -> None:
+        """Stop nodes of the cluster normally and at the same time, by default all, and wait until they have ended."""
+        if names := [name for name in self._cluster_nodes("stop", nodes) if self._processes[name].alive]:
+            self._note_fault(f"stop {', '.join(names)}")
+            self._application_cluster("stop").stop(names)
+
+    def start(self, *nodes: NamedNode | str) -> None:
+        """Start nodes of the cluster at the same time, by default all that are down. Then wait as `restart` does."""
+        if names := [name for name in self._cluster_nodes("start", nodes) if not self._processes[name].alive]:
+            self._note_fault(f"start {', '.join(names)}")
+            self._application_cluster("start").start(names)
+        self.settle()
+
+    def snapshot(self, node: NamedNode | str) -> DiskSnapshot:
+        """Return a copy of the disk of a node of the cluster, for `restore`. The node may be running."""
+        (name,) = self._cluster_nodes("snapshot", [node])
+        self._note_fault(f"snapshot {name}")
+        return self._application_cluster("snapshot").snapshot(name)
+
+    def restore(self, node: NamedNode | str, snapshot: DiskSnapshot) -> None:
+        """Kill a node if it runs, and give it an earlier disk back. It stays down until `start` or `restart`."""
+        (name,) = self._cluster_nodes("restore", [node])
+        if getattr(snapshot, "node", None) != name:
+            raise ValueError(f"`restore` needs a result of `snapshot({name!r})`, not {snapshot!r}")
+        if self._processes[name].alive:
+            self.kill(name)
+        self._note_fault(f"restore {name}")
+        self._application_cluster("restore").restore(snapshot)
+
     def chaos(
         self,
         for_: Duration = "5m",
@@ -350,7 +380,7 @@ class DistributionTestHelper(NetworkFaults):
             for_: the virtual time with faults.
             every: a function that is called about once a second, or several that are called at the same time. A call
                 ends without failing the test if its node is down or does not answer.
-            faults: the kinds of faults: ``kill``, ``split``, ``hold`` and ``delay``.
+            faults: the kinds of faults: ``kill``, ``split``, ``cut``, ``hold``, ``delay``, ``stop`` and ``restore``.
 
         Raises:
             UnsettledError: if the cluster does not recover.
@@ -529,8 +559,10 @@ class DistributionTestHelper(NetworkFaults):
             UnsettledError: if this does not happen in time.
         """
         self.run_ready()
-        until_s = self.now + timeout_s
+        until_s, is_extended = self.now + timeout_s, False
         while waiting := self._unsettled():
+            if self.now >= until_s and not is_extended and self._cluster and self._cluster.distrusts_links():
+                until_s, is_extended = until_s + DISTRUST_S[1], True
             if self.now >= until_s:
                 raise UnsettledError(waiting, self.report())
             self.advance(SETTLE_STEP_S)
@@ -565,12 +597,21 @@ class DistributionTestHelper(NetworkFaults):
     def _new_cluster(self, settings: ClusterSettings) -> ApplicationCluster:
         from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
 
+        self._loop.refuse_async_test()
         return SimulatedCluster(settings, self._loop, self.network, self.seed)
 
     def _application_cluster(self, what: str) -> ApplicationCluster:
         if self._cluster is None:
             raise ValueError(f"`{what}` needs a cluster; call `distribution.cluster(app)` first")
         return self._cluster
+
+    def _cluster_nodes(self, what: str, nodes: Sequence[NamedNode | str]) -> list[str]:
+        """Return the names of some nodes of the cluster; those of all for none."""
+        members = self._application_cluster(what).nodes
+        names = [*dict.fromkeys(map(self._known, nodes or members))]
+        if others := [name for name in names if name not in members]:
+            raise ValueError(f"`{what}` is for the nodes of `cluster`; use `kill` and `restart` for {others[0]!r}")
+        return names
 
     def _simulated_cluster(self, what: str) -> SimulatedCluster:
         return cast("SimulatedCluster", self._application_cluster(what))

@@ -96,10 +96,25 @@ class NetworkFaults(ABC):
         self._note_fault(f"split {sides}{', silently' if silent else ''}")
         self.network.split(*names, silent=silent)
 
+    def cut(self, node: NamedNode | str, other: NamedNode | str, *, one_way: bool = False) -> None:
+        """Break the link between two nodes until `heal`, like a wrong firewall rule. Both still reach all others.
+
+        Args:
+            node: one end.
+            other: the other end.
+            one_way: whether only the messages that `node` sends are lost.
+        """
+        ends = self._known(node), self._known(other)
+        if ends[0] == ends[1]:
+            raise ValueError(f"`cut` needs two different nodes, not {ends[0]!r} twice")
+        self._note_fault(f"cut {self._ends(node, other)}{', one way' if one_way else ''}")
+        self.network._cuts |= {ends} if one_way else {ends, ends[::-1]}
+
     def heal(self) -> None:
         """End every fault, including `split`, and deliver held messages."""
         self._note_fault("heal")
         self.network.heal()
+        self.network._cuts.clear()
         for a, b in combinations(self._names(), 2):
             self.network.release(a, b)
         self._held.clear()

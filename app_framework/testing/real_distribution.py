@@ -83,6 +83,10 @@ class RealDistribution(DistributionTestHelper):
         """Refuse, because the network is real."""
         raise NotOnRealNodesError("splits of the network")
 
+    def cut(self, node: NamedNode | str, other: NamedNode | str, *, one_way: bool = False) -> NoReturn:
+        """Refuse, because the network is real."""
+        raise NotOnRealNodesError("broken links")
+
     def _rule(self, node: NamedNode | str, other: NamedNode | str | None, faults: object) -> NoReturn:
         raise NotOnRealNodesError("faults of single messages")
 

@@ -129,6 +129,11 @@ class RealProcess:
             self._http.close()
             self._http = None
 
+    def request_stop(self) -> None:
+        """Let the process begin a normal stop."""
+        self.resume()
+        self._signal(signal.SIGTERM)
+
     def pause(self) -> None:
         """Pause the process."""
         if not self._paused:

@@ -2,7 +2,8 @@
 
 The gap between two steps of an application is often a few milliseconds, which a fault at a random time hardly ever
 hits. So most faults are aimed: each picks one of the lines at which the application has waited, all with the same
-chance however rarely they run, and strikes the next node that waits there.
+chance however rarely they run, and strikes the next node that waits there. A line may never run again, so
+each wait has a limit, after which the fault strikes anyway.
 
 Every fault is drawn before the first one happens. So a run can leave some out, and the others remain the same.
 """
@@ -25,6 +26,7 @@ import httpx
 
 from app_framework._internal.background import wait_briefly
 from app_framework.errors import did_you_mean, near_matches
+from app_framework.testing.clusters.cluster import DiskSnapshot
 from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
 from app_framework.testing.clusters.timeline import node_of_caller
 from app_framework.testing.network_faults import NetworkFaults
@@ -32,7 +34,8 @@ from app_framework.testing.simulated_node import NodeIsDownError
 from app_framework.testing.simulation.application_code import Place
 from app_framework.testing.virtual_time import OWNER
 
-KINDS = ("kill", "split", "hold", "delay")
+OF_NETWORK = ("split", "cut", "hold", "delay")
+KINDS = ("kill", *OF_NETWORK, "stop", "restore")
 BETWEEN_S = (5.0, 20.0)
 """The time between the beginnings of two faults, unless the first one is not over."""
 LASTS_S = ((0.2, 2.0), (2.0, 8.0), (8.0, 25.0))
@@ -40,6 +43,11 @@ LASTS_S = ((0.2, 2.0), (2.0, 8.0), (8.0, 25.0))
 RECOVERY_S = 2.0
 """The shortest time without a fault."""
 AIMED_SHARE = 0.75
+AIM_S = (5.0, 65.0)
+"""The time that an aimed fault waits for its line. One at a time waits long, for lines such as those of tasks."""
+SNAPSHOT_AGE_S = (0.5, 30.0)
+APART_S = 30.0
+"""The time for which restored nodes go on without the one that is split off. Keyed tables wait 18 s for it."""
 ROUND_TRIPS_S = 0.012
 """About the time that a replicated write takes. An aimed fault that does not strike at once does so within it."""
 
@@ -61,6 +69,16 @@ class _Fault:
     after_s: float  # the time between the arrival at this line and the fault
 
 
+@dataclass(frozen=True, slots=True)
+class _Ending:
+    """The steps that follow the beginning of a fault, in their order."""
+
+    stops: Sequence[asyncio.Future[None]] = ()  # done when the nodes have stopped
+    restored: Sequence[str] = ()  # the nodes that get an earlier disk
+    started: Sequence[str] = ()
+    heals: bool = False
+
+
 class Chaos:
     """One call of `DistributionTestHelper.chaos`.
 
@@ -79,6 +97,8 @@ class Chaos:
             if kind not in KINDS:
                 hint = did_you_mean(near_matches(kind, KINDS)) or f"There are: {', '.join(KINDS)}"
                 raise ValueError(f"chaos has no fault {kind!r}. {hint}")
+        if self._kinds and len(cluster.nodes) == 1 and {*self._kinds} <= {*OF_NETWORK}:
+            raise ValueError(f"the fault {self._kinds[0]!r} needs a cluster of at least two nodes")
         self._cluster = cluster
         self._network = network
         self._chosen = chosen
@@ -87,6 +107,8 @@ class Chaos:
         self._sites: set[Site] = set()
         self._armed: dict[_Fault, Site] = {}
         """The aimed faults whose time has come, each with its site; empty while the application has not waited."""
+        self._patient: _Fault | None = None
+        self._snapshots: dict[tuple[_Fault, str], DiskSnapshot] = {}
         self._due: list[_Fault] = []
         self._present: asyncio.Task[None] | None = None
         self._over = asyncio.Event()
@@ -99,7 +121,11 @@ class Chaos:
         loop, machine = self._loop, self._cluster.machine
         end_s = loop.time() + seconds
         faults = [each for each in self._draw_faults(end_s) if self._chosen is None or each.number in self._chosen]
-        timers = [loop.call_at(each.from_s, self._arm, each) for each in faults]
+        timers = [loop.call_at(each.from_s, self._arm, each, end_s) for each in faults]
+        for fault in (each for each in faults if each.kind == "restore"):
+            for node in self._cluster.nodes:
+                age_s = self._chance(fault, node).uniform(*SNAPSHOT_AGE_S)
+                timers.append(loop.call_at(fault.from_s - age_s, self._take_snapshot, fault, node))
         timers.append(loop.call_at(end_s, self._end))
         times_s = list(self._draw_times(end_s))
         loop.on_step, machine.threads.on_wait = self._watch_task, self._watch_thread
@@ -117,7 +143,7 @@ class Chaos:
 
     def _draw_faults(self, end_s: float) -> Iterator[_Fault]:
         draw, names = self._random, list(self._cluster.nodes)
-        kinds = [each for each in self._kinds if each == "kill" or len(names) > 1]
+        kinds = [each for each in self._kinds if each not in OF_NETWORK or len(names) > 1]
         time_s = self._loop.time() + draw.uniform(0.1, 0.5) * min(BETWEEN_S[1], end_s - self._loop.time())
         while kinds and time_s < end_s:
             self._cluster.fault_count += 1
@@ -133,6 +159,10 @@ class Chaos:
                 after_s=0.0 if draw.random() < (0.6 if kind == "kill" else 0.2) else after_s,
             )
             time_s += draw.uniform(*BETWEEN_S)
+
+    def _chance(self, fault: _Fault, purpose: str) -> Random:
+        """Return random numbers for details of one fault, which do not depend on the other faults."""
+        return Random(f"chaos {self._cluster.seed} {fault.number} {purpose}")  # noqa: S311 (not a secret)
 
     def _draw_times(self, end_s: float) -> Iterator[float]:
         time_s = self._loop.time()
@@ -162,14 +192,36 @@ class Chaos:
     def _end(self) -> None:
         self._loop.on_step = self._cluster.machine.threads.on_wait = None
         self._due.clear()
+        self._armed.clear()
         self._over.set()
 
     # -- choosing the moment -------------------------------------------------------------------------------------------
 
-    def _arm(self, fault: _Fault) -> None:
+    def _arm(self, fault: _Fault, end_s: float) -> None:
         if fault.is_aimed and self._sites:
             self._armed[fault] = max(self._sites, key=partial(self._rank, fault))
-        elif self._present is None:
+            left_s = end_s - self._loop.time()
+            self._loop.call_later(AIM_S[0], self._limit_aim, fault)
+            self._loop.call_later(min(AIM_S[1], max(left_s / 2, left_s - BETWEEN_S[1])), self._give_up_aim, fault)
+        else:
+            self._queue(fault)
+
+    def _limit_aim(self, fault: _Fault) -> None:
+        if fault not in self._armed:
+            return
+        if self._present is not None:  # it has had no chance
+            self._present.add_done_callback(lambda _: self._loop.call_later(AIM_S[0], self._limit_aim, fault))
+        elif self._patient in self._armed:
+            self._give_up_aim(fault)
+        else:
+            self._patient = fault
+
+    def _give_up_aim(self, fault: _Fault) -> None:
+        if self._armed.pop(fault, None) is not None:
+            self._queue(fault)
+
+    def _queue(self, fault: _Fault) -> None:
+        if self._present is None:
             self._begin(fault)
         else:
             self._due.append(fault)
@@ -206,42 +258,79 @@ class Chaos:
         if not node:
             node = fault.victim or (self._cluster.leader() or next(iter(self._cluster.nodes.values()))).name
         is_late = bool(site and fault.after_s)
-        if not is_late:
-            self._strike(fault, node, site)
-        self._present = self._loop.create_task(self._last(fault, node, site, is_late=is_late), name="fault")
+        ending = None if is_late else self._strike(fault, node, site)
+        self._present = self._loop.create_task(self._last(fault, node, site, ending), name="fault")
 
-    async def _last(self, fault: _Fault, node: str, site: Site, *, is_late: bool) -> None:
-        if is_late:
+    async def _last(self, fault: _Fault, node: str, site: Site, ending: _Ending | None) -> None:
+        cluster = self._cluster
+        if ending is None:
             await asyncio.sleep(fault.after_s)
-            self._strike(fault, node, site)
+            ending = self._strike(fault, node, site)
+        await asyncio.gather(*ending.stops)
+        for name in ending.restored:
+            cluster.restore(self._snapshots[fault, name])
         await wait_briefly(self._over, fault.lasts_s)
-        if fault.kind != "kill":
-            self._network.heal()
-        elif not self._cluster.processes[node].alive:
-            self._cluster.note(f"restart {node}")
-            if (failure := await self._cluster.processes[node].start()) is not None:
+        if down := [name for name in ending.started if not cluster.processes[name].alive]:
+            cluster.note(f"restart {', '.join(down)}")
+            for failure in filter(None, await asyncio.gather(*(cluster.processes[name].start() for name in down))):
                 self._loop.abort(failure)
+        if ending.heals:
+            if down:
+                await wait_briefly(self._over, APART_S)
+            self._network.heal()
         await wait_briefly(self._over, RECOVERY_S)
         self._present = None
         if self._due:
             self._begin(self._due.pop(0))
 
-    def _strike(self, fault: _Fault, node: str, site: Site) -> None:
-        action = "split off" if fault.kind == "split" else fault.kind
-        text = f"fault {fault.number}: {action} {node}{' silently' * (fault.kind == 'split' and fault.is_silent)}"
+    def _take_snapshot(self, fault: _Fault, node: str) -> None:
+        self._snapshots[fault, node] = self._cluster.snapshot(node)
+
+    def _strike(self, fault: _Fault, node: str, site: Site) -> _Ending:
+        self._cluster.timeline.is_muted = True  # it has a better description than that of the helper
+        if fault.kind in OF_NETWORK:
+            action, ending = self._break_network(fault, node), _Ending(heals=True)
+        else:
+            action, ending = self._end_nodes(fault, node, loses_sent=bool(site) and not fault.after_s)
+        self._cluster.timeline.is_muted = False
+        text = f"fault {fault.number}: {action}"
         if site:
-            moment = f"{fault.after_s * 1000:.1f} ms after it began to wait" if fault.after_s else "as it waits"
+            who = node if fault.kind in ("cut", "stop", "restore") else "it"
+            moment = f"{fault.after_s * 1000:.1f} ms after {who} began to wait" if fault.after_s else f"as {who} waits"
             text += f" {moment} at {', called from '.join(map(str, site[:-3:-1]))}"
         self._cluster.note(text)
         self._cluster.struck[fault.number] = text
-        process = self._cluster.processes[node]
-        self._cluster.timeline.is_muted = True  # it has a better description than that of the helper
+        return ending
+
+    def _break_network(self, fault: _Fault, node: str) -> str:
+        """Cause a fault of the network, and return its description."""
         if fault.kind == "split":
             self._network.split([node], silent=fault.is_silent)
-        elif fault.kind == "hold":
+            return f"split off {node}{' silently' * fault.is_silent}"
+        if fault.kind == "cut":
+            chance = self._chance(fault, "link")
+            ends = chance.sample([node, chance.choice([each for each in self._cluster.nodes if each != node])], 2)
+            self._network.cut(*ends, one_way=(one_way := chance.random() < 0.5))
+            return f"cut {ends[0]} and {ends[1]}{', one way' * one_way}"
+        if fault.kind == "hold":
             self._network.hold(node)
-        elif fault.kind == "delay":
+        else:
             self._network.delay(node, (0.0, fault.lasts_s / 4))
-        elif process.alive:
-            process.kill(loses_sent=bool(site) and not fault.after_s)
-        self._cluster.timeline.is_muted = False
+        return f"{fault.kind} {node}"
+
+    def _end_nodes(self, fault: _Fault, node: str, *, loses_sent: bool) -> tuple[str, _Ending]:
+        """Kill or stop nodes, and return the description of the fault with its further steps."""
+        running = {name: each for name, each in self._cluster.processes.items() if each.alive}
+        others, restored = [name for name in running if name != node], [node] * (fault.kind == "restore")
+        way = self._chance(fault, "way").choice(["kill", "stop", "split"]) if restored else fault.kind
+        if way == "stop":
+            ending = _Ending([each.stop() for each in running.values()], restored, [*running])
+            return f"stop all nodes{f' and restore {node}' * len(restored)}", ending
+        if way == "split" and others:
+            self._network.split([node], silent=fault.is_silent)
+            for name in others:
+                running[name].kill()
+            return f"split off {node} and restore {', '.join(others)}", _Ending((), others, others, heals=True)
+        if node in running:
+            running[node].kill(loses_sent=loses_sent)
+        return f"{fault.kind} {node}", _Ending((), restored, [node])

@@ -4,18 +4,31 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from app_framework.testing.clusters.status import NodeStatus, unsettled
 
 if TYPE_CHECKING:
     from app_framework.boot import ApplicationContext
+    from app_framework.cluster.store.interface import Change
     from app_framework.testing.clusters.node import ApplicationNode
     from app_framework.testing.simulated_node import NodeProcess
 
 T = TypeVar("T")
 REQUEST_TIMEOUT_S = 60.0
 """The timeout of the test's clients. It is longer than those of the framework, so that tests see their errors."""
+
+
+@dataclass(frozen=True, slots=True)
+class DiskSnapshot:
+    """A copy of the disk of a node."""
+
+    node: str
+    folder: Path  # the copy of its data folder
+    # The content of its simulated voting servers, by the id of their cluster.
+    decisions: Mapping[str, Sequence[Change]] = field(default_factory=dict, repr=False)
 
 
 class ApplicationCluster(ABC):
@@ -40,6 +53,10 @@ class ApplicationCluster(ABC):
             return []
         return list(unsettled({name: self.status_of(name) for name in self.nodes}))
 
+    def distrusts_links(self) -> bool:
+        """Return whether the leader waits to see if a repaired link lasts, before partitions move back."""
+        return any(status.term and status.distrusts_links for name in self.nodes if (status := self.status_of(name)))
+
     @abstractmethod
     def start(self, names: Sequence[str]) -> None:
         """Start nodes at the same time, and wait until they are ready.
@@ -47,6 +64,18 @@ class ApplicationCluster(ABC):
         Raises:
             NodeStartError: if one does not start.
         """
+
+    @abstractmethod
+    def stop(self, names: Sequence[str]) -> None:
+        """Stop running nodes normally and at the same time, and wait until they have ended."""
+
+    @abstractmethod
+    def snapshot(self, name: str) -> DiskSnapshot:
+        """Copy the disk of a node as of one moment."""
+
+    @abstractmethod
+    def restore(self, snapshot: DiskSnapshot) -> None:
+        """Replace the disk of a node that is down."""
 
     @abstractmethod
     def status_of(self, name: str) -> NodeStatus | None:

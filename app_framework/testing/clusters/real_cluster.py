@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import inspect
 import json
+import shutil
 import socket
 import sys
+import tempfile
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -17,12 +19,12 @@ import httpx
 from typing_extensions import override
 
 from app_framework.boot import Application
-from app_framework.testing.clusters.cluster import REQUEST_TIMEOUT_S, ApplicationCluster
+from app_framework.testing.clusters.cluster import REQUEST_TIMEOUT_S, ApplicationCluster, DiskSnapshot
 from app_framework.testing.clusters.node import ApplicationNode, NodeStartError
 from app_framework.testing.clusters.settings import ClusterSettings
 from app_framework.testing.clusters.status import NodeStatus
 from app_framework.testing.distribution_helper import NotOnRealNodesError
-from app_framework.testing.real_process import ProcessEndedError, RealProcess
+from app_framework.testing.real_process import ProcessEndedError, RealProcess, wait_until
 
 T = TypeVar("T")
 _MAIN = "app_framework.testing.clusters.real_node"
@@ -74,6 +76,27 @@ class RealCluster(ApplicationCluster):
                 self.processes[name].wait_until_ready()
         except ProcessEndedError as error:
             raise NodeStartError(error.node, error.log) from None
+
+    @override
+    def stop(self, names: Sequence[str]) -> None:
+        for name in names:
+            self.processes[name].request_stop()
+        wait_until(lambda: not any(self.processes[name].alive for name in names))
+        for name in names:
+            self.processes[name].kill()  # closes its client
+
+    @override
+    def snapshot(self, name: str) -> DiskSnapshot:
+        if self.processes[name].alive:
+            raise NotOnRealNodesError("a snapshot of a running node, whose files change while they are copied")
+        copy = Path(tempfile.mkdtemp(prefix="snapshot-", dir=self._folder / name))
+        shutil.copytree(self._folder / name / "data", copy, symlinks=True, dirs_exist_ok=True)
+        return DiskSnapshot(name, copy)
+
+    @override
+    def restore(self, snapshot: DiskSnapshot) -> None:
+        shutil.rmtree(data := self._folder / snapshot.node / "data")
+        shutil.copytree(snapshot.folder, data, symlinks=True)
 
     @override
     def status_of(self, name: str) -> NodeStatus | None:

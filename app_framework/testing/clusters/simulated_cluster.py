@@ -24,7 +24,7 @@ from app_framework.client.background_loop import BackgroundLoop
 from app_framework.cluster.backends.memory import MemoryHub
 from app_framework.messaging.bus import Message
 from app_framework.messaging.memory import Faults, MemoryNetwork
-from app_framework.testing.clusters.cluster import REQUEST_TIMEOUT_S, ApplicationCluster
+from app_framework.testing.clusters.cluster import REQUEST_TIMEOUT_S, ApplicationCluster, DiskSnapshot
 from app_framework.testing.clusters.node import ApplicationNode
 from app_framework.testing.clusters.settings import ClusterSettings
 from app_framework.testing.clusters.simulated_http import SimulatedHttp
@@ -63,6 +63,7 @@ class SimulatedCluster(ApplicationCluster):
         self.term = self.fault_count = 0
         self.struck: dict[int, str] = {}
         self._final_report = ""
+        self._snapshots = 0
         with ExitStack() as exits:
             self.folder = Path(tempfile.mkdtemp(prefix="app-framework-cluster-")).resolve()
             exits.callback(shutil.rmtree, self.folder, ignore_errors=True)
@@ -94,6 +95,27 @@ class SimulatedCluster(ApplicationCluster):
 
         with self.machine.awaiting_outside():
             self.machine.wait(wait_for_starts())
+
+    @override
+    def stop(self, names: Sequence[str]) -> None:
+        with self.machine.awaiting_outside():
+            for ended in [self.processes[name].stop() for name in names]:
+                self.machine.wait(ended)
+
+    @override
+    def snapshot(self, name: str) -> DiskSnapshot:
+        self._snapshots += 1
+        self.processes[name].copy_disk(copy := self.folder / f"snapshot.{self._snapshots}")
+        voters = {uid: each for uid, each in self.hub.quorums.items() if name in each.servers.values()}
+        return DiskSnapshot(
+            name, copy, {uid: each.restored.get(name, each.store.rows()) for uid, each in voters.items()}
+        )
+
+    @override
+    def restore(self, snapshot: DiskSnapshot) -> None:
+        self.processes[snapshot.node].disk = snapshot.folder
+        for uid, decisions in snapshot.decisions.items():
+            self.hub.quorums[uid].restored[snapshot.node] = decisions
 
     def skip(self, seconds: float) -> None:
         """Set the date forward, and advance the clock until the schedulers have noticed it."""

@@ -59,6 +59,7 @@ class SimulatedProcess:
 
     Attributes:
         lives: all runs, the newest last. Those that were killed keep their files open until the end of the test.
+        disk: the folder with the present files of the node; None before its first start.
     """
 
     def __init__(self, cluster: SimulatedCluster, name: str) -> None:
@@ -66,6 +67,7 @@ class SimulatedProcess:
         self.host = f"{name.lower()}.localhost"
         self.url = f"http://{self.host}:{PORT}"
         self.lives: list[Life] = []
+        self.disk: Path | None = None
         self.alive = False
         self._cluster = cluster
         self._loop = cluster.machine.loop
@@ -85,14 +87,26 @@ class SimulatedProcess:
         """Begin to start the application. The future has the error of the start, if there is one."""
         cluster, owner = self._cluster, f"{self.name}#{len(self.lives) + 1}"
         folder = cluster.folder / owner.replace("#", "-")
-        if self.lives and self.lives[-1].folder.exists():  # the killed process still has its locks on the old files
-            shutil.copytree(self.lives[-1].folder, folder, ignore=shutil.ignore_patterns("*-shm"))
+        self.copy_disk(folder)  # the killed process still has its locks on the old files
+        self.disk = folder
         life = Life(owner, folder, MemoryBackend(cluster.hub, self.name), self._loop.create_future())
         life.context = life.variables.run(self._new_context, life)
         self.lives.append(life)
         self.alive = True
         self._loop.create_task(self._live(life), name=f"node {self.name}", context=life.variables)
         return life.started
+
+    def copy_disk(self, folder: Path) -> None:
+        """Copy the files of the node into a new folder."""
+        if self.disk is not None and self.disk.exists():
+            shutil.copytree(self.disk, folder, ignore=shutil.ignore_patterns("*-shm"))
+
+    def stop(self) -> asyncio.Future[None]:
+        """Begin a normal stop, as after SIGTERM. The future is done when the process has ended."""
+        life, ended = self.life, self._loop.create_future()
+        life.on_kill[ended] = lambda: None if ended.done() else ended.set_result(None)
+        self._loop.call_soon(life.context.request_stop, context=life.variables)
+        return ended
 
     def kill(self, *, loses_sent: bool = False) -> None:
         """End the process like ``kill -9``: none of its code runs again.

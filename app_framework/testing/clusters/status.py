@@ -20,6 +20,7 @@ class NodeStatus:
     waiting: Sequence[str]  # the things that it has yet to do, as the ends of sentences
     data_cubes: Sequence[Sequence[str]]  # name, cluster and application of each one
     query_cubes: Sequence[Sequence[Any]]  # name, cluster, applications, and the nodes and cubes that each one knows
+    distrusts_links: bool  # whether a link has been broken lately
 
 
 def read_status(context: ApplicationContext) -> NodeStatus:
@@ -33,7 +34,7 @@ def read_status(context: ApplicationContext) -> NodeStatus:
             query_cubes += [(name, each.cluster, [*each.applications], known)] if each.state == "started" else []
     members = [each.id for each in node.view().nodes if each.status == "ACTIVE"]
     waiting = [*_membership_work(context, node), *_table_work(context), *_document_work(context)]
-    return NodeStatus(node.led_term(), members, waiting, data_cubes, query_cubes)
+    return NodeStatus(node.led_term(), members, waiting, data_cubes, query_cubes, bool(node._links().unreliable))
 
 
 def unsettled(statuses: Mapping[str, NodeStatus | None]) -> Iterator[str]:
@@ -62,6 +63,8 @@ def _membership_work(context: ApplicationContext, node: ClusterNode) -> Iterator
         yield f"is not active: {reason}"
     elif view.leader_id is None:
         yield "knows no leader"
+    elif view.broken_links or "tables" in context.availability.readiness.reasons:
+        yield "has not noticed that the network is repaired"
     else:
         possible = sum(each.wants != "watcher" for each in session.registry.members)
         tolerates = (min(possible, context.environment.bind(ClusterProperties).voters_max) - 1) // 2

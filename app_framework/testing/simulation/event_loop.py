@@ -8,7 +8,7 @@ import itertools
 import selectors
 import threading
 from collections import deque
-from collections.abc import Callable, Coroutine, Generator, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping
 from contextlib import suppress
 from heapq import heappop, heappush
 from time import monotonic as real_time_s
@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 
 from typing_extensions import override
 
+from app_framework.errors import FrameworkError
 from app_framework.testing.virtual_time import OWNER, STALLED_AFTER_S, SimulationLoop
 
 T = TypeVar("T")
@@ -72,6 +73,26 @@ class ProcessLoop(SimulationLoop):
         """Let all owners run again, so that they can release what they have."""
         frozen, self._frozen = self._frozen, {}
         self._ready.extend(handle for handles in frozen.values() for handle in handles)
+
+    def refuse_async_test(self, work: object = None) -> None:
+        """Raise an error that says how to write the test if another event loop runs, and close unused work then."""
+        if asyncio._get_running_loop() not in (None, self):
+            if isinstance(work, Coroutine):
+                work.close()
+            raise FrameworkError(
+                "simulated nodes have their own event loop, so they cannot run in an `async def` test or fixture. "
+                "Write it with `def`, and await coroutines with `node.run(…)`"
+            )
+
+    @override
+    def run_until_complete(self, future: Awaitable[T] | Generator[Any, None, T]) -> T:
+        self.refuse_async_test(future)
+        return super().run_until_complete(future)
+
+    @override
+    def run_forever(self) -> None:
+        self.refuse_async_test()
+        super().run_forever()
 
     def abort(self, error: BaseException) -> None:
         """Raise an error where the test waits, and not in the code that runs now."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import re
 import subprocess
@@ -9,8 +10,11 @@ import sys
 from pathlib import Path
 
 import pytest
+from fastapi import APIRouter
 from hypothesis import given, strategies as st
 
+from app_framework import Application
+from app_framework.errors import FrameworkError
 from app_framework.testing import DistributionTestHelper
 from app_framework.testing.clusters.shrinking import shrink
 from tests.testing.clusters.shop import MISTAKES, find_mistakes
@@ -97,6 +101,30 @@ def test_a_failure_is_reduced_to_the_fewest_faults_and_can_be_replayed(pytester:
     replayed = pytester.runpytest_subprocess("-p", "no:cacheprovider", *command)
     replayed.assert_outcomes(failed=1)
     assert re.findall(r"history \w+", replayed.stdout.str()) == re.findall(r"history \w+", shrunk)
+
+
+@pytest.mark.slow
+def test_faults_come_although_their_lines_never_run_again(distribution: DistributionTestHelper) -> None:
+    router = APIRouter()
+
+    @router.post("/signup")
+    async def sign_up() -> None:
+        await asyncio.sleep(0.01)
+
+    (node,), answers = distribution.cluster(Application("shop", sources=[router]), nodes=1), []
+    distribution.chaos("2m", every=lambda: answers or answers.append(node.client.post("/signup")))
+    assert distribution.report().count("  fault ") >= 7
+    with pytest.raises(ValueError, match="at least two nodes"):
+        distribution.chaos(faults=["cut"])
+
+
+def test_an_async_test_is_told_how_to_write_it(distribution: DistributionTestHelper) -> None:
+    async def test() -> None:
+        for call in (lambda: distribution.cluster(Application("shop")), lambda: distribution.advance(1)):
+            with pytest.raises(FrameworkError, match=r"Write it with `def`, and await coroutines with `node\.run"):
+                call()
+
+    asyncio.run(test())
 
 
 @given(st.sets(st.integers(1, 20), max_size=4))
