@@ -41,7 +41,13 @@ ROOMS = ("boot", "client", "cluster", "database", "errors", "messaging", "olap",
 MENUS = ("app_framework", *(f"app_framework.{room}" for room in ROOMS))
 HEADING = "<!-- Written by docs/generate.py from the code; `make docs` writes it again. -->"
 COLUMNS = 100
-STARTERS = {"backup": "web", "engines": "clickhouse` or `spark", "sql_endpoint": "sql-endpoint", "tables": "documents"}
+STARTERS = {
+    "backup": "web",
+    "engines": "clickhouse` or `spark",
+    "outbox": "messaging` and `sql",
+    "sql_endpoint": "sql-endpoint",
+    "tables": "documents",
+}
 """The starters of packages whose names are different."""
 
 Row = tuple[str, ...]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, cast
 
@@ -25,6 +26,7 @@ from app_framework.database.properties import DatabaseProperties
 from app_framework.feeds.properties import FeedProperties, FeedsProperties
 from app_framework.messaging.messengers import Messengers
 from app_framework.messaging.properties import MessagingProperties
+from app_framework.messaging.subject import matches
 
 if TYPE_CHECKING:
     from app_framework.feeds.directory import DirectoryFeed
@@ -34,6 +36,8 @@ if TYPE_CHECKING:
     from app_framework.olap.execution.row_formats import RowFormat
 
 __getattr__, __dir__ = lazy_exports(globals())
+
+_logger = logging.getLogger(__name__)
 
 
 class Feeds(Lifecycle):
@@ -99,6 +103,7 @@ class FeedsAutoConfiguration:
             problems += _without_messengers(properties.feeds)
         if problems:
             raise ModelError(problems)
+        _warn_of_events_in_memory(properties.feeds, environment)
         feeds = [_feed(name, each, database, messengers) for name, each in properties.feeds.items()]
         for feed in feeds:
             if metrics is not None:
@@ -133,6 +138,13 @@ def _list_forwarded(environment: Environment) -> list[str]:
         if environment.contains("messaging.subjects")
         else []
     )
+
+
+def _warn_of_events_in_memory(feeds: Mapping[str, FeedProperties], environment: Environment) -> None:
+    for name, feed in feeds.items():
+        has_events = any(matches(feed.subject or "", subject) for subject in _list_forwarded(environment))
+        if has_events and environment.bind(DatabaseProperties).path == ":memory:":
+            _logger.warning("feed %s gets durable events, but a restart empties its table. Set database.path", name)
 
 
 def _without_messengers(feeds: Mapping[str, FeedProperties]) -> list[ModelProblem]:

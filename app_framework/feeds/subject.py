@@ -6,6 +6,7 @@ Messages without a reply subject are committed at most once. Those that the node
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import json
 import logging
 import time
@@ -24,7 +25,7 @@ from app_framework.feeds.declaration_checks import NEEDS_KEY
 from app_framework.feeds.feed import FeedState
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
-from app_framework.messaging.typed.headers import ID_CHARS_MAX, ID_HEADER, TYPE_HEADER
+from app_framework.messaging.typed.headers import ID_HEADER, TYPE_HEADER
 from app_framework.olap.execution.row_formats import RowFormat
 
 _logger = logging.getLogger(__name__)
@@ -116,7 +117,7 @@ class SubjectFeed:
         self._changed = asyncio.Event()
         self._hurried = False
         self._has_event = False  # whether a durable event waits, whose sender holds back the next ones
-        self._events = RecentValues[str, asyncio.Future[MessageResult]](EVENTS_KEPT)
+        self._events = RecentValues[bytes, asyncio.Future[MessageResult]](EVENTS_KEPT)
         self._ended = False
         self._service: Service | None = None
         self._task: asyncio.Task[None] | None = None
@@ -165,7 +166,9 @@ class SubjectFeed:
             self.state.last_refusal = f"table {self.table!r} {NEEDS_KEY}"
             raise UserError(self.state.last_refusal)
         # The key makes a repetition harmless, unless it arrives after a later event for the same row.
-        event = call.headers[ID_HEADER][:ID_CHARS_MAX]
+        event = hashlib.blake2b(
+            repr((call.headers[TYPE_HEADER], call.headers[ID_HEADER])).encode(), digest_size=16
+        ).digest()
         outcome = self._events.get(event)
         if outcome is None or (outcome.done() and isinstance(outcome.result(), Exception)):
             outcome = self._events.keep(event, self._enqueue(call).outcome)

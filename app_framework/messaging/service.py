@@ -11,6 +11,7 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from app_framework._internal.error_monitors import report_error
 from app_framework._internal.trace import TRACEPARENT, TRACESTATE, enter_traceparent
 from app_framework.errors import FrameworkError, UserError
 from app_framework.messaging.bus import Message, Subscription
@@ -289,6 +290,7 @@ class Service:
             code = str(getattr(error, "code", "INTERNAL"))
             await self._refuse(job.message, code, str(error), facts_of(error))
             return
+        report_error(error)
         logger.error("the handler of %s failed", self.subject, exc_info=error)
         await self._refuse(job.message, "INTERNAL", f"{type(error).__name__} in the handler of {self.subject!r}")
 

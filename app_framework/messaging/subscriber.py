@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 
+from app_framework._internal.error_monitors import report_error
 from app_framework._internal.trace import TRACEPARENT, TRACESTATE, with_traceparent
 from app_framework.messaging.bus import Handler, Message
 from app_framework.messaging.rpc import STOPPING, Rpc
@@ -66,7 +67,8 @@ class Subscriber:
             self._rpc.count_loss(self.subject, STOPPING if is_stopped else "its handler was cancelled")
             if not is_stopped or task is None or task.uncancel():  # after `stop`, the task goes on to count the rest
                 raise
-        except Exception:
+        except Exception as error:
+            report_error(error)
             self._rpc.traffic.errors += 1
             _logger.exception("the subscriber of %s failed", self.subject)
             raise  # for the `error` event of the bus

@@ -84,15 +84,15 @@ class OutboxAutoConfiguration:
         return events
 
     @bean
-    def messages_health(self, events: DurableEvents) -> MessagesHealth:
+    def messages_health(self, outbox: Outbox) -> MessagesHealth:
         """Report the backlog and the age of the oldest event."""
         from app_framework.outbox.health import MessagesHealth
 
-        return MessagesHealth(events)
+        return MessagesHealth(outbox)
 
     @bean
-    def messages_endpoint(self, events: DurableEvents) -> MessagesEndpoint:
+    def messages_endpoint(self, outbox: Outbox) -> MessagesEndpoint:
         """The actuator endpoint ``messages``."""
         from app_framework.outbox.health import MessagesEndpoint
 
-        return MessagesEndpoint(events)
+        return MessagesEndpoint(outbox)

@@ -18,8 +18,6 @@ from app_framework.messaging.properties import DurableProperties
 from app_framework.outbox.queue import Claim, ClaimLostError, Queue
 from app_framework.outbox.sessions import Sessions
 from app_framework.outbox.targets import Target, UndeliverableError
-from app_framework.sql.errors import UnreachableDatabaseError
-from app_framework.sql.properties import SECTION
 
 _logger = logging.getLogger(__name__)
 
@@ -147,7 +145,7 @@ class Dispatcher:
         self._window = min(2 * window, WINDOW_MAX) if read == window and not claims else 0
         if 0 < read < window and len(claims) < count:
             self._pause(min(max(GATHER_S, GATHER_FACTOR * (loop_time_s() - began_s)), BATCH_S))
-        elif read and not claims:  # parking a backlog leaves time for deliveries
+        elif read and not claims and self._workers:  # parking a backlog leaves time for deliveries
             self._pause(GATHER_S)
         self._claimed += claims
         for _ in range(min(len(self._claimed), self._concurrency - len(self._workers))):
@@ -193,11 +191,17 @@ class Dispatcher:
 
     async def _fail(self, claim: Claim, error: Exception) -> None:
         name, reason = self.target.name, describe_error(error)
-        if isinstance(error, UnreachableDatabaseError) and error.section == SECTION:  # not a fault of the event
+        pause_s = self.target.choose_pause(claim, error)
+        try:
+            is_recorded = await self._sessions.commit(self._queue.fail, claim, reason, pause_s)
+        except Exception:  # the database is away, which is not the fault of the event and costs it no attempt
+            _logger.warning("%s: event %s has failed and waits for the database: %s", name, claim.event, reason)
             self._returned.append(claim)
             self._rest(self._poll_s)
             return
-        pause_s = self.target.choose_pause(claim, error)
+        if not is_recorded:
+            _logger.warning("%s: event %s was committed or taken over before this error: %s", name, claim.event, reason)
+            return
         self.outcomes["dead" if pause_s is None else "failed"] += 1
         unexpected = None if isinstance(error, UserError | FrameworkError) else error
         if pause_s is None:
@@ -211,11 +215,6 @@ class Dispatcher:
             text = "%s: attempt %d for event %s has failed, the next is in %.3g s: %s"
             trace = unexpected if claim.error is None else None
             _logger.warning(text, name, claim.attempts, claim.event, pause_s, reason, exc_info=trace)
-        try:
-            await self._sessions.commit(self._queue.fail, claim, reason, pause_s)
-        except Exception as failure:
-            _logger.warning("%s: the failure cannot be recorded: %s", name, describe_error(failure))
-            self._returned.append(claim)
         if pause_s is not None and pause_s < 10 * self._poll_s:  # for longer pauses, polling is exact enough
             asyncio.get_running_loop().call_later(pause_s, self.wake)
 

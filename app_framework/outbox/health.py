@@ -16,6 +16,7 @@ from app_framework.outbox.backlog import (
     discard_target,
     retry_dead_letters,
 )
+from app_framework.outbox.publisher import Outbox
 from app_framework.outbox.service import COUNTED_PER_S, DurableEvents
 
 ID_DIGITS_MAX = 18
@@ -26,16 +27,16 @@ class MessagesHealth(HealthIndicator):
 
     reveals_data = True
 
-    def __init__(self, events: DurableEvents) -> None:
-        self._events = events
+    def __init__(self, outbox: Outbox) -> None:
+        self._outbox = outbox
 
     @override
     async def health(self) -> Health:
-        backlogs = self._events.backlogs.values()
+        backlogs = self._outbox.backlogs.values()
         is_cheap = sum(each.waiting + each.dead for each in backlogs) < COUNTED_PER_S
-        if is_cheap and not self._events.outbox.sessions.is_in_test:
+        if is_cheap and not self._outbox.sessions.is_in_test:
             with suppress(ServiceUnavailableError):  # the health of the database reports it
-                backlogs = (await self._events.count_backlogs()).values()
+                backlogs = (await self._outbox.count_backlogs()).values()
         return Health.up(
             waiting=sum(each.waiting for each in backlogs),
             dead=sum(each.dead for each in backlogs),
@@ -50,28 +51,28 @@ class MessagesEndpoint(Endpoint):
     selectors = "id"
     writable = reveals_data = needs_admin = True
 
-    def __init__(self, events: DurableEvents) -> None:
-        self._events, self._sessions, self._application = events, events.outbox.sessions, events.outbox.application
+    def __init__(self, outbox: Outbox) -> None:
+        self._outbox, self._sessions, self._application = outbox, outbox.sessions, outbox.application
 
     @override
     async def read(self, request: EndpointRequest) -> EndpointResponse:
         if request.selector:
-            for letter in await self._events.list_dead_letters(only=_read_id(request.selector)):
+            for letter in await self._outbox.list_dead_letters(only=_read_id(request.selector)):
                 return EndpointResponse(letter)
             raise UnknownNameError("dead letter", request.selector)
         after = _read_id(request.query.get("after", ["0"])[0])
         targets = [
             {
                 "name": name,
-                "known": name in self._events.names,
+                "known": name in self._outbox.names,
                 "waiting": each.waiting,
                 "dead": each.dead,
                 "oldestAgeSeconds": round(each.age_s, 3),
                 "error": each.error,
             }
-            for name, each in (await self._events.count_backlogs()).items()
+            for name, each in (await self._outbox.count_backlogs()).items()
         ]
-        letters = await self._events.list_dead_letters(after=after)
+        letters = await self._outbox.list_dead_letters(after=after)
         return EndpointResponse({"targets": targets, "dead": letters})
 
     @override
@@ -83,17 +84,18 @@ class MessagesEndpoint(Endpoint):
                 raise InvalidBodyError(
                     'send {"retry": id} or {"discard": id} to the path of the endpoint, without an id'
                 )
-        if isinstance(chosen, str) and chosen not in await self._events.count_backlogs():
-            raise UnknownNameError("target", chosen, self._events.backlogs)
+        if isinstance(chosen, str) and chosen not in await self._outbox.count_backlogs():
+            raise UnknownNameError("target", chosen, self._outbox.backlogs)
         if action == "retry":
             count = await self._sessions.commit(retry_dead_letters, self._application, chosen)
-        elif isinstance(chosen, str) and chosen not in self._events.names:
+        elif isinstance(chosen, str) and chosen not in self._outbox.names:
             count = await self._sessions.commit(discard_target, self._application, chosen)
         else:
             count = await self._sessions.commit(discard_dead_letters, self._application, chosen)
         if isinstance(chosen, int) and not count:
             raise UnknownNameError("dead letter", str(chosen))
-        self._events.wake(*self._events.names)
+        for name in self._outbox.names:
+            self._outbox.on_commit(name)
         return EndpointResponse({"retried" if action == "retry" else "discarded": count})
 
 
@@ -101,12 +103,12 @@ def add_metrics(metrics: Metrics, events: DurableEvents) -> None:
     """Add gauges for each target. Backlogs are those of the database, attempts those of this process."""
 
     def read_backlog(name: str, field: str) -> float:
-        return float(getattr(events.backlogs.get(name, Backlog()), field))
+        return float(getattr(events.outbox.backlogs.get(name, Backlog()), field))
 
     def read_attempts(name: str, outcome: str) -> float:
         return events.dispatchers[name].outcomes[outcome] if name in events.dispatchers else 0
 
-    for name in events.names:
+    for name in events.outbox.names:
         for meter, field, about, unit in (
             ("messages.waiting", "waiting", "Durable events that are not delivered yet.", None),
             ("messages.dead", "dead", "Dead letters.", None),

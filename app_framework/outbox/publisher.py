@@ -19,6 +19,7 @@ from app_framework.messaging.typed.declarations import Declaration
 from app_framework.messaging.typed.headers import ID_CHARS_MAX
 from app_framework.messaging.typed.message_type import InvalidMessageError, MessageType
 from app_framework.messaging.typed.messages import Envelope, EventStore, read_trace
+from app_framework.outbox.backlog import Backlog, count_backlogs, list_dead_letters
 from app_framework.outbox.sessions import Sessions
 from app_framework.outbox.tables import clean_text, deliveries, make_digest
 
@@ -46,6 +47,8 @@ class Outbox(EventStore):
     """The durable events of one application.
 
     Attributes:
+        names: the targets that this version of the application has.
+        backlogs: the result of the latest count.
         on_commit: called with the name of each target that has a new event.
     """
 
@@ -54,6 +57,9 @@ class Outbox(EventStore):
     ) -> None:
         self.application, self.sessions = application, sessions
         self.declarations = [each for each in declarations if each.options.durable]
+        self.listener_names = sorted({str(each.options.durable) for each in self.declarations})
+        self.names = [*self.listener_names, *(FORWARD + name for name in properties.forward)]
+        self.backlogs: dict[str, Backlog] = {}
         self.on_commit: Callable[[str], None] = lambda _: None
         self._loop = asyncio.get_running_loop()
         self._keep_ids_s = properties.durable.keep_ids.total_seconds()
@@ -108,6 +114,16 @@ class Outbox(EventStore):
     def wake(self, subject: str) -> None:
         for name in (*self._listeners.get(subject, ()), *sorted(self._receivers.get(subject, ()))):
             self.on_commit(name)
+
+    async def count_backlogs(self) -> dict[str, Backlog]:
+        """Return the current backlog of each target, also of those that no longer exist."""
+        counted = await self.sessions.read(count_backlogs, self.application)
+        self.backlogs = dict.fromkeys(self.names, Backlog()) | counted
+        return self.backlogs
+
+    async def list_dead_letters(self, *, after: int = 0, only: int | None = None) -> list[dict[str, Any]]:
+        """Return the first dead letters after an id, or a single one."""
+        return await self.sessions.read(list_dead_letters, self.application, after=after, only=only)
 
     def _insert(self, connection: sa.Connection, envelope: Envelope) -> None:
         subject, key = envelope.kind.subject, envelope.kind.read_key(envelope.message)

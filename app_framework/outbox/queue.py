@@ -153,12 +153,12 @@ class Queue:
             unpark_next(connection, claim.sequence)
         return None
 
-    def fail(self, connection: sa.Connection, claim: Claim, error: str, pause_s: float | None) -> None:
-        """Record a failed attempt. Without a pause before the next one, the delivery becomes a dead letter."""
+    def fail(self, connection: sa.Connection, claim: Claim, error: str, pause_s: float | None) -> bool:
+        """Record a failed attempt, and return whether the claim still held. Without a pause, it is a dead letter."""
         self._prepare(connection)
         state = {"dead_since": time.time()} if pause_s is None else {"due": time.time() + pause_s}
         change = _END_CLAIM.values(error=clean_text(error, ERROR_CHARS_MAX), takeovers=0, **state)
-        connection.execute(change, {"row": claim.id, "token": claim.claim})
+        return bool(connection.execute(change, {"row": claim.id, "token": claim.claim}).rowcount)
 
     def release(self, connection: sa.Connection, claims: Sequence[Claim]) -> None:
         """Give claims back without counting them as attempts."""

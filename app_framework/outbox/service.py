@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from typing import Any
 
 from typing_extensions import override
 
@@ -15,7 +14,7 @@ from app_framework.boot.events import Started
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.properties import MessagingProperties
 from app_framework.messaging.typed.listeners import PHASE, bind_listeners
-from app_framework.outbox.backlog import Backlog, count_backlogs, list_dead_letters, list_former_names
+from app_framework.outbox.backlog import list_former_names
 from app_framework.outbox.dispatcher import WINDOW_MAX, Dispatcher, describe_error
 from app_framework.outbox.inbox import Inbox, name_inbox
 from app_framework.outbox.publisher import FORWARD, Outbox
@@ -30,12 +29,7 @@ COUNTED_PER_S = 5_000
 
 
 class DurableEvents(Lifecycle):
-    """Delivers the events of an outbox. All workers and nodes do the same.
-
-    Attributes:
-        names: the targets that this version of the application has.
-        backlogs: the result of the latest count.
-    """
+    """Delivers the events of an outbox. All workers and nodes do the same."""
 
     phase = PHASE + 1  # durable listeners stop first, so that the others hear what they publish
 
@@ -43,9 +37,6 @@ class DurableEvents(Lifecycle):
         self, outbox: Outbox, context: ApplicationContext, messenger: Messenger, properties: MessagingProperties
     ) -> None:
         self.outbox = outbox
-        self._listener_names = sorted({str(each.options.durable) for each in outbox.declarations})
-        self.names = [*self._listener_names, *(FORWARD + name for name in properties.forward)]
-        self.backlogs: dict[str, Backlog] = {}
         self.dispatchers: dict[str, Dispatcher] = {}
         self._context, self._messenger, self._properties = context, messenger, properties
         self._sessions = outbox.sessions
@@ -96,21 +87,11 @@ class DurableEvents(Lifecycle):
             if name in self.dispatchers:
                 self.dispatchers[name].wake()
 
-    async def count_backlogs(self) -> dict[str, Backlog]:
-        """Return the current backlog of each target, also of those that no longer exist."""
-        counted = await self._sessions.read(count_backlogs, self.outbox.application)
-        self.backlogs = dict.fromkeys(self.names, Backlog()) | counted
-        return self.backlogs
-
-    async def list_dead_letters(self, *, after: int = 0, only: int | None = None) -> list[dict[str, Any]]:
-        """Return the first dead letters after an id, or a single one."""
-        return await self._sessions.read(list_dead_letters, self.outbox.application, after=after, only=only)
-
     async def hurry(self) -> None:
         """Let listeners retry without their pauses, for tests. Within `rolled_back`, deliver in the calling task."""
-        if any(each.error for each in self.backlogs.values()):
-            await self._sessions.commit(self._queue.skip_pauses, self._listener_names)
-        self.wake(*self.names)
+        if any(each.error for each in self.outbox.backlogs.values()):
+            await self._sessions.commit(self._queue.skip_pauses, self.outbox.listener_names)
+        self.wake(*self.outbox.names)
         for name, dispatcher in self.dispatchers.items() if self._sessions.is_in_test else ():
             for claim in (await self._sessions.commit(self._queue.claim, name, WINDOW_MAX, WINDOW_MAX))[0]:
                 await self._messenger._wait_until_idle()
@@ -149,21 +130,21 @@ class DurableEvents(Lifecycle):
             self.wake(claim.target)
 
     async def _refresh_metrics(self) -> float:
-        rows = sum(each.waiting + each.dead for each in (await self.count_backlogs()).values())
+        rows = sum(each.waiting + each.dead for each in (await self.outbox.count_backlogs()).values())
         return max(1.0, self._poll_s, rows / COUNTED_PER_S)
 
     async def _forget_ids(self) -> float:
         return self._poll_s if await self._sessions.commit(forget_ids) else FORGET_INTERVAL_S
 
     async def _warn_of_stranded_events(self) -> None:
-        for name, backlog in (await self.count_backlogs()).items():
-            if name not in self.names:
+        for name, backlog in (await self.outbox.count_backlogs()).items():
+            if name not in self.outbox.names:
                 _logger.warning(
                     "%d events wait for %r, which this application does not have. If it was renamed, restore the name "
                     "until they are delivered. To delete them: af messages discard %s",
                     *(backlog.waiting + backlog.dead, name, name),
                 )
-        for name in await self._sessions.read(list_former_names, self.outbox.application, self.names):
+        for name in await self._sessions.read(list_former_names, self.outbox.application, self.outbox.names):
             text = (
                 "events of the application %r are waiting. If app.name has changed, restore it until they are delivered"
             )

@@ -23,7 +23,7 @@ from app_framework.messaging.typed.listeners import Listener
 from app_framework.messaging.typed.message_type import InvalidMessageError
 from app_framework.outbox.queue import Claim
 from app_framework.sql.errors import TransactionError
-from app_framework.sql.transactions import transaction
+from app_framework.sql.transactions import rollback_only, transaction
 
 Completion: TypeAlias = Callable[[], Awaitable[None]]
 """Deletes the delivery in the current transaction, or in a new one."""
@@ -80,7 +80,11 @@ class ListenerTarget(Target):
                 scope.give(self._delivery, Delivery(claim.event, claim.attempts))
                 async with transaction():  # in a block, `commit()` of the listener is only a savepoint
                     await listener.call(message, scope)
-                await complete()
+                try:
+                    await complete()
+                except BaseException:
+                    rollback_only()  # a request-scoped component may call `commit()` while it is closed
+                    raise
                 if (work := CURRENT_WORK.get()()) is not None:
                     work.defer(lambda: commits.append(True))
             if not commits:

@@ -96,7 +96,7 @@ async def _list_waiting(context: ApplicationContext) -> list[str]:
         return waiting
     if unread := await events.inbox.count_unread():
         waiting.append(f"{unread} in streams")
-    for name, backlog in (await events.count_backlogs()).items():
+    for name, backlog in (await events.outbox.count_backlogs()).items():
         if name in events.dispatchers and (backlog.active or events.dispatchers[name].running):
             waiting.append(f"{backlog.waiting} for {name}" + (f" ({backlog.error})" if backlog.error else ""))
     if waiting:
@@ -106,7 +106,7 @@ async def _list_waiting(context: ApplicationContext) -> list[str]:
 
 async def _list_dead(context: ApplicationContext) -> list[str]:
     events = _find_durable_events(context)
-    letters = await events.list_dead_letters() if events else []
+    letters = await events.outbox.list_dead_letters() if events else []
     return [f"{each['type']} for {each['target']} ({each['error']})" for each in letters]
 
 

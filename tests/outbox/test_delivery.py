@@ -15,12 +15,14 @@ from app_framework import Application, Autowired, component
 from app_framework._internal.trace import current_traceparent
 from app_framework.messaging import Delivery, Messages, message, on_message
 from app_framework.sql import TransactionError, transaction
-from app_framework.testing import Client, DistributionTestHelper, MessageTester, rolled_back
+from app_framework.testing import Client, DistributionTestHelper, MessageTester, fresh_database, rolled_back
+from tests.messaging.recorded_spans import recorded_spans
 from tests.outbox.shop import (
     Invoices,
     OrderPlaced,
     Orders,
     check_invoices,
+    create_tables,
     invoices,
     list_billed,
     make_runner,
@@ -225,3 +227,38 @@ def test_other_nodes_deliver_the_events_of_a_killed_one(distribution: Distributi
     distribution.kill(c)
     a.run(MessageTester(a.context, b.context).delivered())
     check_invoices(address, address)
+
+
+def test_the_span_of_a_listener_belongs_to_the_trace_of_its_publisher(
+    sqlite: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    recorded = recorded_spans(monkeypatch)
+    with make_runner(sqlite, Invoices).run() as context:
+        with recorded.start_as_current_span("request"):
+            context[Messages].publish(OrderPlaced(number=1))
+        MessageTester(context).wait_until_delivered()
+    request, publish, process = recorded.spans
+    assert (publish.parent_id, process.parent_id, process.trace_id) == (request.id, publish.id, request.trace_id)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
+def test_an_earlier_event_that_commits_late_waits_for_the_one_that_has_begun(server: str, driver: str) -> None:
+    async def overlap(shop: Autowired[Orders]) -> None:
+        await shop.place(1)
+        await context.run(shop.place, 2)
+        await tester.delivered(allow_failures=True)
+
+    with fresh_database(server) as address:
+        runner = make_runner(create_tables(address).replace("psycopg", driver), Invoices)
+        with runner.run() as context, Client(context) as client:
+            tester, context[Invoices].broken = MessageTester(context), {2}
+            context.call(context.run(overlap))
+            context[Messages].publish(OrderPlaced(number=3))
+            context.call(context[Messages].accept("id", "orders.placed", b'{"number": 4}'))
+            tester.wait_until_delivered(allow_failures=True)
+            assert list_billed(address) == []
+            context[Invoices].broken.clear()
+            client.post("/actuator/messages", json={"retry": "invoices"})
+            tester.wait_until_delivered()
+        assert list_billed(address) == [2, 1, 3, 4]

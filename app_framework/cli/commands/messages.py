@@ -10,13 +10,15 @@ import click
 
 from app_framework.cli.cluster_call import CommandRefusedError, cluster_call, problem_of
 from app_framework.cli.connection import Connection, connecting, use_configured_node
+from app_framework.cli.failures import CommandError, NotPreparedError
 from app_framework.cli.lazy import CommandGroup
 from app_framework.cli.output import DEBUG, OUTPUT, as_json, say, table
+from app_framework.cli.selection import Selection
 
 HELP = """List waiting events, and retry or discard dead letters.
 
 Without a command, `af messages` lists them. It needs the role admin, and `messages` in
-management.endpoints.web.exposure.include.
+management.endpoints.web.exposure.include. With --app main:app, it opens the database itself and needs no node.
 
 Exit codes: 0 done, 1 refused, 3 unreachable.
 """
@@ -32,6 +34,7 @@ class _Commands(CommandGroup):
 
 
 command = _Commands("messages", help=HELP)
+_APP = click.option("--app", metavar="MODULE:APP", help="Use the database of this application instead of a node.")
 _BASE_PATH = click.option(
     "--base-path", metavar="PATH", default="/actuator", help="Path of the actuator, if it was changed."
 )
@@ -41,12 +44,13 @@ _CHOSEN = click.argument("chosen", metavar="ID|TARGET")
 @command.command("list")
 @connecting
 @_BASE_PATH
+@_APP
 @click.option("--after", metavar="ID", type=click.IntRange(0), default=0, help="List the dead letters after this one.")
 @OUTPUT
 @DEBUG
-def list_events(connection: Connection, base_path: str, after: int, output: str) -> None:
+def list_events(connection: Connection, base_path: str, app: str | None, after: int, output: str) -> None:
     """List the backlog of each target, and the first dead letters."""
-    report = _call(connection, base_path, f"?after={after}")
+    report = _call(connection, base_path, app, after=after)
     if output == "json":
         click.echo(as_json(report))
         return
@@ -63,20 +67,22 @@ def list_events(connection: Connection, base_path: str, after: int, output: str)
 @click.argument("letter", metavar="ID", type=click.IntRange(0))
 @connecting
 @_BASE_PATH
+@_APP
 @DEBUG
-def show(connection: Connection, letter: int, base_path: str) -> None:
+def show(connection: Connection, letter: int, base_path: str, app: str | None) -> None:
     """Show a dead letter with its error and payload, as JSON."""
-    click.echo(as_json(_call(connection, base_path, f"/{letter}")))
+    click.echo(as_json(_call(connection, base_path, app, letter=str(letter))))
 
 
 @command.command("retry")
 @_CHOSEN
 @connecting
 @_BASE_PATH
+@_APP
 @DEBUG
-def retry(connection: Connection, chosen: str, base_path: str) -> None:
+def retry(connection: Connection, chosen: str, base_path: str, app: str | None) -> None:
     """Deliver a dead letter again, or all those of a target."""
-    count = _call(connection, base_path, body={"retry": chosen})["retried"]
+    count = _call(connection, base_path, app, body={"retry": chosen})["retried"]
     click.echo(f"Retrying {count:,} event{'' if count == 1 else 's'}.")
 
 
@@ -84,19 +90,24 @@ def retry(connection: Connection, chosen: str, base_path: str) -> None:
 @_CHOSEN
 @connecting
 @_BASE_PATH
+@_APP
 @DEBUG
-def discard(connection: Connection, chosen: str, base_path: str) -> None:
+def discard(connection: Connection, chosen: str, base_path: str, app: str | None) -> None:
     """Delete a dead letter, or all those of a target.
 
     Later events of the same key are then delivered. Of a target that the application no longer has, the waiting events
     are deleted, too.
     """
-    count = _call(connection, base_path, body={"discard": chosen})["discarded"]
+    count = _call(connection, base_path, app, body={"discard": chosen})["discarded"]
     click.echo(f"Discarded {count:,} event{'' if count == 1 else 's'}.")
 
 
-def _call(connection: Connection, base_path: str, suffix: str = "", body: object = None) -> Any:
-    path = "/" + f"{base_path.strip('/')}/messages{suffix}".lstrip("/")
+def _call(
+    connection: Connection, base_path: str, app: str | None, *, letter: str = "", after: int = 0, body: object = None
+) -> Any:
+    if app is not None:
+        return _call_without_node(Selection(app), letter, after, body)
+    path = "/" + f"{base_path.strip('/')}/messages/{letter}".strip("/") + (f"?after={after}" if after else "")
     connection = use_configured_node(connection, click.get_current_context().params)
     try:
         with cluster_call(), connection.client() as client:
@@ -108,9 +119,28 @@ def _call(connection: Connection, base_path: str, suffix: str = "", body: object
         elif problem is not None and problem.code == "NOT_FOUND":
             error.action = (
                 "Add `messages` to management.endpoints.web.exposure.include. Only applications with a durable "
-                "listener or messaging.forward have this endpoint."
+                "listener or messaging.forward have this endpoint. Or use the database directly: --app main:app"
             )
         raise
+
+
+def _call_without_node(selection: Selection, letter: str, after: int, body: object) -> Any:
+    context = selection.prepared()
+    if not any(each.owner == "outbox" for each in context.definitions.values()):
+        raise CommandError(f"{selection.target} has no durable events.", "Name the application that has them.")
+    from app_framework.boot import EndpointRequest
+    from app_framework.boot.actuator.endpoint import EndpointError
+    from app_framework.outbox.health import MessagesEndpoint
+
+    try:
+        with selection.application().open() as opened:
+            endpoint, request = opened[MessagesEndpoint], EndpointRequest(letter, {"after": [str(after)]}, body)
+            answer = opened.run(endpoint.read if body is None else endpoint.write, request)
+    except EndpointError as error:
+        raise CommandError(f"{error}.", f"List them: af messages --app {selection.target}") from None
+    except Exception as error:
+        raise NotPreparedError(context.failure(error), context.redactor()) from error
+    return context.redactor().mask_value(answer.body)
 
 
 def _describe_target(target: Mapping[str, Any]) -> list[str]:

@@ -24,14 +24,12 @@ from app_framework.boot.wiring import Binding
 from app_framework.messaging.bus import Message
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call
-from app_framework.messaging.spans import Spans
 from app_framework.messaging.typed.declarations import Declaration
 from app_framework.messaging.typed.headers import REPEATED_HEADER
 from app_framework.messaging.typed.message_type import InvalidMessageError
-from app_framework.messaging.typed.messages import Messages
+from app_framework.messaging.typed.messages import SPANS, Messages, check_size
 
 _logger = logging.getLogger(__name__)
-_spans = Spans("app_framework.messaging")
 
 PHASE = 970
 """Listeners start after the databases and before the web server, and stop in reverse."""
@@ -56,7 +54,7 @@ class Listener:
 
     def begin_span(self, headers: Mapping[str, str]) -> AbstractContextManager[object]:
         """Return the span of one call, which is a child of the publisher's."""
-        return _spans.begin(self._span, "server", self._attributes, caller=headers.get(TRACEPARENT))
+        return SPANS.begin(self._span, "server", self._attributes, caller=headers.get(TRACEPARENT))
 
     async def call(self, message: object, scope: RequestScope) -> Any:
         """Call the method in a unit of work, and return its result."""
@@ -105,7 +103,8 @@ class Listeners(Lifecycle):
             else:
                 queue = "" if each.options.every_node else quote(f"{self._context.application_name}.{each.name}")
                 self._subscriptions.append(await messenger.subscribe(subject, partial(self._hear, each), queue=queue))
-        await self._messages._send_held(messenger)
+        if type(self._messages) is Messages:  # a test may have replaced it
+            await self._messages._send_held(messenger)
 
     async def stop(self) -> None:
         """Handle the messages that have arrived, and unsubscribe."""
@@ -141,7 +140,7 @@ class Listeners(Lifecycle):
             async with self._context.unit() as scope:
                 result = await listener.call(message, scope)
                 if listener.answer is not None:
-                    self._messages._check_size(answer := listener.answer.encode(result))  # before the commit
+                    check_size(answer := listener.answer.encode(result), self._messenger)  # before the commit
                     return answer
         if result is not None:
             _logger.warning("the result of %s is ignored. To answer requests, give it a return type", listener.name)

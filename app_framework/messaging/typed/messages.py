@@ -8,6 +8,7 @@ import logging
 import uuid
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Generator
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, NoReturn, TypeVar
@@ -18,12 +19,14 @@ from app_framework.boot.events import Events
 from app_framework.errors import FrameworkError
 from app_framework.messaging.errors import MessengerError, PayloadTooLargeError
 from app_framework.messaging.messenger import Messenger
+from app_framework.messaging.spans import Spans
 from app_framework.messaging.typed.headers import ID_HEADER
 from app_framework.messaging.typed.message_type import MessageType, find_codec, find_message_type
 
 T = TypeVar("T")
 _logger = logging.getLogger(__name__)
 
+SPANS = Spans("app_framework.messaging")
 HEADER_BYTES = 2_048
 """The space in a message that is kept for its id, type and trace."""
 MESSAGE_BYTES_MAX = 1 << 20
@@ -75,7 +78,8 @@ class Messages:
         kind = _read_type(message)
         messenger = self._require_messenger(kind.subject)
         timeout_s = messenger.limits.serve_timeout_s if timeout_s is None else timeout_s
-        reply = await self._on_loop(messenger.request(kind.subject, kind.encode(message), timeout_s=timeout_s))
+        with _begin_span("request", kind.subject):
+            reply = await self._on_loop(messenger.request(kind.subject, kind.encode(message), timeout_s=timeout_s))
         hint: Any = answer
         result: T = find_codec(hint).decode(reply.data)
         return result
@@ -99,7 +103,7 @@ class Messages:
         """
         if self._store is None:
             raise FrameworkError(f'{subject!r} has no listener with @on_message(durable="…") in this application')
-        self._check_size(payload)
+        check_size(payload, self._messenger)
         await self._on_loop(self._store.accept(id, subject, payload))
 
     def __repr__(self) -> str:
@@ -126,18 +130,14 @@ class Messages:
     def _wrap(self, message: object) -> Envelope:
         """Encode a message, and refuse it now if it could not be sent after the commit."""
         kind = _read_type(message)
-        envelope = Envelope(message, kind, kind.encode(message), read_trace())
-        self._check_size(envelope.payload)
+        with _begin_span("publish", kind.subject):
+            envelope = Envelope(message, kind, kind.encode(message), read_trace())
+        check_size(envelope.payload, self._messenger)
         if self._store is not None and self._store.keeps(kind.subject):
             envelope.id = uuid.uuid4().hex
         else:
             self._require_messenger(kind.subject)
         return envelope
-
-    def _check_size(self, payload: bytes) -> None:
-        whole = self._messenger.bus.message_bytes_max if self._messenger else MESSAGE_BYTES_MAX
-        if len(payload) > (limit := max(whole - HEADER_BYTES, whole // 2)):
-            raise PayloadTooLargeError(len(payload), limit)
 
     def _require_messenger(self, subject: str) -> Messenger:
         if self._messenger is None:
@@ -240,11 +240,22 @@ class EventStore(ABC):
         """Begin to deliver events that were just committed."""
 
 
+def check_size(payload: bytes, messenger: Messenger | None) -> None:
+    """Refuse a payload that does not fit into a message."""
+    whole = messenger.bus.message_bytes_max if messenger else MESSAGE_BYTES_MAX
+    if len(payload) > (limit := max(whole - HEADER_BYTES, whole // 2)):
+        raise PayloadTooLargeError(len(payload), limit)
+
+
 def read_trace() -> dict[str, str]:
     """Return the headers of the current trace."""
     if not (parent := current_traceparent()):
         return {}
     return {TRACEPARENT: parent, TRACESTATE: state} if (state := current_tracestate()) else {TRACEPARENT: parent}
+
+
+def _begin_span(action: str, subject: str) -> AbstractContextManager[object]:
+    return SPANS.begin(f"{action} {subject}", "client", {"messaging.destination.name": subject})
 
 
 def _read_type(message: object) -> MessageType:
