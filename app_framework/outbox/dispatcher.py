@@ -28,8 +28,8 @@ BATCH_S = 0.5
 """A process claims about as many deliveries as it can begin in this time, and leaves the rest to others."""
 GATHER_S = 0.05
 """The pause after a claim that has found all there is. Events that arrive in it share the next claim."""
-GATHER_FACTOR = 15
-"""With a busy database, the pause is this many times as long as the claim, up to `BATCH_S`."""
+GATHER_FACTOR = 40
+"""While events keep arriving, the pause is this many times as long as the claim, up to `BATCH_S`."""
 CHAIN_S = 1.0
 """The time for which a worker stays with one key, before older events of other keys get their turn."""
 
@@ -144,7 +144,8 @@ class Dispatcher:
         self._may_have_work |= read == window or len(claims) == count
         self._window = min(2 * window, WINDOW_MAX) if read == window and not claims else 0
         if 0 < read < window and len(claims) < count:
-            self._pause(min(max(GATHER_S, GATHER_FACTOR * (loop_time_s() - began_s)), BATCH_S))
+            busy_s = GATHER_FACTOR * (loop_time_s() - began_s) if read > 1 else 0
+            self._pause(min(max(GATHER_S, busy_s), BATCH_S))
         elif read and not claims and self._workers:  # parking a backlog leaves time for deliveries
             self._pause(GATHER_S)
         self._claimed += claims

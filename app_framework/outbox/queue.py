@@ -58,15 +58,17 @@ _CLAIM = deliveries.update().where(_IS_LISTED).values(_CLAIMED).returning(delive
 _UNLOCKED = sa.select(_other.id).where(_other.id.in_(_value("ids", expanding=True))).with_for_update(skip_locked=True)
 _MARK = deliveries.update().where(_row.id.in_(_UNLOCKED)).values(has_followers=True).returning(_row.id)
 _SET_DUE = deliveries.update().where(_IS_LISTED).values(due=_value("at"))
-_DELETE = deliveries.delete().where(_IS_STILL_CLAIMED).returning(_row.has_followers)
+_DELETE = deliveries.delete().where(_IS_STILL_CLAIMED, _row.has_followers == _value("is_marked"))
 _NEXT = deliveries.update().where(_row.id == _select_first(_value("of"))).values(has_followers=True)
 _CLAIM_NEXT = _NEXT.values(_CLAIMED).returning(deliveries)
 _UNPARK_NEXT = _NEXT.values(due=_row.created)
 _END_CLAIM = deliveries.update().where(_IS_STILL_CLAIMED).values(claim=None, claimed_until=None)
 
 # A paused process must not keep its locks on deliveries.
-_IDLE_LIMIT = sa.func.set_config("idle_in_transaction_session_timeout", _value("idle", type_=sa.Text), True)
-_DELETE_IN_POSTGRESQL = _DELETE.returning(_IDLE_LIMIT)
+_IDLE_LIMIT = sa.func.set_config(
+    sa.text("'idle_in_transaction_session_timeout'"), _value("idle", type_=sa.Text), sa.true()
+)
+_DELETE_IN_POSTGRESQL = _DELETE.where(_IDLE_LIMIT.is_not(None))
 # The statistics of a queue are often those of an empty table, with which PostgreSQL would read and sort all rows.
 _PREPARE_POSTGRESQL = sa.select(
     _IDLE_LIMIT, *(sa.func.set_config(name, "off", True) for name in ("enable_seqscan", "enable_sort", "jit"))
@@ -140,12 +142,13 @@ class Queue:
         Raises:
             ClaimLostError: when another process has taken it over.
         """
-        values = {"row": claim.id, "token": claim.claim}
-        if connection.dialect.name == "postgresql":
-            has_followers = connection.scalar(_DELETE_IN_POSTGRESQL, {**values, "idle": self._idle_ms})
+        delete = _DELETE_IN_POSTGRESQL if connection.dialect.name == "postgresql" else _DELETE
+        values = {"row": claim.id, "token": claim.claim, "idle": self._idle_ms}
+        # The mark seldom changes after the claim, and a count of rows costs less than `RETURNING`.
+        for has_followers in (True,) if claim.has_followers else (False, True):
+            if connection.execute(delete, {**values, "is_marked": has_followers}).rowcount:
+                break
         else:
-            has_followers = connection.scalar(_DELETE, values)
-        if has_followers is None:
             raise ClaimLostError
         if has_followers and claims_next:
             return connection.execute(_CLAIM_NEXT, {"of": claim.sequence, **self._new_claim()}).first()

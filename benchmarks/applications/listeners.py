@@ -23,7 +23,7 @@ from benchmarks.comparison import NOT_INSTALLED, Case, Side, Target
 from benchmarks.messaging import LoopThread, nats_server
 
 MESSAGES = 2_000
-EVENTS = 150
+EVENTS = 100
 KEYS = 1_000
 
 

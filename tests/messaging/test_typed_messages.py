@@ -200,6 +200,27 @@ def test_each_message_is_a_unit_from_the_start_to_the_stop() -> None:
     assert steps == ["event", "event", "tea after nobody", "closed", "milk after nobody", "closed", "stopped"]
 
 
+def test_a_listener_has_its_own_timeouts_and_is_cancelled_by_a_late_stop() -> None:
+    begun = threading.Event()
+
+    @component
+    class Stuck:
+        @on_message
+        async def wait(self, sold: Sold) -> None:
+            with pytest.raises(TimeoutError):
+                async with asyncio.timeout(0.001):
+                    await asyncio.Event().wait()
+            begun.set()
+            await asyncio.Event().wait()
+
+    with bare.sources(Stuck).properties({"messaging.drain-timeout": "10ms"}).run() as context:
+        traffic = context[Messenger].traffic
+        for item in "abc":
+            context[Messages].publish(Sold(itemName=item))
+        assert begun.wait(60)
+    assert traffic.errors == 3
+
+
 def test_all_mistakes_are_named_with_their_lines() -> None:
     @component
     class Wrong:

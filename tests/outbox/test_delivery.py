@@ -101,6 +101,7 @@ def test_an_event_is_never_committed_apart_from_its_changes(address: str) -> Non
     check_invoices(address, address)
 
 
+@pytest.mark.slow
 def test_methods_with_one_name_share_their_order(sqlite: str) -> None:
     heard = []
 
@@ -210,7 +211,6 @@ def test_competing_workers_keep_the_order_of_each_key(address: str, seed: int) -
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore:Not simulated")  # the PostgreSQL server
 def test_other_nodes_deliver_the_events_of_a_killed_one(distribution: DistributionTestHelper, address: str) -> None:
     @component
     class Slow:

@@ -33,6 +33,7 @@ messaging: {forward: {cube: [orders.placed]}, subjects: {cube: orders.placed}}
 """
 
 
+@pytest.mark.slow
 def test_a_service_that_was_away_gets_each_event_once_over_a_bad_network(address: str) -> None:
     network = MemoryNetwork()
     network.faults("shop", "billing", duplicate=0.5, reorder=0.3)

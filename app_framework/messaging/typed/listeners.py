@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import inspect
+import itertools
 import logging
-from collections.abc import Callable, Iterable, Mapping
+import types
+from collections.abc import Callable, Coroutine, Generator, Iterable, Mapping
 from contextlib import AbstractContextManager, suppress
 from functools import partial
 from typing import Any
@@ -33,6 +36,8 @@ _logger = logging.getLogger(__name__)
 
 PHASE = 970
 """Listeners start after the databases and before the web server, and stop in reverse."""
+TURN_MESSAGES = 16
+"""The number of messages after which listeners that never wait let other tasks run."""
 CHAIN_S = 1.0
 """The time at a stop in which listeners still hear what other listeners publish."""
 
@@ -91,6 +96,7 @@ class Listeners(Lifecycle):
         self._declarations = [each for each in declarations if not each.options.durable]
         self._context, self._messages, self._messenger = context, messages, messenger
         self._drain_timeout_s = drain_timeout_s
+        self._heard = itertools.count(1)
         self._subscriptions: list[Any] = []
 
     async def start(self) -> None:
@@ -121,9 +127,10 @@ class Listeners(Lifecycle):
     async def _hear(self, listener: Listener, arrived: Message) -> None:
         if REPEATED_HEADER in arrived.headers:
             return
+        if next(self._heard) % TURN_MESSAGES == 0:
+            await asyncio.sleep(0)
         try:
-            # A task of its own, so that context variables do not reach the next message.
-            await asyncio.create_task(self._answer(listener, arrived))
+            await _run_isolated(self._answer(listener, arrived))
         except Exception as error:
             for observe in self.observers:
                 observe(error)
@@ -145,3 +152,21 @@ class Listeners(Lifecycle):
         if result is not None:
             _logger.warning("the result of %s is ignored. To answer requests, give it a return type", listener.name)
         return b""
+
+
+@types.coroutine
+def _run_isolated(work: Coroutine[Any, Any, object]) -> Generator[Any, None, None]:
+    """Await a coroutine whose context variables must not reach the next message. A task would cost much more."""
+    variables = contextvars.copy_context()
+    with suppress(StopIteration):
+        awaited = variables.run(work.send, None)
+        while True:
+            try:
+                yield awaited
+                resume = partial(work.send, None)
+            except GeneratorExit:
+                variables.run(work.close)
+                raise
+            except BaseException as error:
+                resume = partial(work.throw, error)
+            awaited = variables.run(resume)
