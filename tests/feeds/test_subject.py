@@ -322,3 +322,16 @@ def test_a_message_that_fails_unexpectedly_does_not_affect_the_others(monkeypatc
 
     monkeypatch.setattr(PendingMessage, "decode", failing)
     run(talk, "max-delay: 100ms")
+
+
+def test_each_message_of_a_burst_is_a_row_or_counted_as_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("app_framework.feeds.subject.BEYOND", 5)
+
+    async def talk(context: ApplicationContext, till: Messenger) -> None:
+        for number in range(300):
+            await till.publish("tills.7.sold", b'{"id": %d}' % number)
+        (feed,) = context[Feeds].feeds
+        await feed.stop()
+        assert 300 - len(rows(context)) == feed.state.dropped == context[Messenger].traffic.errors > 0
+
+    run(talk, "max-messages: 10")

@@ -3,15 +3,29 @@
 from __future__ import annotations
 
 import asyncio
+import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from app_framework import Lifecycle, bean, component
 from app_framework.errors import UserError
-from app_framework.messaging import Call, DeadlineExceededError, Message, Messenger, MessengerLimits, RemoteError
+from app_framework.messaging import (
+    Call,
+    DeadlineExceededError,
+    Message,
+    Messenger,
+    MessengerLimits,
+    NatsBus,
+    NatsConnection,
+    RemoteError,
+    find_binary,
+    free_port,
+)
 from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
 from app_framework.testing import ContextRunner
+from app_framework.testing.virtual_time import until
 from tests.messaging.conftest import Wire
 
 
@@ -129,3 +143,24 @@ def test_handlers_finish_before_components_stop_and_close() -> None:
         for data in (b"1", b"2"):
             context.call(context[Messenger].publish("orders", data))
     assert steps == ["1", "2", "stopped", "last", "closed"]
+
+
+def test_refused_permissions_name_their_subjects(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    port, settings = free_port(), tmp_path / "nats.conf"
+    user = "{user: shop, password: test, permissions: {publish: other, subscribe: other}}"
+    settings.write_text(f"listen: 127.0.0.1:{port}\nauthorization {{users: [{user}]}}")
+
+    async def talk() -> None:
+        login = NatsConnection((f"nats://127.0.0.1:{port}",), "shop", "test")
+        async with Messenger(await NatsBus.connect(login, name="shop", timeout_s=60)) as messenger:
+            await messenger.subscribe("orders", asyncio.Queue().put)
+            await messenger.publish("invoices")
+            await until(lambda: messenger.traffic.errors == 2)
+
+    with subprocess.Popen([find_binary(), "-c", settings]) as server:
+        try:
+            asyncio.run(talk())
+        finally:
+            server.kill()
+    assert 'subscription to "orders"' in caplog.text
+    assert 'publish to "invoices"' in caplog.text
