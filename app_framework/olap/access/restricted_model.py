@@ -9,6 +9,7 @@ read follows the rule, and a cube answers as if its database never had the other
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import copy
@@ -269,7 +270,14 @@ def _members(values: UserValues, level: Level) -> Iterator[object]:
     """Yield the values of an attribute that are members of a level. No row has the others."""
     for value in values.values:
         with suppress(MemberError):
-            yield parse_member(value, level.type)
+            yield parse_member(_read_text(value, level.type) if isinstance(value, str) else value, level.type)
+
+
+def _read_text(text: str, kind: DataType) -> object:
+    """Return the number or truth value in a text, if a level has such members. Claims of tokens arrive as texts."""
+    if kind.numeric and re.fullmatch(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?(e[+-][0-9]{1,3})?", text):
+        return Decimal(text)
+    return {"true": True, "false": False}.get(text.lower(), text) if kind.family == "boolean" else text
 
 
 def _is_of_hidden(level: Level, concealed: Concealed) -> bool:
