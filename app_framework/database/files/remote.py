@@ -6,7 +6,7 @@ import hashlib
 import shutil
 import urllib.error
 import weakref
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
@@ -19,7 +19,13 @@ from urllib.request import getproxies, proxy_bypass
 
 from app_framework.database.files.compression import DISK_SHARE, PIECE_BYTES
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.source_file import folder_values, has_cut_password, is_job_file, shown_address
+from app_framework.database.files.source_file import (
+    FolderValues,
+    folder_values,
+    has_cut_password,
+    is_job_file,
+    shown_address,
+)
 from app_framework.database.files.web_address import open_address
 
 if TYPE_CHECKING:
@@ -39,7 +45,7 @@ class RemoteFile:
     address: str  # its address as messages show it, without passwords and signatures
     state: str  # a text that changes when the file changes
     open: Callable[[], AbstractContextManager[IO[bytes]]]  # opens it
-    folder: Mapping[str, str] = field(default_factory=dict)  # columns whose values are in the name of its folder
+    folder: FolderValues = field(default_factory=dict)
 
     def fetch(self, folder: Path) -> Path:
         """Copy the file into a folder and return its path there.
@@ -155,7 +161,8 @@ def _in_bucket(address: str) -> list[RemoteFile]:
         raise FileRefusedError("there is no such file", file=shown_address(address))
 
     def opening(path: str) -> Callable[[], AbstractContextManager[IO[bytes]]]:
-        return lambda: cast("AbstractContextManager[IO[bytes]]", bucket.open_input_stream(path))
+        # By default, pyarrow unpacks a file because of its name, which may only describe the pages of Parquet.
+        return lambda: cast("AbstractContextManager[IO[bytes]]", bucket.open_input_stream(path, compression=None))
 
     return [
         RemoteFile(

@@ -17,6 +17,10 @@ LOCK = "~$"
 
 SCHEMES = ("s3://", "https://", "http://")
 
+FolderValues = Mapping[str, str | None]
+"""The columns whose values are in the names of a file's folders."""
+
+_NULL_PARTITION = "__HIVE_DEFAULT_PARTITION__"
 _JOB_FILE = re.compile(
     r"_SUCCESS|_(started|committed)_\w+|_(common_)?metadata|_temporary|_spark_metadata|\.spark-staging-.*"
     r"|\..*\.crc|.*_\$folder\$"
@@ -31,7 +35,7 @@ class SourceFile:
 
     path: Path  # the file
     name: str  # the name for messages
-    folder: Mapping[str, str] = field(default_factory=dict)  # columns whose values are in the name of its folder
+    folder: FolderValues = field(default_factory=dict)
     # The remote file that has to be fetched first; None for a local file.
     remote: RemoteFile | None = None
 
@@ -70,7 +74,7 @@ def is_job_file(names: Sequence[str]) -> bool:
     return any(map(_JOB_FILE.fullmatch, names))
 
 
-def folder_values(folders: Sequence[str]) -> dict[str, str]:
+def folder_values(folders: Sequence[str]) -> FolderValues:
     """Return the values that folders called ``region=EU`` give to the files in them."""
     named = (folder.partition("=") for folder in folders if "=" in folder)
-    return {unquote(name): unquote(value) for name, _, value in named}
+    return {unquote(name): None if value == _NULL_PARTITION else unquote(value) for name, _, value in named}

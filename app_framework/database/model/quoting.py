@@ -23,6 +23,11 @@ def literal(text: str) -> str:
     return "'" + text.replace("'", "''") + "'"
 
 
+def literal_or_null(text: str | None) -> str:
+    """Return a text that may be missing as an SQL string."""
+    return "CAST(NULL AS VARCHAR)" if text is None else literal(text)
+
+
 def names(columns: Iterable[str]) -> str:
     """Return names as an SQL list of identifiers."""
     return ", ".join(quote(column) for column in columns)

@@ -12,7 +12,14 @@ from typing import Literal
 
 from app_framework.database.files.formats import SOURCES, FileFormat
 from app_framework.database.files.settings import RECOGNISED, FileSettings
-from app_framework.database.files.source_file import LOCK, SourceFile, folder_values, is_job_file, is_remote
+from app_framework.database.files.source_file import (
+    LOCK,
+    FolderValues,
+    SourceFile,
+    folder_values,
+    is_job_file,
+    is_remote,
+)
 from app_framework.database.model.quoting import literal
 from app_framework.errors import near_matches
 
@@ -157,7 +164,7 @@ def _fixed_parts(pattern: str) -> int:
     return next(place for place, part in enumerate(Path(pattern).parts) if glob.has_magic(_ESCAPED.sub("", part)))
 
 
-def _partition(pattern: str, path: Path) -> dict[str, str]:
+def _partition(pattern: str, path: Path) -> FolderValues:
     """Return the values in the names of a file's folders, from the first folder matched by a pattern."""
     return folder_values(path.parts[_fixed_parts(pattern) : -1])
 

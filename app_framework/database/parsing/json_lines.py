@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from app_framework.database.errors import DatabaseError
 from app_framework.database.files.encoding import UTF_8, TextForm
 from app_framework.database.files.source_file import SourceFile
-from app_framework.database.model.quoting import literal, quote
+from app_framework.database.model.quoting import literal, literal_or_null, quote
 from app_framework.database.parsing.csv_layout import column_name
 from app_framework.database.parsing.flattening import SAMPLE_OBJECTS, Flattener, KeyPath
 from app_framework.database.parsing.json_rows import JsonNumber
@@ -74,7 +74,7 @@ class JsonLinesFile(TextFile):
             f'"#line".{".".join(map(quote, place))} AS {quote(name)}'
             for place, name in zip(self.places, self.names, strict=True)
         ]
-        chosen += [f"{literal(value)} AS {quote(name)}" for name, value in self.folder.items()]
+        chosen += [f"{literal_or_null(value)} AS {quote(name)}" for name, value in self.folder.items()]
         return f'SELECT {", ".join(chosen)} FROM {read}, hive_partitioning = false) AS "#line"'
 
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from codecs import BOM_UTF8
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from app_framework.database.model.quoting import literal, quote
+from app_framework.database.files.source_file import FolderValues
+from app_framework.database.model.quoting import literal, literal_or_null, quote
 from app_framework.database.parsing.csv_layout import VALUE_CHARS_MAX
 
 SMALL_BYTES = 1 << 20
@@ -30,7 +31,7 @@ class TextFile:
     empty_texts: bool = False  # whether two quotes with nothing between them are an empty text, and not a missing value
     is_ragged: bool = False  # whether lines may lack columns at their end
     # Further columns, whose values are in the name of the file's folder.
-    folder: Mapping[str, str] = field(default_factory=dict, hash=False)
+    folder: FolderValues = field(default_factory=dict, hash=False)
 
     @property
     def columns(self) -> tuple[str, ...]:
@@ -70,7 +71,7 @@ class TextFile:
             *(["null_padding = true", "parallel = false"] if self.is_ragged else []),
         ]
         chosen = [f"{quote(place)} AS {quote(name)}" for place, name in zip(places, self.names, strict=True)]
-        chosen += [f"{literal(value)} AS {quote(name)}" for name, value in self.folder.items()]
+        chosen += [f"{literal_or_null(value)} AS {quote(name)}" for name, value in self.folder.items()]
         if numbered:
             number = f"CAST({quote(ROW)} AS BIGINT)" if self.numbered else "row_number() OVER ()"
             chosen.insert(0, f"{number} AS {quote(ROW)}")

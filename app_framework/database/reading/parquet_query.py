@@ -15,7 +15,7 @@ from app_framework.database.files.settings import RECOGNISED
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.columns import fits, misfit
 from app_framework.database.model.datatype import DataType, exact_types
-from app_framework.database.model.quoting import literal, quote
+from app_framework.database.model.quoting import literal_or_null, quote
 from app_framework.database.parsing.text_file import literal_path
 from app_framework.database.reading.column_types import ColumnTypes
 from app_framework.database.reading.notation_choice import NotationChoice
@@ -23,6 +23,8 @@ from app_framework.database.versions.history import HIDDEN
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
+
+_FolderValue = tuple[str, str | None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +84,7 @@ def _possible_names(columns: Iterable[str]) -> dict[str, str]:
 
 def _all_rows(cursor: Cursor, files: Sequence[SourceFile]) -> str:
     """Return the query for all rows, with additional columns from the names of the files' folders."""
-    alike: dict[tuple[tuple[tuple[str, str], ...], object], list[SourceFile]] = {}
+    alike: dict[tuple[tuple[_FolderValue, ...], object], list[SourceFile]] = {}
     decimals = _decimals(cursor, files) if len(files) > 1 else {}
     for file in files:
         alike.setdefault((tuple(file.folder.items()), decimals.get(str(file.path))), []).append(file)
@@ -118,15 +120,15 @@ def _with_all_digits(cursor: Cursor, queries: Sequence[str]) -> Iterator[str]:
         yield f"SELECT * REPLACE ({replaced}) FROM ({query})" if replaced else query
 
 
-def _folder_values(cursor: Cursor, folders: Sequence[tuple[tuple[str, str], ...]]) -> dict[tuple[str, str], str]:
+def _folder_values(cursor: Cursor, folders: Sequence[tuple[_FolderValue, ...]]) -> dict[_FolderValue, str]:
     """Return the SQL of the values in the names of folders. Their type is found as for a column of text."""
-    texts: dict[str, dict[str, None]] = {}
+    texts: dict[str, dict[str | None, None]] = {}
     for name, value in (item for folder in folders for item in folder):
         texts.setdefault(name, {})[value] = None
-    found: dict[tuple[str, str], str] = {}
+    found: dict[_FolderValue, str] = {}
     for name, column in texts.items():
-        rows = f"SELECT unnest([{', '.join(map(literal, column))}]) AS {quote(name)}"
+        rows = f"SELECT unnest([{', '.join(map(literal_or_null, column))}]) AS {quote(name)}"
         (reading,) = ColumnTypes(cursor, rows, NotationChoice(RECOGNISED, point_only=True), declared={}).decide([name])
         for value in column:
-            found[name, value] = f"CAST({literal(value)} AS {reading.type.sql})"
+            found[name, value] = f"CAST({literal_or_null(value)} AS {reading.type.sql})"
     return found

@@ -15,6 +15,7 @@ from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
+import duckdb
 import httpx
 import pytest
 
@@ -218,3 +219,20 @@ def test_no_refusal_shows_the_password_of_an_address(web: str, tmp_path: Path) -
         with pytest.raises(ModelError) as refused:
             Database.open(tables=[Table("sales", Source.of(parquet=address, settings=settings))])
         assert "secret" not in str(refused.value)
+
+
+def test_a_name_does_not_decide_whether_a_file_of_a_bucket_is_compressed(bucket: str, files: Path) -> None:
+    with duckdb.connect() as connection:
+        connection.execute(f"COPY (SELECT 7) TO '{files}/sales/a.parquet.gz' (FORMAT parquet, COMPRESSION gzip)")
+    with Database.open(tables=[Table("t", Source.of(parquet=f"s3://sales/a.parquet.gz{bucket}"))]) as database:
+        assert database.query("FROM t") == [(7,)]
+
+
+@pytest.mark.parametrize("written", ["csv", "json", "parquet"])
+def test_the_null_partition_is_a_missing_value(written: str, tmp_path: Path) -> None:
+    with duckdb.connect() as connection:
+        for month in (2, 10, "__HIVE_DEFAULT_PARTITION__"):
+            (tmp_path / f"month={month}").mkdir()
+            connection.execute(f"COPY (SELECT 1 AS a, 2 AS b) TO '{tmp_path}/month={month}/a.{written}'")
+    with Database.open(tables=[Table("t", Source.of(**{written: f"{tmp_path}/*/*"}))]) as database:
+        assert database.query("SELECT month FROM t ORDER BY 1") == [(2,), (10,), (None,)]
