@@ -20,9 +20,11 @@ from app_framework.boot import (
 )
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.security import Authenticator, ClusterSecret, Credentials, DataUse, Principal
+from app_framework.security.access_rules import ANYONE, AccessRule
 from app_framework.security.autoconfigure import configured_credentials
 from app_framework.security.cube_rules import EVERYBODY
 from app_framework.security.properties import SecurityProperties
+from app_framework.security.sessions import METADATA
 from app_framework.web.app import Later, Routes
 
 if TYPE_CHECKING:
@@ -101,6 +103,22 @@ class CompanyLoginAutoConfiguration:
             yield CompanyAuthenticator(credentials, company)
         finally:
             await asyncio.to_thread(credentials.close)
+
+    @bean
+    def resource_metadata_routes(self) -> Routes:
+        """The documents from which assistants learn the provider."""
+
+        def make() -> APIRouter:
+            from app_framework.login.routes import metadata_router
+
+            return metadata_router
+
+        paths = (METADATA, f"{METADATA}/mcp")
+        return Routes(
+            Later(make, (METADATA,)),
+            access_rules=[AccessRule(path, ANYONE) for path in paths],
+            data_use={DataUse.NOTHING: [f"GET {path}" for path in paths]},
+        )
 
 
 @auto_configuration(on_component(Authenticator), after=["security", "cluster", "web"])

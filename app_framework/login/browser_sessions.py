@@ -22,7 +22,7 @@ from app_framework.login.session import STORED, Session, SessionKey
 from app_framework.login.session_records import SessionDetails, SessionRecord, SessionRecords
 from app_framework.login.session_stamps import SessionStamps, VersionOf
 from app_framework.security import Principal
-from app_framework.security.sessions import PROGRAM, Sessions
+from app_framework.security.sessions import METADATA, PROGRAM, Sessions
 
 _logger = logging.getLogger(__name__)
 
@@ -219,6 +219,10 @@ class BrowserSessions(Sessions, Lifecycle):
         why = {"why": "ended"} if any(name.endswith(self.cookie) for name in _cookies(cookies)) else {}
         query = urlencode({"next": next_url} | why)
         return f"/login?{query if len(query) <= QUERY_CHARS_MAX else urlencode(why)}"
+
+    @override
+    def _find_metadata(self, path: str) -> str:
+        return METADATA + path if self.ways.company and path == "/mcp" else ""
 
     def of_same_user(self, session: Session | None, name: str) -> list[SessionRecord]:
         """Return the open sessions of the user of a request, the newest first.

@@ -57,6 +57,16 @@ class CompanyLogin:
         self.provider = provider
         self._settings = settings
         self._mapping = ClaimMapping(settings, security)
+        self._scopes = [*dict.fromkeys([*SCOPES, *(["email"] if self._mapping.uses_email else ()), *settings.scopes])]
+
+    def _describe_resource(self, address: str) -> dict[str, object]:
+        """Return the Protected Resource Metadata of an address of this node (RFC 9728)."""
+        return {
+            "resource": address,
+            "authorization_servers": [self._settings.issuer],
+            "scopes_supported": self._scopes,
+            "bearer_methods_supported": ["header"],
+        }
 
     async def begin(self, key: SessionKey, callback: str) -> LoginRequest:
         """Return where a browser begins a login.
@@ -66,12 +76,11 @@ class CompanyLogin:
         """
         await self.provider.check_reachable()
         state = secrets.token_urlsafe(24)
-        scopes = [*SCOPES, *(["email"] if self._mapping.uses_email else ()), *self._settings.scopes]
         query = {
             "response_type": "code",
             "client_id": self._settings.client_id,
             "redirect_uri": callback,
-            "scope": " ".join(dict.fromkeys(scopes)),
+            "scope": " ".join(self._scopes),
             "state": state,
             "nonce": key.word("nonce", state),
             "code_challenge": encoded(sha256(key.word("verifier", state).encode()).digest()),

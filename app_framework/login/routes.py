@@ -28,6 +28,7 @@ from app_framework.login.session import COMPANY, USERS, Session
 from app_framework.login.session_records import SessionDetails
 from app_framework.security import Authenticator, Principal, UnauthenticatedError
 from app_framework.security.audit import log_session
+from app_framework.security.sessions import METADATA
 from app_framework.web.access import principal_of
 from app_framework.web.autowired import REQUEST_CONTEXT, Autowired
 from app_framework.web.pages import json_page, redirect, render_page, with_forms_to
@@ -124,6 +125,16 @@ async def require_company(company: Autowired[CompanyLogin | None]) -> CompanyLog
 
 
 Company = Annotated[CompanyLogin, Depends(require_company)]
+
+
+metadata_router = APIRouter(include_in_schema=False)
+
+
+@metadata_router.get(METADATA)
+@metadata_router.get(f"{METADATA}/mcp")
+async def describe_resource(request: Request, company: Company) -> Response:
+    """Tell programs, such as assistants, at which provider their users log in."""
+    return json_page(company._describe_resource(_own_url(request, request.url.path.rpartition(METADATA)[2])))
 
 
 @router.get("/login/company")

@@ -7,6 +7,7 @@ from abc import ABC, abstractmethod
 from app_framework.security.authorization import Authorization
 from app_framework.security.principal import Principal
 
+METADATA = "/.well-known/oauth-protected-resource"
 PROGRAM = b"Bearer session-"
 """The begin of the header ``Authorization`` of a program that acts for a person, as after `af login`."""
 
@@ -47,6 +48,10 @@ class Sessions(ABC):
     def authorization_of(self, cookies: bytes) -> bytes | None:
         """Return the header ``Authorization`` with which another node recognises the session in some cookies."""
         return None
+
+    def _find_metadata(self, path: str) -> str:
+        """Return the path of the document that names the identity provider for a path (RFC 9728), or ""."""
+        return ""
 
     @abstractmethod
     def login_url(self, next_url: str, cookies: bytes) -> str:

@@ -8,6 +8,8 @@ import pytest
 from playwright.sync_api import Page, expect, sync_playwright
 
 from tests.chromium import FLAGS, PATH, needs_chromium
+from tests.login import test_company
+from tests.login.test_company import issuer as issuer
 from tests.login.test_sessions import runner
 from tests.studio.test_accessibility import complaints
 
@@ -46,3 +48,30 @@ def test_a_page_keeps_its_layout_while_its_user_logs_in_again(tmp_path: Path) ->
         page.goto(f"{node.addresses['http']}/actuator/loggers")
         expect(page.get_by_role("heading", name="Forbidden")).to_be_visible()
         expect(page.get_by_role("link", name="Cubes")).to_be_visible()
+
+
+@pytest.mark.filterwarnings("ignore:get_jwt_config:DeprecationWarning")
+def test_a_link_keeps_its_view_through_the_login(tmp_path: Path, issuer: str) -> None:
+    with (
+        test_company.runner(tmp_path, issuer).run() as node,
+        sync_playwright() as playwright,
+        playwright.chromium.launch(executable_path=PATH, args=FLAGS) as browser,
+    ):
+        link = f"{node.addresses['http']}/studio#where=%22{'longer-than-a-cookie' * 300}"
+        page = browser.new_page()
+        page.goto(link)
+        page.get_by_label("Name").fill("ana")
+        page.get_by_label("Password").fill("mistyped")
+        page.get_by_role("button", name="Log in").click()
+        page.wait_for_url(lambda address: "why=wrong" in address)
+        log_in(page)
+        page.wait_for_url(link)
+        page = browser.new_page()
+        page.route(
+            lambda address: address.startswith("https:"), lambda route: route.abort()
+        )  # the style sheet of the provider's page
+        page.goto(link)
+        page.get_by_text("company account").click()
+        page.locator("input[name=sub]").first.fill("carl")
+        page.keyboard.press("Enter")
+        page.wait_for_url(link)

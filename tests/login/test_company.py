@@ -235,3 +235,13 @@ def test_the_request_to_the_provider_has_a_challenge(node: ApplicationContext) -
     asked = [parse_qs(urlsplit(httpx.get(url).headers["location"]).query) for _ in range(2)]
     assert asked[0]["code_challenge_method"] == ["S256"]
     assert all(asked[0][name] != asked[1][name] for name in ("state", "nonce", "code_challenge"))
+
+
+def test_an_assistant_finds_the_provider(node: ApplicationContext, issuer: str) -> None:
+    url = node.addresses["http"]
+    metadata = f"{url}/.well-known/oauth-protected-resource"
+    refused = httpx.post(f"{url}/mcp", json={})
+    assert refused.headers.get_list("www-authenticate")[0] == f'Bearer resource_metadata="{metadata}/mcp"'
+    for path in ("", "/mcp"):
+        found = httpx.get(metadata + path).json()
+        assert (found["resource"], found["authorization_servers"]) == (url + path, [issuer])

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
-from starlette.datastructures import Headers
+from starlette.datastructures import URL, Headers
 from starlette.responses import RedirectResponse, Response
 
 if TYPE_CHECKING:
@@ -24,10 +24,13 @@ def ask_for_login(scope: Scope, problem: Problem, sessions: Sessions) -> Respons
 
     A browser shows its own prompt if an answer offers Basic. Programs that answer this challenge still get it.
     """
-    headers = Headers(scope=scope)
+    headers, root = Headers(scope=scope), scope.get("root_path", "")
+    if metadata := sessions._find_metadata(scope["path"].removeprefix(root)):
+        address = quote(str(URL(scope=scope).replace(path=root + metadata, query="")), safe=":/[]")
+        others = [each for each in problem.challenges if each != "Bearer"]  # some clients read only the first one
+        problem = replace(problem, challenges=(f'Bearer resource_metadata="{address}"', *others))
     if not headers.get("user-agent", "").startswith(BROWSER):
         return problem.response()
-    root = scope.get("root_path", "")
     is_login = scope["path"].removeprefix(root) == "/login/callback"  # a login that has failed says why
     if scope["method"] == "GET" and not is_login and headers.get("accept", "").lower().startswith("text/html"):
         query = scope["query_string"].decode("latin-1")

@@ -4,6 +4,24 @@ import { addressOfPath, announceLogin, request } from "./request.js";
 const AGAIN_MS = 5000;
 const PATIENCE_MS = 4000;
 
+// The view of a link follows its "#", which no server sees. Redirects keep it, but the pages of a provider do not.
+const keepViewThroughLogin = () => {
+  const form = document.querySelector("form[data-login]");
+  if (form) form.action += location.hash;
+  const company = document.querySelector("a[data-next]");
+  const key = (address) => `view of ${new URL(address, location).pathname}`;
+  company?.addEventListener("click", () => sessionStorage.setItem(key(company.dataset.next), location.hash));
+  form?.addEventListener("submit", () => sessionStorage.removeItem(key(form.elements.next.value)));
+  const view = sessionStorage.getItem(key(location));
+  sessionStorage.removeItem(key(location));
+  if (view) history.replaceState(history.state, "", view);
+};
+try {
+  keepViewThroughLogin();
+} catch (error) {
+  if (error.name !== "SecurityError") throw error; // the browser blocks storage
+}
+
 const markCurrent = () => {
   const current = [...document.querySelectorAll(".pages a")].filter(({ pathname }) => location.pathname === pathname || location.pathname.startsWith(`${pathname}/`));
   const [page] = current.sort((a, b) => b.pathname.length - a.pathname.length);
