@@ -43,7 +43,7 @@ BODY = {
     "additionalProperties": False,
     "properties": {
         "sql": {"type": "string", "description": "One `SELECT`, in PostgreSQL's dialect. `$1` is the first parameter."},
-        "parameters": {"type": "array", "description": "The values of the parameters."},
+        "parameters": {"type": "array", "items": {}, "description": "The values of the parameters."},
         "lenient": {
             "type": "boolean",
             "description": "Whether `sum`, `count`, `avg`, `min` and `max` return any measure as it is.",

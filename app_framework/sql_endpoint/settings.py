@@ -246,12 +246,21 @@ def _milliseconds(name: str, value: str) -> float:
     return float(found[1]) * _UNITS_MS[found[2]]
 
 
+_ZONES_OF_OFFSETS = {
+    "-4:30": "Asia/Kabul", "-5:30": "Asia/Kolkata", "-5:45": "Asia/Kathmandu", "-6:30": "Indian/Cocos",
+    "-9:30": "Australia/Darwin", "+9:30": "Pacific/Marquesas",
+}  # fmt: skip
+"""Zones that have kept an offset with minutes for decades. As in POSIX, the offsets count westward."""
+
+
 def _time_zone(name: str, value: str) -> str:
     """Return the name of a time zone. Offsets become names too: `-7` hours are `Etc/GMT+7`, whose sign is reversed."""
     if found := re.fullmatch(r"([+-]?)0*(\d{1,2})(?:\.0)?", value):
         value = _etc("-" if found[1] != "-" else "+", found[2])
     elif found := re.fullmatch(r"(?:GMT|UTC)([+-])0?(\d{1,2})(?::?00)?", value, re.IGNORECASE):
         value = _etc(found[1], found[2])
+    elif found := re.fullmatch(r"(?:GMT|UTC)?([+-])0?(\d{1,2}:\d\d)", value, re.IGNORECASE):
+        value = _ZONES_OF_OFFSETS.get(found[1] + found[2], value)
     try:
         return zoneinfo.ZoneInfo("UTC" if value.upper() == "UTC" else value).key
     except (ValueError, OSError, zoneinfo.ZoneInfoNotFoundError):

@@ -27,6 +27,10 @@ class CheckedStatement(Protocol):
     def missing(self) -> Sequence[Mapping[str, object]]:
         """The marks of the partial answers behind the last rows."""
 
+    @property
+    def null_measures(self) -> Sequence[str]:
+        """The measures that the last rows show as null, because single rows have no value for them."""
+
     async def run(self, arguments: Sequence[object] = ()) -> pa.Table:
         """Return the rows for some values of the parameters. Cancelling the task stops the work."""
 

@@ -66,6 +66,10 @@ class DuckDBStatement:
             raise
 
     @property
+    def null_measures(self) -> tuple[()]:
+        return ()
+
+    @property
     def missing(self) -> tuple[()]:
         return ()
 

@@ -187,11 +187,12 @@ def test_names_may_begin_with_the_database(tables: Tables) -> None:
     assert tables.ask("SELECT relname FROM cubes.pg_catalog.pg_class WHERE relname = 'nyc'").num_rows == 1
 
 
-def test_rows_have_no_measures(tables: Tables) -> None:
+def test_rows_have_no_measures_but_sums_and_counts(tables: Tables) -> None:
     found = tables.ask("SELECT * FROM nyc LIMIT 3")
     assert found.column_names == ["origin", "dest", "month", "day", *MEASURES]
     assert found.num_rows == 3
-    assert all(found.column(name).null_count == 3 for name in MEASURES)
+    assert all(found.column(name).null_count == 3 for name in ("planes", "mean"))
+    assert found.column("flights").to_pylist() == [1, 1, 1]
     assert found.column("dest").null_count == 0
 
 

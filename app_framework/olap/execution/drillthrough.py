@@ -33,7 +33,8 @@ from app_framework.olap.errors import (
     TooLargeError,
 )
 from app_framework.olap.freshness import write_marks
-from app_framework.olap.model.cube_model import CubeModel
+from app_framework.olap.model.aggregation import summand
+from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
 from app_framework.olap.model.dimension import Join, JoinTree, Path
 from app_framework.olap.planner.cells import ConditionWriter
 from app_framework.olap.planner.cuboids import Cuboid
@@ -142,6 +143,9 @@ def _fill(drillthrough: Drillthrough, given: Mapping[str, object]) -> list[Query
     return [*own_problems, *problems]
 
 
+SHARED_KINDS = ("sum", "count")
+"""The aggregations to which each row adds an amount of its own."""
+_SHARE = "#share of "
 _STEP = re.compile(r'"([^"]+)"|([^."]+)')
 _STEPS = re.compile(rf"(?:{_STEP.pattern})(?:\.(?:{_STEP.pattern}))*")
 
@@ -233,9 +237,34 @@ def _row_columns(model: CubeModel, names: Sequence[str], problems: list[QueryPro
             levels = [level for level in model.find_levels(name) if level.full_name == name and not level.derived]
             if levels:
                 found.append(RowColumn(name, levels[0].joins, levels[0].sql, levels[0].type))
+            elif (share := _find_share(model, name)) is not None:
+                found.append(share)
             elif field not in refused:
                 problems.append(QueryProblem(INVALID_QUERY, field, f"{error.reason}.", error.near))
     return tuple(found)
+
+
+def name_share(measure: str) -> str:
+    """Return the name of the column with the amount that each row adds to a sum or count."""
+    return _SHARE + measure
+
+
+def _find_share(model: CubeModel, name: str) -> RowColumn | None:
+    """Return the column that `name_share` has named, None if there is none or it would reveal a hidden column."""
+    measure = model.measures.get(name.removeprefix(_SHARE)) if name.startswith(_SHARE) else None
+    if not isinstance(measure, AggregateMeasure) or measure.kind not in SHARED_KINDS or measure.by_element:
+        return None
+    try:
+        if any(model.joins.column((*path, column))[0].path != path for path, column in measure.columns):
+            return None
+    except UnresolvedNameError:
+        return None
+    if measure.kind == "sum":
+        return RowColumn(
+            name, measure.joins, f"CAST({summand(measure.arguments[0])} AS {measure.type.answered.sql})", measure.type
+        )
+    counted = f"CASE WHEN ({measure.arguments[0].sql}) IS NULL THEN 0 ELSE 1 END" if measure.arguments else "1"
+    return RowColumn(name, measure.joins, f"CAST({counted} AS BIGINT)", measure.type)
 
 
 def _column(tree: JoinTree, name: str, steps: tuple[str, ...]) -> RowColumn:

@@ -93,12 +93,13 @@ def _date(text: str) -> date:
 
 
 def _timestamp(text: str) -> datetime:
-    return datetime.fromisoformat(text.strip()).replace(tzinfo=None)
+    return _moment(text).replace(tzinfo=None)
 
 
 def _moment(text: str) -> datetime:
     """Return a moment. Without an offset, the statement reads it in the time zone of the connection."""
-    return datetime.fromisoformat(text.strip())
+    # JDBC's `setDate` sends a date with an offset, which Python would refuse, or take for a time of day.
+    return datetime.fromisoformat(re.sub(r"^(\d{4}-\d\d-\d\d) *(?=[+Z-])", r"\1 00:00", text.strip()))
 
 
 def _interval(text: str) -> object:

@@ -19,6 +19,7 @@ from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap import CubeQuery, Drillthrough, Manager, QueryError
 from app_framework.olap.errors import IncompleteAnswerError
 from app_framework.olap.execution.arrow import arrow_type, to_table
+from app_framework.olap.execution.drillthrough import COLUMNS_MAX, SHARED_KINDS, name_share
 from app_framework.olap.freshness import catch_up, read_state
 from app_framework.olap.planner.cells import indented
 from app_framework.sql_endpoint.catalogue.catalog import CatalogCursor
@@ -122,6 +123,7 @@ class CubeResults:
         self.asked: list[ExecutedQuery] = []  # the queries of the last answer
         self._numbers = count(1)
         self.missing: list[Mark] = []  # its marks
+        self.null_measures: set[str] = set()  # the measures that its single rows show as null
         self._allows_partial = settings.get("partial_answers") == "on"
 
     @property
@@ -216,6 +218,7 @@ class CubeResults:
         self._access.check("POST", f"/cubes/{name}/{'query' if read.is_grouped else 'drillthrough'}")
         if not read.is_grouped:
             return await self._rows(read)
+        self.null_measures.update(read.null_measures)
         for each in await self.in_thread(lambda: find_row_errors(read)):
             rows = await self._groups(CubeRead(read.table, read.cube, each.conditions))
             if any(rows.column(ROWS).to_pylist()):
@@ -287,25 +290,38 @@ class CubeResults:
         return pa.table([table.column(place) for place in found[: len(columns)]], names=list(columns))
 
     async def _rows(self, read: CubeRead) -> pa.Table:
-        """Return rows of the cube. They have no measures."""
+        """Return rows of the cube. Of its measures, only sums and counts have values."""
         cube = read.cube
         question = await self.in_thread(lambda: self._question(read, read.conditions, defines=False))
         needed = {name for each in question.left for name in _columns_of(each)}
         levels = [name for name in dict.fromkeys([*read.columns, *sorted(needed)]) if name in cube.levels]
         levels = levels or [next(iter(cube.levels))]
-        drillthrough = Drillthrough(
-            columns=[cube.levels[name] for name in levels], where=question.where,
-            limit=None if question.left or not read.first else read.first.count, **self._shared,
-        )  # fmt: skip
-        audited = self._access.check_drillthrough(cube.table.name, drillthrough)
-        rows = await self._manager.drillthrough(cube.table.name, drillthrough)
+        shared = [name for name in read.columns if cube.kinds.get(name) in SHARED_KINDS]
+        del shared[max(0, COLUMNS_MAX - len(levels)) :]
+        while True:
+            drillthrough = Drillthrough(
+                columns=[*(cube.levels[name] for name in levels), *map(name_share, shared)], where=question.where,
+                limit=None if question.left or not read.first else read.first.count, **self._shared,
+            )  # fmt: skip
+            audited = self._access.check_drillthrough(cube.table.name, drillthrough)
+            try:
+                rows = await self._manager.drillthrough(cube.table.name, drillthrough)
+                break
+            except QueryError as error:  # a measure may read a hidden column, or a data cube may lack it
+                if not shared:
+                    raise
+                refused = {problem.field for problem in error.problems}
+                left = [name for place, name in enumerate(shared, len(levels)) if f"columns[{place}]" not in refused]
+                shared = left if left != shared else []
+        valued = [*levels, *shared]
+        self.null_measures.update(name for name in read.columns if name not in valued)
         schema = cube.schema
         with rows:
             self._accept_marks(rows.missing)
             batches = await asyncio.to_thread(lambda: list(rows.record_batches()))
-        found = pa.Table.from_batches(batches) if batches else schema.empty_table().select(levels)
+        found = pa.Table.from_batches(batches) if batches else schema.empty_table().select(valued)
         audited.note(found.num_rows)
-        columns = {name: found.column(place).cast(schema.field(name).type) for place, name in enumerate(levels)}
+        columns = {name: found.column(place).cast(schema.field(name).type) for place, name in enumerate(valued)}
         columns |= {
             name: pa.nulls(found.num_rows, schema.field(name).type) for name in read.columns if name not in columns
         }

@@ -209,6 +209,11 @@ class CubeStatement:
         """The marks of the partial answers behind the last rows."""
         return self._results.missing
 
+    @property
+    def null_measures(self) -> Sequence[str]:
+        """The measures that the last rows show as null, because single rows have no value for them."""
+        return sorted(self._results.null_measures)
+
     async def describe(self, given: Sequence[pa.DataType | None]) -> None:
         """Find the types of the parameters and columns, from the types that the client gives to parameters."""
 
@@ -236,7 +241,7 @@ class CubeStatement:
             return kept.rows
         async with self._limited(arguments):
             plan = await self._plan_for(arguments)
-            self._results.asked = []
+            self._results.asked, self._results.null_measures = [], set()
             try:
                 for read in plan.reads:
                     self._results.register(read.table, await self._results.result(read))

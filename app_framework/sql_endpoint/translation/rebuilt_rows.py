@@ -59,6 +59,8 @@ def rebuild_rows(select: Node, cubes: Mapping[str, CubeNames], reads: list[CubeR
         read.measures = [MeasureRead(ROWS, "")]
         if aggregates(select):
             read.measures += [MeasureRead(f"value {n}", name) for n, name in enumerate(names, 1) if name in cube.kinds]
+        else:
+            read.null_measures = [name for name in names if name in cube.kinds]
         rows = _rows_of(read, [*names], are_repeated=_counts_rows(select, alias, cube))
         source.clear()
         source.update(tree.subquery(rows, alias))

@@ -15,7 +15,7 @@ AMBIGUOUS_COLUMN = "42702"
 
 @dataclass(frozen=True, slots=True)
 class RowMeasure:
-    """A measure that is read outside an aggregate. It has no value there: it is shown as null, and nothing else."""
+    """A measure that is read outside an aggregate. It may be null there, so it can only be shown."""
 
     name: str
     is_aggregable: bool = True  # whether an aggregate over it still reaches the cube
