@@ -23,7 +23,7 @@ from app_framework.documents.storage.batch import changes_of
 from app_framework.errors import FrameworkError, UserError
 from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.encoding import dumps
-from app_framework.web.openapi import Problem, about, answers
+from app_framework.web.openapi import BINARY, Problem, about, answers
 from app_framework.web.problems import problem_of
 from app_framework.web.request_middleware import RequestContext
 
@@ -45,7 +45,12 @@ LOADED = {
 
 
 @router.post("/databases/{database}/bulk")
-@answers(None, "CONCURRENCY", formats={NDJSON: LOADED}, body_formats={NDJSON: DocumentEntry})
+@answers(
+    None,
+    "CONCURRENCY",
+    formats={NDJSON: LOADED},
+    body_formats={NDJSON: DocumentEntry, "application/octet-stream": BINARY},
+)
 async def load_documents(
     database: Name,
     request: Request,
