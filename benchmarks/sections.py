@@ -28,7 +28,7 @@ from benchmarks.documents import documents, idle_databases, replication_lag
 from benchmarks.engines import engine_load, engine_queries
 from benchmarks.facts import Ground
 from benchmarks.ingest import ingestion
-from benchmarks.loading import sample_data
+from benchmarks.loading import lake_tables, sample_data
 from benchmarks.memory import memory_after_a_small_start, memory_after_the_suite
 from benchmarks.messages import messenger_request
 from benchmarks.periods import along_time
@@ -172,6 +172,7 @@ that the busy node reaches halfway through the writes. Every answer is checked a
 that it read.""",
         {
             "load": Comparison(lambda _: sample_data()),
+            "lakes": Comparison(lambda _: lake_tables()),
             "ingest": Comparison(ingestion),
             "relational": Comparison(lambda _: relational_copy()),
             "readers": Experiment(readers_and_writer),

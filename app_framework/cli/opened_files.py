@@ -13,6 +13,7 @@ from app_framework.boot import FailureAnalysis, configuration, failure_analyzer
 from app_framework.cli.file_settings import options_in, with_options
 from app_framework.cli.output import description_list
 from app_framework.database.errors import ModelError
+from app_framework.database.files.formats import format_of_files
 from app_framework.database.files.settings import ALL_SHEETS
 from app_framework.database.loading.table_loader import WARNED_TABLE
 from app_framework.database.model.schema import Table
@@ -114,7 +115,7 @@ def _decisions(application: InferredApplication) -> Iterator[tuple[str, list[str
     if unclear := [cube.measures[path[1]]["caption"] for path, why in cube.reasons.items() if why == IN_DOUBT]:
         yield "in doubt", [f"{_listed(unclear)}: not summed, because nothing shows that the values are amounts"]
     base = next(table for table in application.tables if table.name == cube.name)
-    is_checked = base.source is not None and base.source.format != "parquet"  # when its texts were read
+    is_checked = base.source is not None and format_of_files(base.source.format) != "parquet"  # as texts
     if odd := [
         f"{' '.join(column.name.split())} is text because of {column.odd_text[:40]!r}, most other values are numbers"
         for column in application.profiles[cube.name].columns.values()

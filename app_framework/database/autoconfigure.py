@@ -42,7 +42,9 @@ from app_framework.database.errors import (
     ModelProblem,
     NewerFormatError,
 )
+from app_framework.database.feeding.lake_feed import LakeFeed
 from app_framework.database.feeding.table_feed import FIRST_COPY_S, TableFeed
+from app_framework.database.files.formats import LAKES
 from app_framework.database.health import DatabaseHealth
 from app_framework.database.loading.setting_checks import check_files, check_settings, check_source
 from app_framework.database.model.schema import Table
@@ -110,6 +112,10 @@ class TableFeeds(Lifecycle):
         await asyncio.gather(*(feed.stop() for feed in self.feeds))
 
 
+class LakeTables(TableFeeds):
+    """Knows the snapshots of the tables from Delta and Iceberg, and follows new ones."""
+
+
 @auto_configuration(
     on_module("duckdb"),
     on_condition(has_rows, late=False),
@@ -171,11 +177,25 @@ class DatabaseAutoConfiguration:
         return LoadedTables(database)
 
     @bean(on_component(Database))
-    def database_health(self, database: Database, disks: DiskSpaceHealth | None) -> DatabaseHealth:
+    def lake_tables(self, database: Database, properties: DatabaseProperties) -> LakeTables:
+        """The component that follows lake tables."""
+        feeds = []
+        for name, table in properties.tables.items():
+            if (
+                table.source
+                and (source := table.source.source())
+                and source.format in LAKES
+                and name in database.tables
+            ):
+                feeds.append(LakeFeed(name, source, table.source.every_s if table.source.every else None, database))
+        return LakeTables(feeds)
+
+    @bean(on_component(Database))
+    def database_health(self, database: Database, disks: DiskSpaceHealth | None, lakes: LakeTables) -> DatabaseHealth:
         """The health of the database. If disk space is monitored, so is the disk with its file."""
         if disks is not None and database.path != ":memory:":
             disks.watch(Path(database.path).parent)
-        return DatabaseHealth(database)
+        return DatabaseHealth(database, lakes.feeds)
 
     @configuration_check
     def check_sources(self, environment: Environment) -> None:

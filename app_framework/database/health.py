@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from app_framework.boot import Health, HealthIndicator
 from app_framework.database.database import Database
+from app_framework.database.feeding.table_feed import TableFeed
 
 
 class DatabaseHealth(HealthIndicator):
     """UP while the engine answers, and UNKNOWN while a table cannot follow its source."""
 
-    def __init__(self, database: Database) -> None:
+    def __init__(self, database: Database, lakes: Sequence[TableFeed] = ()) -> None:
+        self._lakes = lakes
         self._database = database
 
     def health(self) -> Health:
@@ -23,6 +27,8 @@ class DatabaseHealth(HealthIndicator):
             "version": self._database.version,
             "queries": f"{running} of {capacity}",
         }
+        if self._lakes:
+            details["lakes"] = {feed.table: feed.report() for feed in self._lakes}
         if behind := self._database.behind:
             return Health.unknown(reason=f"behind their source: {', '.join(behind)}", behind=behind, **details)
         return Health.up(**details)

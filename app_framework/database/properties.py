@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Any, Literal
 
 from pydantic import ValidationError, create_model, model_validator
 
@@ -150,9 +150,16 @@ else:
 class SourceProperties(_FilesByFormat):
     """The files of a table: one file, a list or a pattern, all with the same format.
 
-    Or a collection of documents, a keyed table, or a query of a relational database.
+    Or a lake table, a collection of documents, a keyed table, or a query of a relational database.
     """
 
+    delta: ConfigGlob | None = Field(default=None, description="Folder of a Delta table, on disk or in S3.")
+    iceberg: ConfigGlob | None = Field(
+        default=None, description="Folder of an Iceberg table, on disk or in S3, or its name in `catalog`."
+    )
+    catalog: dict[str, Any] | None = Field(
+        default=None, description="Catalog of the Iceberg table: its `name`, and properties of PyIceberg such as `uri`."
+    )
     reload: Literal["never", "on-start", "if-changed"] = Field(
         default="never",
         description="What to do on later startups: keep the rows in the database file, load again, or load only if "
@@ -188,7 +195,8 @@ class SourceProperties(_FilesByFormat):
     )
     every: Duration | None = Field(
         default=None,
-        description="Polling interval for `sql`. Default: 1s with `follows`, otherwise 5m.",
+        description="Polling interval for `sql`, `delta` and `iceberg`. Default: 1s with `follows`, 5m for other "
+        "`sql`, and no polling of lake tables.",
     )
     follows: str = Field(
         default="",
@@ -212,14 +220,19 @@ class SourceProperties(_FilesByFormat):
         given = (*self._files.values(), self.documents, self.table, self.sql, self.engine)
         if len(list(filter(None, given))) != 1:
             one = f"files of exactly one of: {', '.join(SOURCES)}"
-            raise ValueError(f"must name {one}; or documents, a keyed table, sql or an engine")
+            raise ValueError(f"must name {one}; or documents, a keyed table, sql, an engine, delta or iceberg")
         if (self.fields or self.rows) and not self.followed_by:
             raise ValueError(f"fields and rows describe documents, and the source is {'sql' if self.sql else 'a file'}")
         if self.is_elsewhere and self.where:
             raise ValueError("where is for files. Write the condition into the query, or into a view of the engine")
         if self.is_elsewhere and self.reload != "never":
             raise ValueError("reload is for files. Changes in databases always arrive")
-        if not self.sql and (self.database or self.every is not None or self.follows):
+        if self.catalog is not None and not self.iceberg:
+            raise ValueError("catalog describes iceberg, and the source has none")
+        is_lake = self.delta or self.iceberg
+        if is_lake and self.every is not None and self.reload == "never" and "reload" in self.model_fields_set:
+            raise ValueError("every follows the table, so reload cannot be never")
+        if not self.sql and (self.database or (self.every is not None and not is_lake) or self.follows):
             raise ValueError("database, every and follows describe sql, and the source has none")
         if self.every is not None and self.every.total_seconds() < EVERY_MIN_S:
             raise ValueError(f"every must be at least {EVERY_MIN_S * 1000:.0f}ms")
@@ -232,7 +245,10 @@ class SourceProperties(_FilesByFormat):
     @property
     def _files(self) -> dict[str, Files]:
         """The configured files, by format."""
-        return {name: getattr(self, field) for name, field in _FIELDS.items()}
+        files = {name: getattr(self, field) for name, field in _FIELDS.items()}
+        # The name of a table in a catalog was bound like a path, with the folder of the configuration before it.
+        iceberg = self.iceberg.rpartition("/")[2] if self.iceberg and self.catalog is not None else self.iceberg
+        return files | {"delta": self.delta, "iceberg": iceberg}
 
     @property
     def followed_by(self) -> str:
@@ -253,7 +269,18 @@ class SourceProperties(_FilesByFormat):
         """Return the files; None for everything that the table follows later."""
         if self.followed_by or self.is_elsewhere:
             return None
-        return Source.of(reload=self.reload, where=self.where, settings=self.settings(), **self._files)
+        reload = "if-changed" if self.every is not None and self.reload == "never" else self.reload
+        catalog = None if self.catalog is None else dict(_flatten(self.catalog))
+        return Source.of(reload=reload, where=self.where, settings=self.settings(), catalog=catalog, **self._files)
+
+
+def _flatten(properties: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, str]]:
+    """Yield nested properties with dotted names, such as ``s3.endpoint``."""
+    for name, value in properties.items():
+        if isinstance(value, Mapping):
+            yield from _flatten(value, f"{prefix}{name}.")
+        else:
+            yield f"{prefix}{name}", str(value).lower() if isinstance(value, bool) else str(value)
 
 
 class TableProperties(FileProperties):

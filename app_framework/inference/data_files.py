@@ -12,9 +12,16 @@ from pathlib import Path, PurePath
 from app_framework.database.files.compression import SUFFIXES as COMPRESSED
 from app_framework.database.files.encoding import is_utf_8
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.formats import FORMATS, SOURCES, FileFormat, format_of
+from app_framework.database.files.formats import (
+    FORMATS,
+    SOURCES,
+    FileFormat,
+    LakeFormat,
+    format_of,
+)
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.files.source_file import LOCK, is_remote
+from app_framework.database.lakes.folder import Folder
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError, Source, shown
 from app_framework.database.parsing.csv_layout import column_name
@@ -55,9 +62,11 @@ def tables_of_files(names: Sequence[str], settings: FileSettings = RECOGNISED) -
 
 def open_tables(names: Sequence[str], choices: Sequence[FileChoice]) -> OpenedTables:
     """Return the tables of files with settings for some of them, as `tables_of_files` does."""
+    lakes = {place: kind for name in names for place, kind in _find_lakes(name)}
+    names = [name for name in names if name not in lakes]
     paths = {file if is_remote(file) else Path(file).resolve(): file for name in names for file in _files(name)}
     formats = {file: _format(file) for file in paths.values()}
-    if unused := next((each for each in choices if not any(map(each.concerns, formats))), None):
+    if unused := next((each for each in choices if not any(map(each.concerns, [*formats, *lakes]))), None):
         raise FileRefusedError(f"a setting is for {unused.files!r}, which is not among the files")
 
     def described(file: str, written: FileFormat) -> DataFile:
@@ -65,8 +74,8 @@ def open_tables(names: Sequence[str], choices: Sequence[FileChoice]) -> OpenedTa
         return DataFile(file, written, read_head(file, written, settings) if len(formats) > 1 else None)
 
     groups = group_files([described(file, written) for file, written in formats.items()])
-    if len(groups) > TABLES_MAX:
-        raise FileRefusedError(f"these are {len(groups)} tables, at most {TABLES_MAX} can be opened together")
+    if (count := len(groups) + len(lakes)) > TABLES_MAX:
+        raise FileRefusedError(f"these are {count} tables, at most {TABLES_MAX} can be opened together")
     opened = OpenedTables([], {}, [*islice(remarks_on(groups), REMARKS_MAX), *_closed_folders(names)])
     short = [Path(file).name for file in formats]
     for group in groups:
@@ -74,7 +83,27 @@ def open_tables(names: Sequence[str], choices: Sequence[FileChoice]) -> OpenedTa
         opened.tables.append(_table(name, group, choices, [each for each in groups if each is not group]))
         first = group[0].name
         opened.first_files[name] = Path(first).name if short.count(Path(first).name) == 1 else first
+    for place, kind in lakes.items():
+        name = _unique(
+            table_name(place if is_remote(place) else str(Path(place).resolve())) or "data", opened.first_files
+        )
+        choice = choice_for([place], choices)
+        settings = settings_for("parquet", choice.settings, formats.values())
+        opened.tables.append(Table(name, Source(kind, (_pattern(place),), settings=settings), columns=choice.columns))
+        opened.first_files[name] = place
     return opened
+
+
+def _find_lakes(name: str) -> Iterator[tuple[str, LakeFormat]]:
+    """Yield the lake table that a name stands for, or those in the folder with this name."""
+    is_folder = not is_remote(name) and Path(name).is_dir()
+    may_be_table = is_folder or (name.startswith("s3://") and not format_of(name.partition("?")[0]))
+    if may_be_table and (kind := Folder.at(name).find_format()):
+        yield name, kind
+    elif is_folder:
+        for inner in sorted(str(each) for each in _entries(Path(name)) if each.is_dir()):
+            if kind := Folder.at(inner).find_format():
+                yield inner, kind
 
 
 def _table(
@@ -113,7 +142,7 @@ def _files(name: str) -> Iterator[str]:
         return
     if path.is_dir():
         found = _files_in(path) or [file for folder in _folders_in(path) for file in _files_in(folder)]
-        if not found:
+        if not found and not any(_find_lakes(name)):
             raise FileRefusedError("the folder has no files that can be read", file=shown(path), advice=_READABLE)
         yield from found
         return
@@ -129,8 +158,9 @@ def _files_in(folder: Path) -> list[str]:
 
 
 def _folders_in(folder: Path) -> list[Path]:
-    """Return the folders in a folder that have files that can be read."""
-    return sorted(each for each in _entries(folder) if each.is_dir() and _files_in(each))
+    """Return the folders in a folder that have files that can be read, apart from lake tables."""
+    inner = (each for each in _entries(folder) if each.is_dir() and _files_in(each))
+    return sorted(each for each in inner if not Folder(each).find_format())
 
 
 def _entries(folder: Path) -> list[Path]:

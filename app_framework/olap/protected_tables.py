@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
-from app_framework.database.files.formats import SOURCES
+from app_framework.database.files.formats import LAKES, SOURCES
 from app_framework.olap.model.calculation import Lookup
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, Measure
 
@@ -26,7 +26,7 @@ def table_origins(properties: DatabaseProperties) -> Origins:
             part = [written.get(key) for key in ("database", "path", "range", "sheet")]
             found[name] = {
                 f"{kind} {part} {place}"
-                for kind in written.keys() & {*SOURCES, "documents", "engine", "sql", "table"}
+                for kind in written.keys() & {*SOURCES, *LAKES, "documents", "engine", "sql", "table"}
                 for place in (written[kind] if isinstance(written[kind], list | tuple) else [written[kind]])
             }
     return found

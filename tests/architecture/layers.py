@@ -95,7 +95,7 @@ SUB_PACKAGES: dict[str, tuple[str, ...]] = {
     "cluster": ("state", "store", "backends", "membership", "http"),
     "database": (
         *("bounds", "model", "expressions", "engine", "versions"),
-        *("files", "parsing", "reading", "commits", "loading", "feeding", "http"),
+        *("files", "parsing", "reading", "commits", "lakes", "loading", "feeding", "http"),
     ),
     "documents": ("model", "storage", "search", "placement", "replication", "transactions", "tasks", "backup", "http"),
     "olap": (
@@ -117,6 +117,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "alembic": ("sql",),
     "anyio": ("web", "sql.waiting", "testing.simulation.machine"),
     "click": ("cli", "boot.application"),
+    "deltalake": ("database.lakes.delta",),
     "dependency_injector": ("boot.container",),
     "duckdb": ("database.engine.duckdb", "sql_endpoint"),
     "fastapi": ("web", "*.http", "login", "mcp", "sql_endpoint", "studio"),
@@ -137,6 +138,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "pyarrow": (
         "backup.storage",
         "database.files.remote",
+        "database.lakes",
         "olap.execution.arrow",
         "olap.execution.unpacked_size",
         "olap.partial",
@@ -156,10 +158,12 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "client.documents.models",
     ),
     "pydantic_core": ("boot", "web"),
+    "pyiceberg": ("database.lakes.iceberg",),
     "pytest": ("testing.pytest_plugin", "testing.pytest_shrinking"),
     "sqlglot": ("engines",),
     "starlette": ("web", "*.http", "login", "mcp", "sql_endpoint", "studio"),
     "typing_extensions": (
+        "database.lakes",
         "studio",
         "*.http",
         "*.backup",

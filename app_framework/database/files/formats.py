@@ -6,12 +6,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePath
 from types import MappingProxyType
-from typing import Literal
+from typing import Literal, cast
 
 from app_framework.database.files.compression import SUFFIXES as COMPRESSED
 from app_framework.database.files.errors import FileRefusedError
 
 FileFormat = Literal["json", "ndjson", "csv", "xlsx", "arrow", "parquet"]
+LakeFormat = Literal["delta", "iceberg"]
+LAKES: Mapping[str, LakeFormat] = MappingProxyType({"delta": "delta", "iceberg": "iceberg"})
+"""The formats of tables that consist of many files and a log, by the name of their property."""
 
 _OF_TEXTS = frozenset({"decimal", "thousands", "date_format", "century_start", "null_values", "convert_texts"})
 _OF_ROWS = frozenset(
@@ -109,6 +112,11 @@ SOURCES: Mapping[str, FileFormat] = MappingProxyType(
     {traits.source: name for name, traits in FORMATS.items() if traits.source == name}
 )
 """The formats that sources of tables can have, by the name of their property."""
+
+
+def format_of_files(written: FileFormat | LakeFormat) -> FileFormat:
+    """Return the format of the files that have the rows of a source."""
+    return "parquet" if written in LAKES else cast("FileFormat", written)
 
 
 def check_format(path: Path, written: FileFormat, file: str) -> None:

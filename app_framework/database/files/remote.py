@@ -76,9 +76,7 @@ def find_remote(address: str) -> list[RemoteFile]:
     Raises:
         FileRefusedError: there is none, or the server does not answer.
     """
-    if has_cut_password(address):
-        text, advice = "the password in the address has a /, ? or #", "Write them as %2F, %3F and %23"
-        raise FileRefusedError(text, file=shown_address(address), advice=advice)
+    _check_password(address)
     try:
         return _in_bucket(address) if address.startswith("s3://") else [_on_web_server(address)]
     except InvalidURL:  # its text contains the whole address with passwords and signatures
@@ -88,6 +86,12 @@ def find_remote(address: str) -> list[RemoteFile]:
         if isinstance(error, urllib.error.HTTPError):
             error.close()  # it is also the open answer
         raise FileRefusedError(f"it cannot be found: {error}", file=shown_address(address)) from None
+
+
+def _check_password(address: str) -> None:
+    if has_cut_password(address):
+        text, advice = "the password in the address has a /, ? or #", "Write them as %2F, %3F and %23"
+        raise FileRefusedError(text, file=shown_address(address), advice=advice)
 
 
 def _on_web_server(address: str) -> RemoteFile:
@@ -132,20 +136,31 @@ def open_bucket(address: str) -> S3FileSystem:
     return fs.S3FileSystem(**{**options, "region": known.region, "retry_strategy": retries})
 
 
-def _in_bucket(address: str) -> list[RemoteFile]:
-    try:
-        from pyarrow import fs
-    except ImportError:
-        text = "S3 URLs require pyarrow"
-        raise FileRefusedError(text, advice="Install it with: pip install pyarrow") from None
+def connect_to_bucket(address: str) -> S3FileSystem:
+    """Return the files of the bucket in the address of a source.
+
+    Raises:
+        FileRefusedError: the address cannot be used.
+    """
+    _check_password(address)
     place, question, options = address.removeprefix("s3://").partition("?")
-    names = place.rstrip("/").split("/")
-    fixed = next((number for number, name in enumerate(names) if "*" in name or "[" in name), len(names))
     try:
-        bucket = open_bucket(f"s3://{names[0]}{question}{options}")
+        return open_bucket(f"s3://{place.partition('/')[0]}{question}{options}")
+    except ImportError:
+        raise FileRefusedError("S3 URLs require pyarrow", advice="Install it with: pip install pyarrow") from None
     except ValueError as error:
         reason = str(error).partition(": 's3://")[0]  # without the address, which may have a password
         raise FileRefusedError(f"the address cannot be used: {reason}", file=shown_address(address)) from None
+    except OSError as error:
+        raise FileRefusedError(f"it cannot be found: {error}", file=shown_address(address)) from None
+
+
+def _in_bucket(address: str) -> list[RemoteFile]:
+    bucket = connect_to_bucket(address)
+    from pyarrow import fs
+
+    names = address.removeprefix("s3://").partition("?")[0].rstrip("/").split("/")
+    fixed = next((number for number, name in enumerate(names) if "*" in name or "[" in name), len(names))
     names[0] = names[0].rpartition("@")[2]
     found = [bucket.get_file_info("/".join(names))] if fixed == len(names) else []
     if found and found[0].type == fs.FileType.Directory:

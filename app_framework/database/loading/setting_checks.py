@@ -8,12 +8,13 @@ from dataclasses import replace
 from pathlib import Path
 
 from app_framework.database.errors import ModelProblem
-from app_framework.database.files.formats import FORMATS, FileFormat
+from app_framework.database.files.formats import FORMATS, LAKES, FileFormat, format_of_files
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import is_remote, shown_address
+from app_framework.database.lakes.folder import Folder
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.schema import Table
-from app_framework.database.model.source import MissingFileError, Source, shown
+from app_framework.database.model.source import MissingFileError, Source, shown, unescape
 
 _logger = logging.getLogger("app_framework.database.setting_checks")
 
@@ -29,7 +30,7 @@ def check_source(table: Table, declared: Iterable[DataType] | None = None) -> li
     if source is None:
         return []
     files = ", ".join(shown_address(each) if is_remote(each) else shown(Path(each)) for each in source.files)
-    return check_settings((*table.path, "source"), source.settings, source.format, files, declared)
+    return check_settings((*table.path, "source"), source.settings, format_of_files(source.format), files, declared)
 
 
 def check_files(table: Table) -> list[ModelProblem]:
@@ -37,6 +38,11 @@ def check_files(table: Table) -> list[ModelProblem]:
     source = table.source
     if source is None:
         return []
+    if source.format in LAKES:
+        place = unescape(source.files[0])
+        if source.catalog is not None or source.is_remote or Path(Folder.at(place).path).exists():
+            return []
+        return [missing_file(table, source, MissingFileError(place, "there is no table", ()))]
     try:
         replace(source, files=tuple(each for each in source.files if not is_remote(each))).found()
     except MissingFileError as error:
@@ -47,6 +53,9 @@ def check_files(table: Table) -> list[ModelProblem]:
 def missing_file(table: Table, source: Source, error: MissingFileError) -> ModelProblem:
     """Return the problem for a file that does not exist."""
     path = (*table.path, "source", source.format)
+    folder = Folder.at(error.name)
+    if kind := folder.find_format():
+        return ModelProblem(path, "SOURCE_MISSING", f"{folder} is a table of {kind.title()}. Use `{kind}: {folder}`.")
     return ModelProblem(path, "SOURCE_MISSING", str(error), error.near, word=Path(error.name).name)
 
 

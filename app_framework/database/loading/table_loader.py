@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
@@ -19,14 +20,18 @@ from app_framework._internal.progress import progress
 from app_framework.database.errors import DatabaseError, ExpressionError, ModelProblem
 from app_framework.database.expressions.parser import ExpressionParser, Name, UnresolvedNameError
 from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.files.formats import LAKES, format_of_files
 from app_framework.database.files.source_file import SourceFile, is_remote, shown_address
+from app_framework.database.lakes.parquet_check import check_parquet_files
+from app_framework.database.lakes.rows import streaming
+from app_framework.database.lakes.snapshot import open_snapshot
 from app_framework.database.loading.setting_checks import check_source, missing_file
 from app_framework.database.model.datatype import DataType, UnknownTypeError
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Column, Table, TableSchema
 from app_framework.database.model.source import MissingFileError, Source, fingerprint
 from app_framework.database.reading.load_progress import LoadProgress
-from app_framework.database.reading.parquet_query import parquet_query
+from app_framework.database.reading.parquet_query import SourceQuery, convert_columns, parquet_query
 from app_framework.database.versions.branches import Overlay
 from app_framework.database.versions.history import HIDDEN, PREFIX, drop_history, tables_of, tables_with_history
 from app_framework.database.versions.load_record import READER, LoadRecord
@@ -205,7 +210,14 @@ class TableLoader:
         """Load a table if it is new, or if its source requires it."""
         last = self._ledger.load(table.name) if table.name in self._present else None
         is_due = table.name not in self._present or source.reload != "never" or (last and not last.is_confirmed)
-        if source.is_remote and not is_due:
+        if (source.is_remote or source.catalog is not None) and not is_due:
+            return
+        if source.format in LAKES:
+            try:
+                self._reload_lake(table, source, types, last, is_due=bool(is_due))
+            except FileRefusedError as error:
+                if is_due:
+                    self._refuse_file(table, source, error)
             return
         try:
             files = source.found()
@@ -226,7 +238,9 @@ class TableLoader:
             held = {column.name: column.type for column in _columns(self._cursor, table.name).values()}
             types = {**held, **types}  # cubes and stored rows depend on the types of the last load
         try:
-            with self._progress.of(table.name, files) as bar, _fetched(files) as local:
+            if source.format == "parquet":
+                files = tuple(check_parquet_files(source, files, partial(_warn, table.name)))
+            with self._progress.of(table.name, _describe_files(files)) as bar, _fetched(files) as local:
                 if self._fill(table, source, types, local, bar):
                     self._ledger.set_load(table.name, now, is_first=self._fresh)
                     self.changed = True
@@ -234,6 +248,28 @@ class TableLoader:
             self._refuse_file(table, source, error)
         except PermissionError as error:
             self._refuse_file(table, source, FileRefusedError("this user may not open it", file=str(error.filename)))
+
+    def _reload_lake(
+        self, table: Table, source: Source, types: Mapping[str, DataType], last: LoadRecord | None, *, is_due: bool
+    ) -> None:
+        """Load the current snapshot of a lake table, unless the table keeps its rows or has these already."""
+        snapshot = open_snapshot(source)
+        receipt = snapshot.make_receipt(table.name)
+        now = LoadRecord(f"{fingerprint((), source)} {snapshot.identity}", is_confirmed=not self._provisional)
+        is_same = last == replace(now, is_confirmed=True) and self._receipts.version(receipt) is not None
+        if not is_due or (is_same and source.reload == "if-changed"):
+            if last is not None:
+                self._warn_if_outdated(table, source, last, is_same=is_same)
+            return
+        shown = f"{source.format.title()} snapshot {snapshot.label}"
+        # The rows have no order, and keeping that of their batches would double the time. A failure ends the start.
+        self._cursor.execute("SET preserve_insertion_order = false")
+        with self._progress.of(table.name, shown) as bar, streaming(self._cursor, source, snapshot) as rows:
+            if self._fill_typed(table, source, convert_columns(self._cursor, rows, types), bar):
+                self._ledger.set_load(table.name, now, is_first=self._fresh)
+                self._receipts.record(receipt, [table.name], 0)
+                self.changed = True
+        self._cursor.execute("RESET preserve_insertion_order")
 
     def _warn_if_outdated(self, table: Table, source: Source, last: LoadRecord, *, is_same: bool) -> None:
         """Log a warning if a table keeps its rows although a user may expect a new load."""
@@ -264,19 +300,13 @@ class TableLoader:
     ) -> bool:
         """Load the rows of files into a table, and return whether there were no problems."""
         if source.format == "parquet":
-            query = parquet_query(self._cursor, files, types)
-            if self._unknown(table, query.columns):
-                return False
-            select = self._kept(table, source.where, query.sql, self._cursor) if source.where else query.sql
-            if select is not None:
-                with bar.loading(self._cursor, is_all=True):
-                    self._replace(table, f"({select})")
-            return select is not None
+            return self._fill_typed(table, source, parquet_query(self._cursor, files, types), bar)
         if self._files is None:
             from app_framework.database.reading.file_table import FileReader  # only for other formats than Parquet
 
             self._files = FileReader(self._engine)
-        with self._files.table(files, source.format, source.settings.over(table.settings), types, progress=bar) as rows:
+        written = format_of_files(source.format)
+        with self._files.table(files, written, source.settings.over(table.settings), types, progress=bar) as rows:
             if misfits := rows.misfits(MISFITS_SHOWN):
                 reason = "\n    ".join(str(misfit).rstrip(".") for misfit in misfits)
                 if any(misfit.column not in table.columns for misfit in misfits):
@@ -291,8 +321,18 @@ class TableLoader:
                 count = self._replace(table, f"({select})")
         self.reports.append(f"table {table.name}: {rows.report(count)}")
         for warning in rows.warnings:
-            _logger.warning("table %s: %s", table.name, warning, extra={WARNED_TABLE: table.name})
+            _warn(table.name, warning)
         return True
+
+    def _fill_typed(self, table: Table, source: Source, query: SourceQuery, bar: LoadProgress) -> bool:
+        """Load rows that have types of their own, and return whether there were no problems."""
+        if self._unknown(table, query.columns):
+            return False
+        select = self._kept(table, source.where, query.sql, self._cursor) if source.where else query.sql
+        if select is not None:
+            with bar.loading(self._cursor, is_all=True):
+                self._replace(table, f"({select})")
+        return select is not None
 
     def _replace(self, table: Table, rows: str) -> int:
         """Replace the rows of a table, and return their number."""
@@ -314,17 +354,9 @@ class TableLoader:
 
     def _kept(self, table: Table, where: str, select: str, cursor: Cursor) -> str | None:
         """Return the query for the rows that satisfy a source's condition, None if the condition is invalid."""
-        columns = {column.name: column for column in cursor.describe(select)}
-
-        def column(parts: tuple[str, ...]) -> Name:
-            if len(parts) > 1 or parts[0] not in columns:
-                name, near = ".".join(parts), near_matches(parts[-1], columns)
-                raise UnresolvedNameError(f"the files of table {table.name!r} have no column {name!r}", near, name)
-            return Name(parts[0], parts, columns[parts[0]].type)
-
         path = (*table.path, "source", "where")
         try:
-            condition = ExpressionParser(cursor.parse, cursor.render).read(where, column).sql
+            condition = write_condition(cursor, table.name, where, select)
         except ExpressionError as error:
             code = "UNKNOWN_COLUMN" if error.word else "INVALID_EXPRESSION"
             self._add(path, code, str(error), error.near, word=error.word)
@@ -391,6 +423,27 @@ class TableLoader:
         self.problems.append(ModelProblem(path, code, message, near, of_key, word))
 
 
+def write_condition(cursor: Cursor, table: str, where: str, select: str) -> str:
+    """Return the SQL for the `where` of a source over the columns of a query.
+
+    Raises:
+        ExpressionError: it is invalid.
+    """
+    columns = {column.name: column for column in cursor.describe(select)}
+
+    def column(parts: tuple[str, ...]) -> Name:
+        if len(parts) > 1 or parts[0] not in columns:
+            name, near = ".".join(parts), near_matches(parts[-1], columns)
+            raise UnresolvedNameError(f"the files of table {table!r} have no column {name!r}", near, name)
+        return Name(parts[0], parts, columns[parts[0]].type)
+
+    return ExpressionParser(cursor.parse, cursor.render).read(where, column).sql
+
+
+def _warn(table: str, warning: str) -> None:
+    _logger.warning("table %s: %s", table, warning, extra={WARNED_TABLE: table})
+
+
 class _LoadLog:
     """Shows on a terminal that a load continues, and logs it at longer intervals."""
 
@@ -401,17 +454,15 @@ class _LoadLog:
         self._thread: threading.Thread | None = None  # one for all tables, because there may be hundreds
 
     @contextmanager
-    def of(self, table: str, files: Sequence[SourceFile]) -> Iterator[LoadProgress]:
+    def of(self, table: str, shown: str) -> Iterator[LoadProgress]:
         """Report the load of a table inside the block."""
-        megabytes = sum(file.path.stat().st_size for file in files if file.remote is None) / 1e6
-        shown = f"{len(files):,} files" if len(files) > 1 else files[0].name
         self._begin_s = time.monotonic()
-        self._text = f"table {table}: loading {shown}, {megabytes:.0f} MB"
+        self._text = f"table {table}: loading {shown}"
         if self._thread is None:
             self._thread = threading.Thread(target=self._log, name="progress of loads", daemon=True)
             self._thread.start()
         try:
-            with progress(f"Loading table {table} from {shown}, {megabytes:,.0f} MB") as bar:
+            with progress(f"Loading table {table} from {shown}") as bar:
                 yield LoadProgress(bar)
         finally:
             self._text = ""
@@ -425,6 +476,11 @@ class _LoadLog:
             seconds = time.monotonic() - self._begin_s
             if self._text and seconds >= PROGRESS_S:
                 _logger.info("%s, for %.0f s", self._text, seconds)
+
+
+def _describe_files(files: Sequence[SourceFile]) -> str:
+    megabytes = sum(file.path.stat().st_size for file in files if file.remote is None) / 1e6
+    return f"{f'{len(files):,} files' if len(files) > 1 else files[0].name}, {megabytes:,.0f} MB"
 
 
 @contextmanager

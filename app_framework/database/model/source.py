@@ -6,11 +6,11 @@ import glob
 import hashlib
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
 
-from app_framework.database.files.formats import SOURCES, FileFormat
+from app_framework.database.files.formats import LAKES, SOURCES, FileFormat, LakeFormat
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.files.source_file import (
     LOCK,
@@ -31,24 +31,32 @@ _ESCAPED = re.compile(r"\[([*?[])\]")
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """Files of one format. A name with ``*``, ``?`` or ``[…]`` stands for all matching files.
+    """A lake table, or files of one format. A name with ``*``, ``?`` or ``[…]`` stands for all matching files.
 
     Args:
-        format: the format of the files.
+        format: the format of the files, or ``delta`` or ``iceberg``.
         files: paths, ``https://`` or ``s3://`` addresses, or patterns.
         reload: the action at a later start: keep the rows, load again, or load again if the files have changed.
         where: a condition on the files' columns. Only rows for which it is true are loaded. Empty for all rows.
         settings: the notation of values, if it cannot be recognised.
+        catalog: the `name` and the properties of the catalog of PyIceberg, if `files` has the name of a table in it.
 
     >>> Source.of(parquet="data/orders.parquet", where="year = 2013").where
     'year = 2013'
     """
 
-    format: FileFormat
+    format: FileFormat | LakeFormat
     files: tuple[str, ...]
     reload: Reload = "never"
     where: str = ""
     settings: FileSettings = RECOGNISED
+    catalog: Mapping[str, str] | None = field(default=None, repr=False, hash=False)
+
+    def __post_init__(self) -> None:
+        if self.format in LAKES and len(self.files) != 1:
+            raise ValueError(f"{self.format} names one table")
+        if self.catalog is not None and self.format != "iceberg":
+            raise ValueError("catalog is for iceberg")
 
     @property
     def is_remote(self) -> bool:
@@ -62,15 +70,17 @@ class Source:
         reload: Reload = "never",
         where: str = "",
         settings: FileSettings = RECOGNISED,
+        catalog: Mapping[str, str] | None = None,
         **files_by_format: Files | None,
     ) -> Source:
         """Return a source. Exactly one format must be given, as in ``csv="orders.csv"``."""
         given = [(name, files) for name, files in files_by_format.items() if files]
-        if len(given) != 1 or not files_by_format.keys() <= SOURCES.keys():
-            raise ValueError(f"a source names files of exactly one of: {', '.join(SOURCES)}")
+        formats: dict[str, FileFormat | LakeFormat] = {**SOURCES, **LAKES}
+        if len(given) != 1 or not files_by_format.keys() <= formats.keys():
+            raise ValueError(f"a source names files of exactly one of: {', '.join(formats)}")
         (name, files), *_ = given
         listed = [files] if isinstance(files, str | Path) else files
-        return cls(SOURCES[name], tuple(str(file) for file in listed), reload, where, settings)
+        return cls(formats[name], tuple(str(file) for file in listed), reload, where, settings, catalog)
 
     def resolve(self) -> tuple[Path, ...]:
         """Return the paths of the existing files. Those of a pattern are sorted.
@@ -107,7 +117,7 @@ class Source:
 
                 found += [SourceFile(Path(), file.address, file.folder, file) for file in find_remote(name)]
             elif not glob.has_magic(_ESCAPED.sub("", name)):
-                path = _existing(Path(_ESCAPED.sub(r"\1", name)))
+                path = _existing(Path(unescape(name)))
                 found.append(SourceFile(path, shown(path)))
             elif matches := _matches(name):
                 found += [SourceFile(path, shown(path), _partition(name, path)) for path in matches]
@@ -142,6 +152,11 @@ def fingerprint(files: Sequence[SourceFile], source: Source, settings: FileSetti
         stat = file.path.stat()
         state.update(f"{file.path.resolve()}\0{stat.st_size}\0{stat.st_mtime_ns}\n".encode())
     return state.hexdigest()
+
+
+def unescape(name: str) -> str:
+    """Return the path that a pattern without wildcards stands for."""
+    return _ESCAPED.sub(r"\1", name)
 
 
 def shown(path: Path) -> str:

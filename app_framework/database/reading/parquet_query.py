@@ -48,7 +48,15 @@ def parquet_query(cursor: Cursor, files: Sequence[SourceFile], types: Mapping[st
     """
     for file in files:
         check_format(file.path, "parquet", file.name)
-    rows = _all_rows(cursor, files)
+    return convert_columns(cursor, _all_rows(cursor, files), types)
+
+
+def convert_columns(cursor: Cursor, rows: str, types: Mapping[str, DataType]) -> SourceQuery:
+    """Return a query with the required types, and with names that a table can have.
+
+    Raises:
+        FileRefusedError: a value does not fit its type.
+    """
     found = {column.name: column for column in cursor.describe(rows)}
     if names := _possible_names(found):
         renamed = ", ".join(f"{quote(old)} AS {quote(new)}" for old, new in names.items())

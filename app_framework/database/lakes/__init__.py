@@ -1,0 +1,1 @@
+"""Tables of Delta Lake and Apache Iceberg, which the libraries `deltalake` and `pyiceberg` read."""

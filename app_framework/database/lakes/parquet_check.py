@@ -1,0 +1,75 @@
+"""Parquet files inside lake tables. Only the log of a table says which of their rows count."""
+
+from __future__ import annotations
+
+import glob
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache
+from pathlib import Path, PurePath, PurePosixPath
+from urllib.parse import urlsplit
+
+from app_framework.database.files.errors import FileRefusedError, setting
+from app_framework.database.files.formats import LakeFormat
+from app_framework.database.files.source_file import SourceFile
+from app_framework.database.lakes.folder import DELTA_LOG, ICEBERG_LOG, Folder
+from app_framework.database.lakes.logs import has_only_appends
+from app_framework.database.lakes.snapshot import library_errors, open_snapshot
+from app_framework.database.model.source import Source
+
+
+def check_parquet_files(source: Source, files: Sequence[SourceFile], warn: Callable[[str], None]) -> list[SourceFile]:
+    """Return the files of a source without the logs of lake tables, and warn of each table that they are in.
+
+    Raises:
+        FileRefusedError: they have rows that a table has removed.
+    """
+    logs: set[str] = set()
+    for table, kind, place, inside in _find_tables(source, files):
+        logs |= {file.name for path, file in inside.items() if path.parts[0] in (DELTA_LOG, ICEBERG_LOG)}
+        paths = [path.as_posix() for path, file in inside.items() if file.name not in logs]
+        advice = f"Use {setting(kind, str(table))} instead of `parquet`"
+        what = f"the files are in the {kind.title()} table {table}"
+        lake = Source(kind, (place,))
+        try:
+            with library_errors(lake):
+                whole = open_snapshot(lake).list_files()
+        except FileRefusedError as error:
+            if not has_only_appends(table, kind):
+                more = f". {error.advice}" if error.advice else ""
+                raise FileRefusedError(f"{what}, and may have deleted rows", advice=advice + more) from error
+        else:
+            if stale := next((path for path in paths if not whole.get(path)), None):
+                raise FileRefusedError(f"{what}, and {stale} has rows that are not in that table", advice=advice)
+        warn(f"{what}, and will be refused once rows are deleted or files compacted there. {advice}")
+    return [file for file in files if file.name not in logs] or [*files]
+
+
+def _find_tables(
+    source: Source, files: Sequence[SourceFile]
+) -> Iterator[tuple[Folder, LakeFormat, str, dict[PurePath, SourceFile]]]:
+    """Yield the tables above files, with their formats, their places as sources, and the files by relative path."""
+    written = [urlsplit(name) for name in source.files if name.startswith("s3://")]
+    addresses = {each.netloc.rpartition("@")[2]: each for each in written}
+    connect = cache(lambda name: Folder.at(addresses[name].geturl()).bucket)
+    find_format, resolve = cache(Folder.find_format), cache(Path.resolve)
+    tables: dict[tuple[Folder, LakeFormat], dict[PurePath, SourceFile]] = {}
+    for file in files:
+        path: PurePath
+        if file.remote is None:
+            path, bucket = resolve(file.path.parent) / file.path.name, None
+        elif file.name.startswith("s3://"):
+            path = PurePosixPath(file.name.removeprefix("s3://"))
+            bucket = connect(path.parts[0])
+        else:
+            continue
+        # A request for each partition would take long.
+        above = [each for each in path.parents if each.parts and (bucket is None or "=" not in each.name)]
+        for folder in (Folder(each, bucket) for each in above):
+            if kind := find_format(folder):
+                tables.setdefault((folder, kind), {})[path.relative_to(folder.path)] = file
+                break
+    for (table, kind), inside in tables.items():
+        name, *key = table.path.parts
+        is_local = table.bucket is None
+        place = glob.escape(table.address) if is_local else addresses[name]._replace(path="/".join(key)).geturl()
+        yield table, kind, place, inside

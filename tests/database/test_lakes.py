@@ -1,0 +1,315 @@
+"""Delta and Iceberg tables that their own libraries have written."""
+
+# ruff: noqa: F811 - fixtures
+
+from __future__ import annotations
+
+import json
+import struct
+import sys
+import time
+import zlib
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from datetime import UTC, datetime
+from decimal import Decimal
+from http.client import HTTPConnection
+from http.server import SimpleHTTPRequestHandler
+from pathlib import Path
+from random import Random
+from typing import Any
+from urllib.parse import parse_qs
+
+import pyarrow as pa
+import pytest
+from pyarrow import fs
+
+from app_framework.boot import ApplicationContext
+from app_framework.database import Database, ModelError, Source, Table
+from app_framework.database.autoconfigure import DatabaseAutoConfiguration
+from app_framework.database.health import DatabaseHealth
+from app_framework.inference.data_files import tables_of_files
+from app_framework.testing import ContextRunner
+from tests.database.files.test_remote_files import bucket, files, serving  # noqa: F401 - fixtures
+from tests.examples import sample
+
+SCHEMA = pa.schema(
+    {"id": pa.int64(), "city": pa.string(), "amount": pa.decimal128(9, 2), "at": pa.timestamp("us", "UTC")}
+)
+CITIES = ["Graz", "São Paulo/50%", None, "007"]
+
+
+def make_rows(*ids: int, amount: int = 1) -> pa.Table:
+    rows = [(n, CITIES[n % 4], Decimal(amount) / 4, datetime(2025, 3, 30, n % 24, tzinfo=UTC)) for n in ids]
+    return pa.Table.from_pylist([dict(zip(SCHEMA.names, row, strict=True)) for row in rows], SCHEMA)
+
+
+class Delta:
+    kind = "delta"
+
+    def __init__(self, folder: Path) -> None:
+        from deltalake import DeltaTable
+
+        self.path = folder / "orders"
+        self.table = DeltaTable.create(self.path, SCHEMA, partition_by=["city"])
+
+    def append(self, rows: pa.Table) -> None:
+        from deltalake import write_deltalake
+
+        write_deltalake(self.table, rows, mode="append", schema_mode="merge")
+
+    def delete(self, id_: int) -> None:
+        self.table.delete(f"id = {id_}")
+
+    def update(self, id_: int) -> None:
+        self.table.update({"amount": "7"}, predicate=f"id = {id_}")
+
+    def compact(self, _: int = 0) -> None:
+        self.table.optimize.compact()
+        self.table.create_checkpoint()
+
+    def rename(self) -> None:
+        from deltalake import write_deltalake
+
+        rows = self.read().rename_columns({"amount": "price"})
+        write_deltalake(self.table, rows, mode="overwrite", schema_mode="overwrite")
+
+    def read(self) -> pa.Table:
+        return pa.table(self.table.scan())
+
+    def label(self) -> str:
+        return str(self.table.version())
+
+
+class Iceberg:
+    kind = "iceberg"
+
+    def __init__(self, folder: Path, **properties: str) -> None:
+        from pyiceberg.catalog.sql import SqlCatalog
+
+        self.path, self.uri = folder / "shop/orders", f"sqlite:///{folder}/catalog.db"
+        self.catalog = SqlCatalog("lake", **{"uri": self.uri, "warehouse": f"file://{folder}", **properties})
+        self.catalog.create_namespace("shop")
+        self.table = self.catalog.create_table("shop.orders", SCHEMA)
+        self.table.update_spec().add_identity("city").commit()
+
+    def append(self, rows: pa.Table) -> None:
+        self.table.update_schema().union_by_name(rows.schema).commit()
+        self.table.append(rows)
+
+    def delete(self, id_: int) -> None:
+        self.table.delete(f"id = {id_}")
+
+    def update(self, id_: int) -> None:
+        self.table.overwrite(make_rows(id_, amount=28), f"id = {id_}")
+
+    def compact(self, _: int = 0) -> None:
+        self.table.overwrite(self.read())
+
+    def rename(self) -> None:
+        self.table.update_schema().rename_column("amount", "price").commit()
+
+    def read(self) -> pa.Table:
+        return self.table.scan().to_arrow()
+
+    def label(self) -> str:
+        return str(self.table.metadata.current_snapshot_id)
+
+
+Lake = Delta | Iceberg
+
+
+@pytest.fixture(params=[Delta, Iceberg])
+def lake(request: pytest.FixtureRequest, tmp_path: Path) -> Lake:
+    made: Lake = request.param(tmp_path)
+    made.append(make_rows(*range(8)))
+    return made
+
+
+def load(**source: Any) -> list[object]:
+    with Database.open(tables=[Table("t", Source.of(**source))]) as database:
+        return [row[0] for row in database.query("SELECT id FROM t ORDER BY id")]
+
+
+def configure(folder: Path, **source: object) -> ContextRunner:
+    settings = {"database": {"path": "shop.duckdb", "tables": {"t": {"source": source}}}}
+    (folder / "application.yml").write_text(json.dumps(settings))
+    return ContextRunner([DatabaseAutoConfiguration]).directory(folder)
+
+
+def wait_for(node: ApplicationContext, is_reached: Callable[[Any], object]) -> Any:
+    end_s = time.monotonic() + 40
+    while not is_reached(state := node[DatabaseHealth].health().details["lakes"]["t"]):
+        assert time.monotonic() < end_s, state
+        time.sleep(0.02)
+    return state
+
+
+def assert_equal(node: ApplicationContext, lake: Lake) -> None:
+    wait_for(node, lambda state: state["snapshot"] == lake.label())
+    expected = lake.read().select([*node[Database].tables["t"].columns]).to_pylist()
+    assert Counter(node[Database].query("FROM t")) == Counter(tuple(row.values()) for row in expected)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", sample(1, range(6)))
+def test_a_table_follows_a_generated_history(lake: Lake, seed: int, tmp_path: Path) -> None:
+    draw, runner = Random(seed), configure(tmp_path, **{lake.kind: str(lake.path)}, every="200ms")
+
+    def append(_: int) -> None:
+        lake.append(make_rows(*draw.choices(range(50), k=4)))
+
+    for _ in range(2):
+        with runner.run() as node:
+            assert_equal(node, lake)
+            for change in draw.sample([append, append, lake.delete, lake.update, lake.compact], 5):
+                before = node[Database].version
+                change(draw.choice(lake.read()["id"].to_pylist()))
+                assert_equal(node, lake)
+                assert sum(version > before for version in node[Database].versions) <= 1
+        append(0)
+
+
+@pytest.mark.slow
+def test_new_columns_arrive_with_a_restart_and_lost_ones_stop_the_table(lake: Lake, tmp_path: Path) -> None:
+    runner = configure(tmp_path, **{lake.kind: str(lake.path)}, every="200ms", where="id >= 0")
+    with runner.run() as node:
+        lake.append(make_rows(9).append_column("note", pa.array(["new"])))
+        assert_equal(node, lake)
+        lake.rename()
+        assert "has no column 'amount'" in wait_for(node, lambda state: "trouble" in state)["trouble"]
+        assert "t" in node[Database].behind
+    with runner.run() as node:
+        assert {*node[Database].tables["t"].columns} == {"id", "city", "price", "at", "note"}
+        assert_equal(node, lake)
+        version = node[Database].version
+    with runner.run() as node:
+        assert node[Database].version == version
+
+
+@pytest.mark.parametrize("has_library", [True, False])
+def test_its_parquet_files_load_until_rows_are_deleted(
+    lake: Lake, has_library: bool, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def load_files() -> list[object]:
+        with monkeypatch.context() as patch:
+            for name in () if has_library else ("deltalake", "pyiceberg"):
+                patch.setitem(sys.modules, name, None)
+            return load(parquet=f"{lake.path}/**/*.parquet")
+
+    if isinstance(lake, Delta):
+        lake.table.create_checkpoint()
+    assert load_files() == [*range(8)]
+    assert f"Use `{lake.kind}: " in caplog.text
+    lake.delete(1)
+    with pytest.raises(ModelError, match=f"Use `{lake.kind}: "):
+        load_files()
+    with pytest.raises(ModelError, match=f"Use `{lake.kind}: "):
+        load(parquet=lake.path)
+    assert load(**{lake.kind: lake.path}, where="city > 'A' AND id < 6") == [0, 4, 5]
+
+
+def test_a_table_is_recognised_when_it_is_opened(lake: Lake) -> None:
+    for folder in (lake.path, lake.path.parent):
+        (table,) = tables_of_files([str(folder)])
+        assert (table.name, table.source) == ("orders", Source.of(**{lake.kind: lake.path}))
+
+
+def test_a_lost_file_and_a_missing_table_are_refused(lake: Lake, tmp_path: Path) -> None:
+    next(lake.path.rglob("*.parquet")).unlink()
+    with pytest.raises(ModelError, match="cannot read the table") as refused:
+        load(**{lake.kind: lake.path})
+    assert "Traceback" not in str(refused.value)
+    with pytest.raises(ModelError, match=f"there is no {lake.kind.title()} table"):
+        load(**{lake.kind: tmp_path})
+
+
+def test_only_the_catalog_knows_a_table_that_was_created_again(tmp_path: Path) -> None:
+    lake = Iceberg(tmp_path)
+    lake.append(make_rows(1))
+    lake.catalog.drop_table("shop.orders")
+    lake.catalog.create_table("shop.orders", SCHEMA).append(make_rows(2))
+    with pytest.raises(ModelError, match="several histories"):
+        load(iceberg=lake.path)
+    with configure(tmp_path, iceberg="shop.orders", catalog={"name": "lake", "uri": lake.uri}).run() as node:
+        assert node[Database].query("SELECT id FROM t") == [(2,)]
+
+
+def commit_with(lake: Delta, feature: str, *actions: object) -> None:
+    protocol = {"minReaderVersion": 3, "minWriterVersion": 7, "readerFeatures": [feature], "writerFeatures": [feature]}
+    text = "\n".join(map(json.dumps, [{"protocol": protocol}, *actions]))
+    (lake.path / f"_delta_log/{lake.table.version() + 1:020}.json").write_text(text)
+
+
+def test_an_unknown_feature_is_refused_by_name(tmp_path: Path) -> None:
+    lake = Delta(tmp_path)
+    assert load(delta=lake.path) == []
+    commit_with(lake, "secondSight")
+    with pytest.raises(ModelError, match="secondSight"):
+        load(delta=lake.path)
+
+
+def test_a_deletion_vector_removes_rows(tmp_path: Path) -> None:
+    from pyroaring import BitMap64
+
+    lake = Delta(tmp_path)
+    lake.append(make_rows(1, 5, 9))
+    lines = (lake.path / f"_delta_log/{1:020}.json").read_text().splitlines()
+    add = next(each["add"] for each in map(json.loads, lines) if "add" in each)
+    bits, file = struct.pack("<I", 1681511377) + BitMap64([1]).serialize(), lake.path / "vector.bin"
+    file.write_bytes(struct.pack(">BI", 1, len(bits)) + bits + struct.pack(">I", zlib.crc32(bits)))
+    vector = {"storageType": "p", "pathOrInlineDv": file.as_uri(), "offset": 1, "sizeInBytes": len(bits)}
+    removed = {"remove": {"path": add["path"], "dataChange": True}}
+    commit_with(lake, "deletionVectors", removed, {"add": add | {"deletionVector": vector | {"cardinality": 1}}})
+    assert load(delta=lake.path) == [1, 9]
+    with pytest.raises(ModelError, match="has rows that are not in that table"):
+        load(parquet=f"{lake.path}/*/*.parquet")
+
+
+@pytest.fixture
+def options(bucket: str) -> Iterator[str]:
+    """The bucket behind a proxy that gives ranges the status 206, as S3 does and rclone does not."""
+    (server,) = parse_qs(bucket)["endpoint_override"]
+
+    class Proxy(SimpleHTTPRequestHandler):
+        def do_GET(self) -> None:
+            with closing(HTTPConnection(server)) as connection:
+                connection.request(self.command, self.path, headers=dict(self.headers))
+                answer = connection.getresponse()
+                self.send_response_only(206 if answer.getheader("Content-Range") else answer.status)
+                for name, value in answer.getheaders():
+                    if name != "Transfer-Encoding":
+                        self.send_header(name, value)
+                self.end_headers()
+                self.wfile.write(answer.read())
+
+        def do_HEAD(self) -> None:
+            self.do_GET()
+
+    with serving(Proxy) as url:
+        yield bucket.replace(server, url.removeprefix("http://"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["delta", "iceberg"])
+def test_a_table_is_read_from_a_bucket(
+    kind: str, options: str, files: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    s3 = {"s3.endpoint": f"http://{parse_qs(options)['endpoint_override'][0]}", "s3.region": "eu-west-1"}
+    s3 |= {"s3.access-key-id": "key", "s3.secret-access-key": "secret"}
+    for folder in ("metadata", "data/city=Graz", "data/city=007") if kind == "iceberg" else ():
+        (files / "sales/shop/orders" / folder).mkdir(parents=True)
+    with monkeypatch.context() as patch:  # rclone refuses the uploads of pyarrow, so the writer uses its folder
+        patch.setattr(fs, "S3FileSystem", lambda **_: fs.SubTreeFileSystem(str(files), fs.LocalFileSystem()))
+        lake = Delta(files / "sales/shop") if kind == "delta" else Iceberg(tmp_path, warehouse="s3://sales", **s3)
+        lake.append(make_rows(0, 4, 7))
+        lake.delete(4)
+    address = f"s3://key:secret@sales/shop/orders{options}"
+    assert load(**{kind: address}) == [0, 7]
+    assert tables_of_files([address])[0].source == Source.of(**{kind: address})
+    with pytest.raises(ModelError, match=f"has rows that are not in that table. Use `{kind}: "):
+        load(parquet=address)
+    if isinstance(lake, Iceberg):
+        with configure(tmp_path, iceberg="shop.orders", catalog={"name": "lake", "uri": lake.uri, **s3}).run() as node:
+            assert_equal(node, lake)
