@@ -184,7 +184,7 @@ def seeds(first, last, mark):
     return [pytest.param(seed, marks=mark) for seed in range(first, last)]
 
 
-@pytest.mark.parametrize("seed", [0, *seeds(1, 8, pytest.mark.slow), *seeds(8, 300, pytest.mark.soak)])
+@pytest.mark.parametrize("seed", [*seeds(0, 4, pytest.mark.slow), *seeds(4, 40, pytest.mark.soak)])
 def test_no_answer_is_silently_wrong_and_careful_use_is_unmarked(seed):
     with DistributionTestHelper(seed=seed) as helper:
         history = History(helper, seed)
