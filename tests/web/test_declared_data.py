@@ -220,7 +220,8 @@ def test_no_route_gets_a_restricted_user_past_a_rule(node: ApplicationContext) -
                 for asked in asks[:1] if use in REFUSED or "layof" in path else asks:
                     answer = ana.request(method, path, **asked)
                     assert answer.status_code != 500 or use is DataUse.NOTHING, (method, path, asked)
-                    assert answer.status_code == 403 or use not in REFUSED, (method, path, answer.text)
+                    refusal = 404 if "layof" in path and use is DataUse.CHANGES_TABLE else 403
+                    assert answer.status_code == refusal or use not in REFUSED, (method, path, answer.text)
                     if "layof" in path:
                         assert not answer.is_success, (method, path)
                     assert_no_secret((method, path, asked), text_of(answer))

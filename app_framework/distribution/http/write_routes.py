@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import asdict, replace
 from typing import Annotated
 
-from fastapi import APIRouter, Path, Query
+from fastapi import APIRouter, Depends, Path, Query
 from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
@@ -57,24 +57,17 @@ class CubeCommit(TypedDict):
 def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> None:
     """Add the routes. `find` returns the distributed cubes of this node, or None if there are none."""
 
-    def open_writer(request: Request, manager: Manager, cube: str, write: TableWrite) -> CubeWriter:
-        """Check the rights of the table's own route. The nodes with the table check them again by their rules."""
-        access = access_of(request)
-        access.check_route("POST", write.path)
-        access.check_branch(write.branch, "POST")
-        manager.cube(cube)
-        access.check_table(write.path, cube, write.table)
+    def open_writer(cube: str) -> CubeWriter:
         if (distribution := find()) is None or cube not in distribution.query_cubes:
             raise NotDistributedError(cube, needed="query cube")
         return CubeWriter(distribution.query_cubes[cube]._started.registry)
 
-    @router.post("/cubes/{cube}/tables/{table}/rows")
+    @router.post("/cubes/{cube}/tables/{table}/rows", dependencies=[Depends(_check_rights)])
     @answers(CubeCommit, *ROW_CODES, *_CODES, "NO_OWNER", takes=ROWS, body_formats=BODY_FORMATS)
     async def insert_cube_rows(
         cube: QueryCubeName,
         table: TableName,
         request: Request,
-        manager: Autowired[Manager],
         properties: Autowired[ServerProperties],
         node: NewOwner = None,
         branch: BranchChoice = MASTER,
@@ -86,7 +79,7 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
         content_type, unpacked_max = request.headers.get("content-type", ""), find_unpacked_max(properties)
         row_format = read_format(content_type, request.headers.get("content-encoding", ""))
         write = TableWrite(table, branch, row_format, encoding=charset(content_type), unpacked_max=unpacked_max)
-        writer = open_writer(request, manager, cube, write)
+        writer = open_writer(cube)
         if request.query_params.get("on-error", "refuse") != "refuse":
             raise InvalidBodyError(
                 f"a query cube takes all rows or none; {write.path} can reject some", field="on-error"
@@ -96,14 +89,13 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
             write = replace(write, body=await asyncio.to_thread(file.read_bytes))
         return await _forward(request, writer, write, node)
 
-    @router.post("/cubes/{cube}/tables/{table}/delete")
+    @router.post("/cubes/{cube}/tables/{table}/delete", dependencies=[Depends(_check_rights)])
     @answers(CubeCommit, "INVALID_QUERY", "UNKNOWN_BRANCH", "UNKNOWN_TABLE", *_CODES)
     async def delete_cube_rows(
         cube: QueryCubeName,
         table: TableName,
         body: JsonBody[Delete],
         request: Request,
-        manager: Autowired[Manager],
         node: OnlyNode = None,
         branch: BranchChoice = MASTER,
     ) -> Response:
@@ -112,7 +104,17 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
         It needs the rights of `/database/tables/{table}/delete`.
         """
         write = TableWrite.of_filters(table, body.where, branch)
-        return await _forward(request, open_writer(request, manager, cube, write), write, node)
+        return await _forward(request, open_writer(cube), write, node)
+
+
+async def _check_rights(request: Request, manager: Autowired[Manager]) -> None:
+    """Check the rights of the table's own route before the body is read. The nodes with the table check them again."""
+    cube, table, access = request.path_params["cube"], request.path_params["table"], access_of(request)
+    path = f"/database/tables/{table}/{request.scope['route'].path.rpartition('/')[2]}"
+    access.check_route("POST", path)
+    access.check_branch(request.query_params.get("branch", MASTER), "POST")
+    manager.cube(cube)  # first, so that a hidden cube looks like an unknown one
+    access.check_table(path, cube, table)
 
 
 async def _forward(request: Request, writer: CubeWriter, write: TableWrite, node: str | None) -> Response:
