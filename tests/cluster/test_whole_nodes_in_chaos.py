@@ -26,6 +26,8 @@ from app_framework.testing.clusters.node import ApplicationNode
 from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
 
 DELETED = 3
+LAG_S = 15.0
+"""The age of writes that a total without a mark must include."""
 PATHS = {"two": "/tables/two/entries", "three": "/tables/three/entries", "doc": "/databases/Shop/docs"}
 SOURCES = {"two": {"table": "two"}, "doc": {"documents": "Shop/Steps"}}
 PROPERTIES = {
@@ -66,6 +68,7 @@ class Clients:
     def __init__(self, distribution: DistributionTestHelper, nodes: Sequence[ApplicationNode], scratch: Path) -> None:
         self.distribution, self.nodes, self.scratch = distribution, nodes, scratch
         self.sent, self.acknowledged = Counter[str](), Counter[str]()
+        self.history: list[tuple[float, str, int]] = []
 
     def write(self, store: str) -> None:
         chance = self.distribution.random
@@ -82,6 +85,16 @@ class Clients:
         assert answer.is_success or answer.status_code in (404, 409, 503, 504), answer.text
         if answer.is_success:
             self.acknowledged[key] = step
+            self.history.append((self.distribution.now, key, step))
+
+    def check_total(self) -> None:
+        """Check that the cube of the table is right, refuses, or marks its answer. No disk may have been restored."""
+        oldest = {key: step for time_s, key, step in self.history if time_s < self.distribution.now - LAG_S}
+        answer = query(self.nodes[0], "two")
+        if answer.status_code != 503 and not answer.raise_for_status().json()["partial"]:
+            steps = [range(oldest.get(key, 0), last + 1) for key, last in self.sent.items() if store_of(key) == "two"]
+            values = [[step % DELETED for step in each] for each in steps]
+            assert sum(map(min, values)) <= total_in(answer.json()) <= sum(map(max, values))
 
     def restore(self, really: Any, cluster: SimulatedCluster, snapshot: Any) -> None:
         """Restore a disk, and give up the steps that no other disk has."""
@@ -170,7 +183,8 @@ def check_a_lasting_cut(distribution: DistributionTestHelper, nodes: Sequence[Ap
             assert all(node.client.get(f"{PATHS[table]}/{key}").is_success for node in ready)
 
 
-IN_CI = (0, 1, 2)
+IN_CI = (2, 5, 9)
+"""Seeds that have found mistakes."""
 
 
 @pytest.mark.parametrize(
@@ -184,7 +198,9 @@ def test_nothing_that_a_disk_still_had_is_lost(seed: int, tmp_path: Path, monkey
         monkeypatch.setattr(SimulatedCluster, "restore", lambda *given: clients.restore(really, *given))
         writers = [partial(clients.write, store) for store in PATHS]
         try:
-            distribution.chaos("40s", writers, faults=[each for each in KINDS if each != "restore"])
+            distribution.chaos(
+                "40s", [*writers, clients.check_total], faults=[each for each in KINDS if each != "restore"]
+            )
             assert not clients.in_conflicts(), "an ordinary failover has raised an alarm"
             distribution.chaos("80s", writers, faults=[*KINDS, *["restore"] * 9])
             distribution.advance(20)
