@@ -4,6 +4,9 @@ Every looked-up value is a subquery with at most one row, so it can neither lose
 
     SELECT distance, (SELECT planes.seats FROM planes WHERE planes.tailnum = flights.tailnum) AS "planes.seats"
     FROM flights
+
+Along a chain of references, each table looks up the value for its own rows. A subquery in the condition of another one
+would be computed for every pair of rows.
 """
 
 # ruff: noqa: S608 - names are quoted
@@ -127,16 +130,14 @@ class NaiveColumns:
         sql = self._looked_up(path, column) if path else named(column)
         return NaiveColumn(".".join((*path, column)), sql, drilled, kind, path)
 
-    def _looked_up(self, path: tuple[str, ...], column: str) -> str:
-        """Return a column of the table at the end of a path of references, for a row of the base table."""
-        if not path:
-            return f"{named(self.base)}.{named(column)}"
-        table, reference = self._paths[path]
+    def _looked_up(self, path: tuple[str, ...], column: str, done: int = 0) -> str:
+        """Return a column of the table at the end of a path of references, for a row of the table after some steps."""
+        table, reference = self._paths[path[: done + 1]]
         assert reference is not None, "only the base table has no reference"
-        alias = named(path[-1])
+        alias, parent = named(".".join(path[: done + 1])), named(".".join(path[:done]) or self.base)
         same, latest = [], ""
         for source, target in zip(reference.source_columns, reference.target_columns, strict=True):
-            here, there = self._looked_up(path[:-1], source), f"{alias}.{named(target)}"
+            here, there = f"{parent}.{named(source)}", f"{alias}.{named(target)}"
             if target == reference.latest:
                 latest = f" ORDER BY {there} DESC LIMIT 1"
                 own, kind = self._tables[reference.source][source].type, self._tables[table][target].type
@@ -147,6 +148,9 @@ class NaiveColumns:
             else:
                 same.append(f"{there} = {here}")
         source_table = named(table) if named(table) == alias else f"{named(table)} AS {alias}"
+        if done + 1 < len(path):
+            behind, column = self._looked_up(path, column, done + 1), "#value"
+            source_table = f"(SELECT *, {behind} AS {named(column)} FROM {source_table}) AS {alias}"
         return f"(SELECT {alias}.{named(column)} FROM {source_table} WHERE {' AND '.join(same)}{latest})"
 
 
