@@ -13,12 +13,12 @@ from app_framework.database import Database
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.errors import near_matches
 from app_framework.olap.aggregates.limits import AggregateLimits
+from app_framework.olap.builder.advice import list_warnings
 from app_framework.olap.cube import ROWS_MAX, Cube
 from app_framework.olap.errors import UnknownCubeError
 from app_framework.olap.manager import Catalog, CubeSource, Queryable
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.model.definition import CatalogDefinition, CubeDefinition, ModelDefinition
-from app_framework.olap.model.dimension import why_cut
 from app_framework.olap.planner.rewrites import Rewrites
 
 if TYPE_CHECKING:
@@ -282,9 +282,8 @@ def build_cubes(
         for model in models
     ]
     for cube in cubes:
-        for hierarchy in cube.model.hierarchies if cube not in replaced else ():
-            if why := why_cut(hierarchy.levels):
-                _log.warning("cube %r, hierarchy %s: %s", cube.name, hierarchy.full_name, why)
+        for warning in list_warnings(cube.model) if cube not in replaced else ():
+            _log.warning("cube %r, %s", cube.name, warning)
     return cubes
 
 

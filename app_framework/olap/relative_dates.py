@@ -19,6 +19,7 @@ from zoneinfo import ZoneInfo
 
 from app_framework._internal.recent import RecentValues
 from app_framework.errors import ServiceUnavailableError, UserError
+from app_framework.olap.calendars.placeholders import LAST_DAY, is_placeholder
 from app_framework.olap.date_levels import DateLevels, DayLevels
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.fiscal_periods import FiscalCalendar, Span
@@ -199,6 +200,7 @@ class RelativeDates:
         level = levels.levels[0]
         if level.type.family not in ("timestamp", "zoned") or level.derived:
             return probe
+        probe = replace(probe, where={level.full_name: {"to": f"{LAST_DAY}T23:59:59"}})
         # Every row may have a time of its own, so look for a way that does not list them all.
         column, member = dates.expression_of(level), '"{}"'.format(level.full_name.replace('"', '""'))
         ways = (
@@ -228,8 +230,7 @@ class RelativeDates:
             members = row[-1 - len(levels.levels) : -1]
             with suppress(OverflowError):  # the last days of the calendar do not exist in every zone
                 days.append(levels.read_day([_in_zone(member, zone) for member in members]))
-        # The year 9999 stands for "no end" in many tables.
-        found = cells.versions, max((day for day in days if day and day.year < date.max.year), default=None)
+        found = cells.versions, max((day for day in days if day and not is_placeholder(day)), default=None)
         return found if cells.partial else self._latest.keep(key, found)
 
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap import CubeQuery
+from app_framework.olap.calendars.placeholders import is_placeholder
 from app_framework.olap.relative_dates import dates_of
 from app_framework.olap.relative_period import span_of
 
@@ -31,8 +32,7 @@ PERIODS_MAX = {"day": 92, "week": 26, "month": 72, "quarter": 60, "year": math.i
 """The most periods in a trend, for each grain that it may have by default."""
 FILLED_MIN = 0.7
 """The share of a trend's periods that have rows. Working days are five of seven."""
-YEARS = range(1800, 2201)
-"""Other years stand for "unknown" or "no end" in many tables."""
+
 
 _DAY, _ROWS = "day of the overview", "rows of the overview"
 _NUMBER = re.compile(r"(u?(big|huge|small|tiny)?int|double|float|decimal)[^\[]*")
@@ -93,7 +93,7 @@ async def find_spans(manager: Manager, fields: Fields, access: AccessCheck) -> d
         except (ServiceUnavailableError, UserError):  # the page reports it with its query
             return None
         read.note(len(cells))
-        days = sorted(day for day, _ in cells.rows if isinstance(day, date) and day.year in YEARS)
+        days = sorted(day for day, _ in cells.rows if isinstance(day, date) and not is_placeholder(day))
         return describe_span(days, described["unit"], relative.today(query)) if days and relative else None
 
     found = await asyncio.gather(*map(find, fields["dates"]))

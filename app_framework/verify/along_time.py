@@ -105,6 +105,8 @@ def _find_level(statement: NaiveStatement, measure: MeasureDefinition) -> NaiveL
     level = statement.model.level(str(measure.options["level"]))
     if level.reason:
         raise NotVerifiedError(level.reason)
+    if any(statement.calendars.read_traits(each).anchor for each in (level, *statement.used)):
+        raise NotVerifiedError("its calendar table has no level with one date for each row")
     if any(each.dimension == level.dimension for each in statement.fixed_levels(measure.argument, kinds=["at"])):
         raise NotVerifiedError("it moves along time over a measure that is fixed to a time")
     return level
@@ -125,6 +127,10 @@ def _find_timeline(
     calendar = statement.find_calendar(level)
     if calendar is None:
         return None
+    if kept := statement.find_kept(measure):
+        if statement.looks_along_time(measure.argument) or cell.is_moved or "per" in measure.options:
+            raise NotVerifiedError("`keep` together with `per` or with another measure along time")
+        calendar = replace(calendar, levels=calendar.levels - kept, decided=calendar.decided - kept)
     shown = [each for each in cell.members if each in calendar.decided]
     if level in cell.members and not statement.calendars.is_stretch(calendar.table, shown):
         return None

@@ -15,10 +15,11 @@ Rows without a date are on the day ``infinity``, which comes last and which no p
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, cast
 
+from app_framework.olap.model.definition import PeriodTraits
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.columns import NaiveColumns
 from app_framework.verify.conditions import written
@@ -81,13 +82,15 @@ class NaiveCalendars:
 
     Args:
         raw: the rows.
+        periods: what was decided about levels of time when the model was built. It counts as part of the model.
 
     Attributes:
         fetch_days: called with the columns that `rows` needs next, if it is not loaded completely.
         fetch_table: makes a table from a statement over the tables of the cube; None if only drillthroughs give rows.
     """
 
-    def __init__(self, raw: RawRows) -> None:
+    def __init__(self, raw: RawRows, periods: Mapping[str, PeriodTraits]) -> None:
+        self._periods = periods
         self._raw, self._model = raw, raw.model
         self.fetch_days: Callable[[Collection[str]], None] = lambda _: None
         self.fetch_table: Callable[[str, str], None] | None = None
@@ -123,6 +126,10 @@ class NaiveCalendars:
         if key not in self._built:
             self._built[key] = self._build(level, date, periods if is_timed else None)
         return self._built[key]
+
+    def read_traits(self, level: NaiveLevel) -> PeriodTraits:
+        """Return what was decided about a level when the model was built."""
+        return self._periods.get(level.full_name, PeriodTraits())
 
     def is_dated(self, level: NaiveLevel) -> bool:
         """Return whether a level belongs to a date, even if its members come back, as seasons do."""
@@ -264,7 +271,7 @@ class NaiveCalendars:
         """Return the levels that a measure along a level looks past. `dated` is the SQL for the days of its table.
 
         Along days, these are all levels that do not change within a day. Along longer periods, they are the levels
-        above and the parts of the date that contain them. Others, such as a fiscal year, might cut a month in two.
+        above and those that do not cut them in two, such as their names.
         """
 
         def is_decided(sql: str) -> bool:
@@ -277,7 +284,9 @@ class NaiveCalendars:
         if is_decided(f"CAST({DAY} AS DATE)"):
             return frozenset(each for each in levels if each not in date.timed or is_decided(each.column))
         parts = [each for each in levels if is_part(each) and is_decided(each.column)]
-        return frozenset([*(each for each in self._model.path(level) if each in levels), *parts * (level in parts)])
+        path = [each for each in self._model.path(level) if each in levels]
+        following = [each for each in levels if level.full_name in self.read_traits(each).follows]
+        return frozenset([*path, *following, *parts * (level in parts)])
 
     def _build_days(self, date: _Date) -> tuple[str, list[NaiveLevel]]:
         """Build the table with all days of a date, and return its name and its levels."""
@@ -331,11 +340,11 @@ class NaiveCalendars:
             # A table of a few orders may have one a day, too. Its key and the hierarchy tell it from a calendar.
             is_expected = key == twin or any(level in date.above for level in levels)
             numbered = is_expected or f"bool_and(CAST({named(key.name)} AS VARCHAR) = strftime({day}, '%Y%m%d'))"
-            if self._raw.run(
-                f"SELECT 1 FROM {named(table)} HAVING count({day}) = count(DISTINCT {day}) AND {numbered}"
-            ):
+            real = f"{named(table)} WHERE year({day}) BETWEEN 1901 AND 2200"  # several rows may stand for "unknown"
+            unique = f"SELECT 1 FROM {real} HAVING count({day}) = count(DISTINCT {day}) AND {numbered}"
+            if self._raw.run(unique) or any(self.read_traits(level).is_public for level in levels):
                 found |= {
-                    level: f"(SELECT {level.sql} FROM {named(table)} WHERE {day} = days.{DAY})" for level in levels
+                    level: f"(SELECT min({level.sql}) FROM {named(table)} WHERE {day} = days.{DAY})" for level in levels
                 }
         return found
 

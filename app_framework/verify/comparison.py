@@ -55,8 +55,12 @@ class Difference:
     counterpart: Question | None = None
 
 
-def compare(raw: RawRows, question: Question, answer: CellSet, chance: Random, *, whole: bool) -> Difference | None:
+def compare(
+    raw: RawRows, question: Question, answer: CellSet, chance: Random, *, whole: bool, is_hurried: bool = False
+) -> Difference | None:
     """Compare the cells of an answer and some of its numbers, or with `whole` all numbers of detail rows.
+
+    With `is_hurried`, only one row is computed again on its own.
 
     Raises:
         NotVerifiedError: a measure has no naive statement.
@@ -71,7 +75,8 @@ def compare(raw: RawRows, question: Question, answer: CellSet, chance: Random, *
     chosen = suspects or chance.sample(details, min(CELLS, len(details)))
     if names_in(question, "all-members") and details:  # cells without rows are not among the suspects
         chosen = [*chosen, details[-1], *chance.sample(details, min(CELLS, len(details)))]
-    for i in [*chosen, *chance.sample(totals, min(CELLS, len(totals)))]:
+    chosen = [*chosen, *chance.sample(totals, min(CELLS, len(totals)))]
+    for i in (suspects or [chance.choice(chosen)]) if is_hurried and chosen else chosen:
         if found := _other_number(raw, question, rows[i], answer.grouping[i], levels):
             return found
     return None

@@ -51,7 +51,7 @@ class Timeline:
         self._is_constant = all(each.is_constant for each in cell.days.values()) and all(
             member.is_constant
             for level, member in cell.members.items()
-            if level in calendar.levels or level in statement.model.slicing
+            if level in calendar.levels or level in statement.model.slicing or level in statement.find_kept(measure)
         )
         # The levels of a cell that is one day of this measure.
         self.levels = [*dict.fromkeys([*calendar.path, *(each for each in cell.members if each in self._left)])]
@@ -222,11 +222,15 @@ class Timeline:
             conditions.append(self._is_reached())
         elif not self._is_shown and around is None:  # a shift along years has chosen days up to the end of the last one
             conditions.append(f"({self._is_reached(whole=False)} OR NOT isfinite({START}))")
+            recurs = any(level.family not in TIMES for level in cell.levels & choosing - calendar.decided)
+            if recurs and not self._statement.has_all_members(calendar):  # a weekday ends with its last rows
+                with_rows = f"SELECT {calendar.day} {self._statement.rows(self._statement.slice_of(cell))}"
+                conditions.append(f"({DAY} IN ({with_rows}) OR {DAY} > {calendar.last})")
         where = f"\nWHERE {' AND '.join(conditions)}" if conditions else ""
         return self._named(f"SELECT {DAY}, {START} FROM {self._table}{where}", "the days of the cell")
 
     def _is_reached(self, *, whole: bool = True) -> str:
-        """Return the condition that a day is part of the calendar, which only `all-members` extends beyond the rows.
+        """Return the condition that a day is part of the calendar, which `all-members` and filters may extend.
 
         With `whole`, it also has the rest of the first and the last member of the measure's level.
         """
@@ -243,9 +247,25 @@ class Timeline:
                     for end, found in (("min", firsts), ("max", lasts)):
                         found.append(f"(SELECT nullif({end}({DAY}) FILTER ({each.sql}), {end}({DAY})) {dated})")
             first, last = f"least({', '.join(firsts)})", f"greatest({', '.join(lasts)})"
+        elif selected := [each.sql for each in statement.filters if each.levels <= calendar.levels]:
+            last = self._extend(last, " AND ".join(selected))
         if whole and not calendar.is_daily:
             return f"{START} BETWEEN (SELECT min({START}) FROM {self._table} WHERE {DAY} >= {first}) AND {last}"
         return f"{DAY} BETWEEN {first} AND {last}"
+
+    def _extend(self, last: str, passes: str) -> str:
+        """Return the last day with rows, or the end of the period that filters select if all of it is later."""
+        statement, calendar = self._statement, self.calendar
+        is_listed = calendar.listed & {*statement.used, *calendar.path}
+        ends = (
+            f"SELECT min({DAY}) AS first_day, max({DAY}) AS last_day,"
+            f" max({DAY}) FILTER ({DAY} <= {calendar.last_listed if is_listed else 'NULL'}) AS last_listed\n"
+            f"FROM {self._table} WHERE {DAY} >= {calendar.first} AND {passes}"
+        )
+        selected = statement.table("selected", ends, "the days that the filters select")
+        has_end = f"last_day < (SELECT max({DAY}) - INTERVAL 371 DAY FROM {self._table} WHERE isfinite({DAY}))"
+        end = f"(SELECT CASE WHEN {has_end} THEN last_day WHEN isfinite(last_day) THEN last_listed END FROM {selected})"
+        return f"greatest({last}, CASE WHEN (SELECT first_day FROM {selected}) > {last} THEN {end} END)"
 
     def _find_valued_days(self, accounts: Sequence[NaiveLevel] = ()) -> str:
         """Return the table of the days on which the inner measure has a value anywhere in the cube."""
@@ -260,7 +280,10 @@ class Timeline:
         """Return the whole cube, or the scenario of the cell, with only those outer filters that choose times."""
         kept = {*self.calendar.levels, *self._statement.model.slicing}
         fixed = tuple(each for each in self._cell.fixed if each.levels <= kept)
-        return replace(self._statement.slice_of(self._cell), fixed=fixed)
+        cell, anywhere = self._cell, self._statement.slice_of(self._cell)
+        own = self._statement.find_kept(self._measure) if self._measure.kind != "cumulative" else set()
+        fixed += tuple(each for each in cell.filters if own and each.levels <= own)
+        return replace(anywhere, fixed=fixed).at({level: one for level, one in cell.members.items() if level in own})
 
     def _find_partition(self) -> list[NaiveLevel]:
         """Return the levels whose members the window does not leave, unless a total rolls up only them."""

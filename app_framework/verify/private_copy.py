@@ -16,6 +16,8 @@ from app_framework.database.model.changes import Condition, Delete, Insert
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Table
 from app_framework.olap.cube import Cube
+from app_framework.olap.model.calculation import Lookup
+from app_framework.olap.model.cube_model import CalculatedMeasure
 from app_framework.olap.model.definition import AggregatesDefinition, CubeDefinition, LevelDefinition, OrderDefinition
 from app_framework.verify.naive_model import TIMES
 
@@ -24,7 +26,7 @@ if TYPE_CHECKING:
     from app_framework.database.model.rows import ArrowStream
     from app_framework.database.versions.history import DataView
     from app_framework.olap.query import CubeQuery
-    from app_framework.verify.laws import Variant
+    from app_framework.verify.laws.counterparts import Variant
     from app_framework.verify.raw_rows import RawRows
 
 ROWS_MAX = 30_000
@@ -59,6 +61,8 @@ class PrivateCopy:
     def __init__(self, cube: Cube, seed: int, rows_max: int = ROWS_MAX) -> None:
         source, tables = cube.database, {join.table.name: join.table for join in cube.model.joins.joins.values()}
         self._base = cube.model.joins.base
+        steps = (each.calculation for each in cube.model.measures.values() if isinstance(each, CalculatedMeasure))
+        tables |= {step.table: source.tables[step.table] for step in steps if isinstance(step, Lookup)}
 
         def read(cursor: Cursor, view: DataView) -> tuple[dict[str, ArrowStream], ArrowStream]:
             # Of a cube that shows only some rows to a user, these are the rows.
@@ -73,7 +77,7 @@ class PrivateCopy:
                 Table(name, key=table.key, columns={column: each.type.sql for column, each in table.columns.items()})
                 for name, table in tables.items()
             ],
-            references=[each for each in source.references if each.source in tables],
+            references=[each for each in source.references if {each.source, each.target} <= tables.keys()],
             limits=DatabaseLimits(threads=2),
         )
         self._database.commit([Insert(name, found) for name, found in rows.items()])

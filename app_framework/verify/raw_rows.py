@@ -16,6 +16,8 @@ from app_framework.database.expressions.parser import ExpressionParser
 from app_framework.database.model.quoting import literal, quote
 from app_framework.database.versions.branches import MASTER
 from app_framework.olap.cube import Cube
+from app_framework.olap.model.dimension import Level
+from app_framework.olap.relative_dates import dates_of
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.calendar import NaiveCalendars
 from app_framework.verify.columns import LOCAL, Columns, NaiveColumn, NaiveColumns, local
@@ -30,7 +32,7 @@ if TYPE_CHECKING:
     from app_framework.database.model.rows import ArrowBatch, ArrowStream, Row
     from app_framework.distribution import QueryCube
     from app_framework.olap.manager import Queryable
-    from app_framework.olap.model.definition import CubeDefinition
+    from app_framework.olap.model.definition import CubeDefinition, PeriodTraits
 
 THREADS = 2
 
@@ -43,6 +45,7 @@ class RawRows:
         columns: the columns that levels and measures can read.
         is_part: whether cube rules show only a part of the cube.
         trees: the hierarchies that are trees.
+        periods: what was decided about levels of time when the model was built, by their full names.
 
     Attributes:
         columns: the columns that levels and measures can read.
@@ -52,7 +55,13 @@ class RawRows:
     """
 
     def __init__(
-        self, definition: CubeDefinition, columns: Columns, *, is_part: bool = False, trees: Iterable[NaiveTree] = ()
+        self,
+        definition: CubeDefinition,
+        columns: Columns,
+        *,
+        is_part: bool = False,
+        trees: Iterable[NaiveTree] = (),
+        periods: Mapping[str, PeriodTraits] | None = None,
     ) -> None:
         self._folder = TemporaryDirectory(prefix="af-verify-")
         self.folder = Path(self._folder.name)
@@ -62,7 +71,7 @@ class RawRows:
         parser = ExpressionParser(self._cursor.parse, self._cursor.render)
         self.columns = columns
         self.model = NaiveTreeModel(definition, columns, parser, self._describe, is_part=is_part, trees=trees)
-        self.calendars = NaiveCalendars(self)
+        self.calendars = NaiveCalendars(self, periods or {})
 
     @classmethod
     def of(cls, cube: Queryable) -> RawRows:
@@ -72,16 +81,19 @@ class RawRows:
             NotVerifiedError: the rows of the cube are not one kind of facts.
         """
         is_part = getattr(cube, "is_part", False)
+        periods = {level.full_name: level.period for level in list_levels(cube)}
         if not isinstance(cube, Cube):
             merged = definition_of(cast("QueryCube", cube))
-            return cls(merged, DrilledColumns(cube), is_part=is_part, trees=find_trees(cube, merged))
+            return cls(merged, DrilledColumns(cube), is_part=is_part, trees=find_trees(cube, merged), periods=periods)
         assert cube.model.definition is not None, "every model that was built has its definition"
         trees = find_trees(cube, cube.model.definition)
         if is_part:
-            return cls(cube.model.definition, DrilledColumns(cube), is_part=True, trees=trees)
+            return cls(cube.model.definition, DrilledColumns(cube), is_part=True, trees=trees, periods=periods)
         tables = {name: table.columns for name, table in cube.database.tables.items()}
         definition = cube.model.definition
-        return cls(definition, NaiveColumns(definition.base, tables, cube.database.references), trees=trees)
+        return cls(
+            definition, NaiveColumns(definition.base, tables, cube.database.references), trees=trees, periods=periods
+        )
 
     def load_trees(self, cube: Queryable, versions: Mapping[str, int] | None = None, branch: str = MASTER) -> None:
         """Make the paths of all trees from their nodes in a version. Call it before `rows` is made."""
@@ -194,3 +206,9 @@ class RawRows:
         """Close the DuckDB and remove its folder."""
         self._engine.close()
         self._folder.cleanup()
+
+
+def list_levels(cube: Queryable) -> list[Level]:
+    """Return the levels of a cube, or of a query cube, as they were built."""
+    dates = dates_of(cube)
+    return [*dates.read_levels().model.levels] if dates else []

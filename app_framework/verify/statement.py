@@ -183,6 +183,53 @@ class NaiveStatement:
         members = {level: LevelMember(f"{alias}.{level.column}", is_value=False, is_constant=False) for level in levels}
         return table, cell.at(members)
 
+    def list_rivals(self, cell: Cell, levels: Sequence[NaiveLevel], of: str) -> tuple[str, Cell, list[str]]:
+        """Return a table of the cells within one that may be compared, one of them, and the condition that it is.
+
+        A member without rows in the cell is compared if the measure finds a value for it at another time.
+        """
+        ways = self._list_ways(of)
+        if not ways:
+            return *self.cells(cell, levels, [of]), []
+        calendars = [each for each in map(self.find_calendar, ways) if each is not None]
+        times = {level for each in calendars for level in each.levels}
+        times |= {level for way in ways for level in self.model.levels_in(way.dimension)}
+        if times & {*levels}:
+            raise NotVerifiedError("it compares periods by a measure that reads other periods")
+        ever = replace(cell.without(times).filtered(lambda each: not each.levels & times), days={})
+        table, found = self.cells(ever, levels, [of])
+        other = replace(cell.at({level: found.members[level] for level in levels}), is_moved=True)
+        if not {each.kind for each in self.built_on(of)} & {*COUNTS, "formula"}:
+            return table, other, []  # it is null wherever it finds nothing
+        return table, other, [f"({' OR '.join([self.exists(other, of), *self._find_elsewhere(of, other)])})"]
+
+    def _list_ways(self, name: str) -> list[NaiveLevel]:
+        """Return the levels along which a measure can have a value in a cell without rows."""
+        ways = []
+        for each in self.built_on(name):
+            if each.kind in MOVING and "level" in each.options and (each.kind != "shift" or each.options.get("strict")):
+                ways.append(self.model.level(str(each.options["level"])))
+            elif each.kind in ("at", "total", "parent_value"):
+                names = cast("Iterable[str]", each.options.get("members") or each.options.get("hierarchy") or ())
+                levels = [
+                    e for one in ([names] if isinstance(names, str) else names) for e in self.model.levels_in(one)
+                ]
+                ways += levels if all(map(self.find_calendar, levels)) else []
+        return ways
+
+    def _find_elsewhere(self, name: str, cell: Cell) -> Iterator[str]:
+        """Yield the conditions that a measure, or one in its formula, has a value from another time."""
+        measure = self.measures[name]
+        if measure.kind == "formula":
+            yield from (sql for used in self.below(measure) for sql in self._find_elsewhere(used, cell))
+        elif self._list_ways(name):
+            is_count = all(each.kind in (*COUNTS, *MOVING, "filter", "at") for each in self.built_on(name))
+            yield self.value(name, cell) + (" <> 0" if is_count else " IS NOT NULL")
+
+    def find_kept(self, measure: MeasureDefinition) -> set[NaiveLevel]:
+        """Return the levels of the question that a measure names in `keep`."""
+        return {*map(self.model.level, cast("Sequence[str]", measure.options.get("keep", ())))} & self.used
+
     def ignoring(self, measure: MeasureDefinition, cell: Cell) -> Cell:
         """Return the cell without the filters of the question that a measure ignores."""
         names = measure.options.get("ignore") or ()

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Mapping
-from contextlib import ExitStack, closing, suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager, suppress
 from random import Random
 from threading import Event
 from typing import TYPE_CHECKING, cast
 
-from app_framework.database.errors import EngineError
+from app_framework.database.errors import EngineError, QueryTimeoutError
 from app_framework.olap.cube import Cube
 from app_framework.olap.errors import QueryError
 from app_framework.olap.query import CubeQuery
@@ -18,7 +18,8 @@ from app_framework.verify.advice import advise
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.comparison import ARRANGEMENT, Difference, compare, compare_arranged
 from app_framework.verify.conditions import in_json
-from app_framework.verify.laws import Counterpart, check_laws
+from app_framework.verify.laws.counterparts import Counterpart, check_laws
+from app_framework.verify.laws.pairs import PairLaws
 from app_framework.verify.naive_model import TIMES, NaiveLevel
 from app_framework.verify.private_copy import PrivateCopy
 from app_framework.verify.query_cubes import GatheredCube
@@ -44,6 +45,9 @@ AGGREGATE_EVERY = 10
 """For one of so many questions, an aggregate is built first. It is asked again when the rows have changed."""
 
 AGGREGATE_CELLS_MAX = 20_000
+PAIR_EVERY = 5
+"""After so many questions, one of the laws for pairs of words is checked."""
+
 ZONE_EVERY = 8
 """After so many questions, they are asked in another time zone, if the model has times with a zone."""
 
@@ -53,6 +57,12 @@ TIME_ZONES = (UTC, UTC, {"time-zone": "Asia/Kathmandu"}, {"time-zone": "America/
 
 STATEMENT_S = 10.0
 """The longest time for one naive statement, so that a single question cannot use up the time of all."""
+
+ANSWER_S, HURRIED_S = 0.4, 2.0
+"""The mean time for an answer beyond which a timed verification hurries, and its longest statement then."""
+
+LOADING_S = 60.0
+"""The longest time for looking up the columns of the copied rows."""
 
 SHRINKING_S = 20.0
 """The longest time for making a difference smaller."""
@@ -83,13 +93,24 @@ class Verification:
         self._chance = Random(seed)  # noqa: S311 - it chooses the cells that are compared
         self._report = Report(subject.cube.name, seed)
         self._sizes: dict[str, int] = {}
+        self._is_hurried = False
         self._time_zone = UTC
 
     def run(self) -> Report:
         """Ask questions until one differs or the time is over."""
-        self._subject.load(self._raw)
-        self._generator = QuestionGenerator(self._topics(), Random(self._report.seed))  # noqa: S311
-        self._raw.limit_time(STATEMENT_S)
+        try:
+            with _skipping_timeouts():
+                self._ask_questions()
+        except NotVerifiedError as reason:
+            self._report.not_checked["further questions"] = str(reason)
+        self._report.seconds = time.monotonic() - self._began
+        return self._report
+
+    def _ask_questions(self) -> None:
+        self._load()
+        topics, seed = self._topics(), self._report.seed
+        self._generator = QuestionGenerator(topics, Random(seed))  # noqa: S311
+        pairs = PairLaws(self._subject.cube, self._raw, topics, Random(seed), self._query)  # noqa: S311
         self._asking = time.monotonic()  # copying the rows takes no time from the questions
         changes = self._subject.changes  # rows are added, and then some are removed
         if not changes:
@@ -109,20 +130,49 @@ class Verification:
                 self._aggregate(question)
                 kept.append(question)
             number += 1
-            if found := self._difference({**question, **self._time_zone}, whole=number % 3 == 0):
-                self._report.difference = found = self._smallest(found)
+            with self._keeping_pace():
+                found = self._difference({**question, **self._time_zone}, whole=number % 3 == 0)
+            if found:
+                found = self._smallest(found)
+            elif number % PAIR_EVERY == 0:
+                found = self._check_pair(pairs)
+            if found:
+                self._report.difference = found
                 with suppress(EngineError):  # the difference may be that the statement fails
                     self._report.statement = self._subject.explain(self._query(found.question))
                 break
         if len(changes) > 1:
             self._change(changes)
-        self._report.seconds = time.monotonic() - self._began
-        return self._report
+
+    @contextmanager
+    def _keeping_pace(self) -> Iterator[None]:
+        """Compare fewer rows and laws of an answer while a few slow ones would use up the time of all others."""
+        is_late = time.monotonic() - self._asking > (self._report.answers + 1) * ANSWER_S
+        self._is_hurried = is_late and self._questions_max == math.inf
+        self._raw.limit_time(HURRIED_S if self._is_hurried else STATEMENT_S)
+        yield
+        self._is_hurried = False
+        self._raw.limit_time(STATEMENT_S)
+
+    def _load(self) -> None:
+        self._raw.limit_time(LOADING_S)
+        self._subject.load(self._raw)
+        self._raw.limit_time(STATEMENT_S)
+
+    def _check_pair(self, pairs: PairLaws) -> Difference | None:
+        try:
+            with _skipping_timeouts():
+                return pairs.check_next()
+        except QueryError:  # the language refuses this combination
+            return None
+        except NotVerifiedError as reason:
+            self._report.not_checked["a law for pairs of words"] = str(reason)
+            return None
 
     def _change(self, changes: list[Callable[[], None]]) -> None:
         """Make the next change. After the first one, all rows are there, and the model gets advice."""
         changes.pop(0)()
-        self._subject.load(self._raw)
+        self._load()
         self._time_zone = UTC
         if len(changes) == 1:
             self._report.advice = [*advise(self._raw)]
@@ -210,7 +260,8 @@ class Verification:
         if math.prod(self._sizes[level] for level in cast("list[str]", question["levels"])) > CELLS_MAX:
             return None
         try:
-            found = self._compared(question, whole=whole)
+            with _skipping_timeouts():
+                found = self._compared(question, whole=whole)
         except QueryError:  # the language refuses this combination
             return None
         except NotVerifiedError as reason:
@@ -232,18 +283,20 @@ class Verification:
 
     def _still(self, question: Question) -> Difference | None:
         try:
-            return self._compared(question, whole=True)
+            with _skipping_timeouts():
+                return self._compared(question, whole=True)
         except (QueryError, NotVerifiedError):
             return None
 
     def _compared(self, question: Question, *, whole: bool) -> Difference | None:
         plain = {key: part for key, part in question.items() if key not in ARRANGEMENT}
         try:
-            answer = self._subject.cube.query_sync(self._query(plain))
+            with _skipping_timeouts():
+                answer = self._subject.cube.query_sync(self._query(plain))
         except EngineError as error:
             return Difference(plain, "", {}, f"fails: {error.reason}", "have an answer", "")
         try:
-            found = compare(self._raw, plain, answer, self._chance, whole=whole)
+            found = compare(self._raw, plain, answer, self._chance, whole=whole, is_hurried=self._is_hurried)
         except NotVerifiedError:
             if found := check_laws(self._raw, plain, answer, self._ask, self._chance):  # they need no naive statement
                 return found
@@ -260,6 +313,8 @@ class Verification:
 
     def _ask(self, other: Counterpart) -> CellSet | None:
         """Return the answer to the counterpart of a question; None if it cannot be asked."""
+        if self._is_hurried and self._chance.randrange(3):
+            return None
         cube = self._subject.find_variant(other.variant, self._raw)
         try:
             return None if cube is None else cube.query_sync(self._query(other.question))
@@ -279,6 +334,17 @@ class Verification:
     def _query(self, question: Question) -> CubeQuery:
         """Return a question as a query of the version that the raw rows have."""
         return CubeQuery.parse({**question, "version": self._subject.versions})
+
+
+@contextmanager
+def _skipping_timeouts() -> Iterator[None]:
+    """Raise `NotVerifiedError` if the time runs out, which says nothing about an answer."""
+    try:
+        yield
+    except (EngineError, QueryTimeoutError) as error:
+        if isinstance(error, EngineError) and error.kind != "interrupted":
+            raise
+        raise NotVerifiedError("the time ran out") from error
 
 
 def _described(question: Question) -> str:

@@ -8,6 +8,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
 from app_framework.verify import along_time
@@ -108,12 +109,12 @@ def rank(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> s
     if not compared:
         return f"SELECT CASE WHEN {value} IS NOT NULL THEN 1 END"
     around = statement.ignoring(measure, cell.without(compared))
-    table, other = statement.cells(around, compared, [measure.argument])
+    table, other, is_rival = statement.list_rivals(around, compared, measure.argument)
     sign = "<" if measure.options.get("ascending") else ">"
-    there = finite(statement, measure.argument, cell.at(other.members))
+    there = finite(statement, measure.argument, replace(cell.at(other.members), is_moved=other.is_moved))
     # The cell is no rival of its own, even if the last digit of a double differs when it is computed again.
     others = f"NOT ({_is_same(cell, cell.at(other.members), compared)})"
-    before = f"{others} AND {there} {sign} {value}"
+    before = " AND ".join([others, f"{there} {sign} {value}", *is_rival])
     sql = f"SELECT CASE WHEN {value} IS NOT NULL THEN 1 + count(*) END\nFROM {table}\nWHERE {before}"
     return statement.only_where_shown(measure.argument, cell, sql)
 
@@ -126,9 +127,10 @@ def siblings(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) 
     if not compared:  # the cell is alone, and is there even if it has no rows
         alone = "NULL" if measure.options.get("exclude_self") else statement.value(measure.argument, cell)
         return f"SELECT {aggregate} FROM (SELECT {alone} AS value)"
-    table, other = statement.cells(cell.without(compared), compared, [measure.argument])
-    there = cell.at(other.members)
-    others = f"\nWHERE NOT ({_is_same(cell, there, compared)})" if measure.options.get("exclude_self") else ""
+    table, other, conditions = statement.list_rivals(cell.without(compared), compared, measure.argument)
+    there = replace(cell.at(other.members), is_moved=other.is_moved)
+    conditions += [f"NOT ({_is_same(cell, there, compared)})"] if measure.options.get("exclude_self") else []
+    others = f"\nWHERE {' AND '.join(conditions)}" if conditions else ""
     sql = f"SELECT {aggregate}\nFROM (SELECT {statement.value(measure.argument, there)} AS value FROM {table}{others})"
     return statement.only_where_shown(measure.argument, cell, sql)
 
@@ -151,7 +153,8 @@ def extreme_member(statement: NaiveStatement, measure: MeasureDefinition, cell: 
     if level in cell.members:
         value = finite(statement, measure.argument, cell)
         return f"SELECT CASE WHEN {value} IS NOT NULL THEN {cell.members[level].sql} END"
-    table, other = statement.cells(cell, [level], [measure.argument])
+    table, other, is_rival = statement.list_rivals(cell, [level], measure.argument)
+    table += "".join(f" WHERE {each}" for each in is_rival)
     direction = " DESC" if measure.kind == "max_member" else ""
     members = f"{other.members[level].sql} AS member, {finite(statement, measure.argument, other)} AS value"
     return (

@@ -345,10 +345,10 @@ class RequestContext:
         """True if the answer is an event stream, which never ends by itself."""
         return any(value.startswith(b"text/event-stream") for _, value in self._headers)
 
-    def extend(self) -> None:
-        """Give the request more time, because a part of its body has arrived. An answer that has begun has no limit."""
+    def extend(self, seconds: float | None = None) -> None:
+        """Give the request more time, by default for more of its body. An answer that has begun has no limit."""
         if not self.status and self.deadline is not None and not self.deadline.expired():
-            until_s = asyncio.get_running_loop().time() + BODY_PAUSE_S
+            until_s = asyncio.get_running_loop().time() + (seconds or BODY_PAUSE_S)
             self.deadline.reschedule(max(self.deadline.when() or 0, self.due_s, until_s))
 
     def end(self) -> None:

@@ -14,7 +14,9 @@ from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
+from app_framework.verify.http import routes
 from app_framework.web.autoconfigure import WebAutoConfiguration
+from app_framework.web.errors import RequestTimeoutError
 from tests.cli.conftest import Af
 from tests.verify.mistakes import MISTAKES
 from tests.web.test_cubes import MODEL, ROWS
@@ -47,6 +49,24 @@ def test_a_difference_ends_with_exit_code_1(af: Af, url: str, monkeypatch: pytes
     assert done.exit_code == 1
     for part in ("af query", "the cube", "the rows", "The statement over the rows:"):
         assert part in done.stdout
+
+
+def test_running_out_of_time_is_not_a_difference(af: Af, url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    def run_out(*_: object, **__: object) -> None:
+        raise RequestTimeoutError(1)
+
+    monkeypatch.setattr(routes, "verify", run_out)
+    done = af("verify", "sales", "--url", url)
+    assert (done.exit_code, done.stdout) == (2, "sales: not verified, because the time ran out.\n")
+
+
+@pytest.mark.slow
+def test_a_verification_may_take_longer_than_other_requests(af: Af, tmp_path: Path) -> None:
+    (tmp_path / "sales.csv").write_text(ROWS)
+    (tmp_path / "application.yml").write_text(MODEL)
+    properties = {"server.port": 0, "server.request-timeout": "3s"}
+    with ContextRunner(AUTO).directory(tmp_path).properties(properties).run() as context:
+        assert af("verify", "sales", "--url", context.addresses["http"], "--for", "4s").exit_code == 0
 
 
 def test_a_wrong_time_is_refused(af: Af, url: str) -> None:

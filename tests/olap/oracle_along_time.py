@@ -167,6 +167,7 @@ class Measure:
     aggregates: bool = False  # whether it is an aggregation
     combines: tuple[str, ...] = ()  # the measures of a formula or a filter
     carries: bool = False  # whether it reads other days of the calendar
+    reaches: bool = False  # whether it has values from other times in cells without rows, although it does not carry
 
 
 @dataclass
@@ -286,6 +287,15 @@ class Oracle:
             found = sorted({tuple(self.levels[level](row) for level in more) for row in rows}, key=_null_last)
             self._cells[cell.key, more] = [cell.at(dict(zip(more, members, strict=True))) for members in found]
         return self._cells[cell.key, more]
+
+    def list_rivals(self, name: str, cell: Cell, levels: Sequence[str]) -> list[Cell]:
+        """Return the cells within one that have rows, or a value of a measure from other times."""
+        more = [level for level in levels if level not in cell.members]
+        if not more or not (self.looks_along(name) or self.measures[name].reaches):
+            return self.cells(cell, more)
+        ever = Cell(_without(cell.members, TIME), _without(cell.where, TIME))
+        found = (cell.at(each.members) for each in self.cells(ever, more))
+        return [each for each in found if self.rows_of(each) or self.has_value(name, each)]
 
     def days_of(self, cell: Cell) -> list[date]:
         """Return the days that a cell reads, with or without rows, from the first to the last day with rows."""
@@ -445,7 +455,7 @@ def shift(
             return None
         return oracle.value(of, line[there])
 
-    return Measure(compute)
+    return Measure(compute, reaches=strict)
 
 
 def date_shift(of: str, level: str, by: Period) -> Measure:
@@ -498,7 +508,7 @@ def at(of: str, members: Filters, hierarchy: Iterable[str]) -> Measure:
         there = replace(cell.without(hierarchy), moves=() if "year" in hierarchy else cell.moves)
         return oracle.value(of, replace(there, fixed=(*cell.fixed, members), chosen=(*cell.chosen, members)))
 
-    return Measure(compute)
+    return Measure(compute, reaches="year" in hierarchy)
 
 
 def ancestor(of: str, hierarchy: Sequence[str], *, parent: bool = False, share: bool = False) -> Measure:
@@ -515,7 +525,7 @@ def ancestor(of: str, hierarchy: Sequence[str], *, parent: bool = False, share: 
 def rank(of: str, hierarchy: Sequence[str]) -> Measure:
     def compute(oracle: Oracle, cell: Cell) -> Value:
         mine = oracle.value(of, cell)
-        others = [oracle.value(of, other) for other in _siblings(oracle, cell, hierarchy)]
+        others = [oracle.value(of, other) for other in _siblings(oracle, of, cell, hierarchy)]
         return None if mine is None else 1 + sum(other is not None and other > mine for other in others)
 
     return Measure(compute)
@@ -523,14 +533,14 @@ def rank(of: str, hierarchy: Sequence[str]) -> Measure:
 
 def siblings(of: str, hierarchy: Sequence[str], aggregate: Aggregate) -> Measure:
     def compute(oracle: Oracle, cell: Cell) -> Value:
-        return over(aggregate, [oracle.value(of, other) for other in _siblings(oracle, cell, hierarchy)])
+        return over(aggregate, [oracle.value(of, other) for other in _siblings(oracle, of, cell, hierarchy)])
 
     return Measure(compute)
 
 
-def _siblings(oracle: Oracle, cell: Cell, hierarchy: Sequence[str]) -> list[Cell]:
+def _siblings(oracle: Oracle, of: str, cell: Cell, hierarchy: Sequence[str]) -> list[Cell]:
     finest = [level for level in hierarchy if level in cell.members][-1:]
-    return oracle.cells(cell.without(finest), finest)
+    return oracle.list_rivals(of, cell.without(finest), finest)
 
 
 def per(of: str, levels: Sequence[str], aggregate: Aggregate) -> Measure:
@@ -551,7 +561,7 @@ def extreme_member(of: str, level: str, *, largest: bool) -> Measure:
     """Return the member with the largest or the smallest value; the first one, if several have it."""
 
     def compute(oracle: Oracle, cell: Cell) -> Value:
-        cells = [each for each in oracle.cells(cell, [level]) if oracle.value(of, each) is not None]
+        cells = [each for each in oracle.list_rivals(of, cell, [level]) if oracle.value(of, each) is not None]
         best = (max if largest else min)(cells, key=lambda each: oracle.value(of, each), default=None)
         return None if best is None else best.members[level]
 

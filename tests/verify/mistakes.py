@@ -15,7 +15,8 @@ from app_framework.olap.calendars import day_sets, levels, membership, spans
 from app_framework.olap.calendars.membership import CalendarFinder
 from app_framework.olap.model.calendar import Period
 from app_framework.olap.model.dimension import JoinTree
-from app_framework.olap.planner import cuboids, look_back_filters, window_distinct as counted_values, windows
+from app_framework.olap.planner import cuboids, look_back_filters, reach, window_distinct as counted_values, windows
+from app_framework.olap.planner.along_time import TimePlanner
 from app_framework.olap.planner.cells import ConditionWriter
 from app_framework.olap.planner.cuboids import Cuboid
 
@@ -73,3 +74,11 @@ AGAINST_LAWS = {
     "The order of the members": Mistake(levels.order_in_time, "return NATURAL", "return level.order", seed=1473),
 }
 """Mistakes that change no answer of the verified cube, each with the beginning of the law that it breaks."""
+
+AGAINST_PAIRS = {
+    "A shifted measure": Mistake(Cuboid.divided_by, "shifts=self.count_shifts(key.level)", "shifts=0"),
+    "Ranks and best members": Mistake(reach.find_reach, "tuple(dict.fromkeys(found))", "()"),
+    "A period after the last row": Mistake(TimePlanner._plan_calendar, "selected=tuple(selected)", "selected=()"),
+    "A rule on another dimension": Mistake(levels.is_left_whole, "bool(levels)", "False"),
+}
+"""Mistakes that only show when two words meet, each with the beginning of the law that it breaks."""

@@ -10,13 +10,15 @@ from pathlib import Path
 import pytest
 
 import sample_app
+from app_framework.database.errors import EngineError
 from app_framework.olap import AGGREGATIONS as OF_CUBES, Cube
 from app_framework.testing import CubeTester, WrongAnswerError, verify
 from app_framework.verify import verification
 from app_framework.verify.aggregations import AGGREGATIONS
 from tests.examples import sample
+from tests.olap.calendars.test_laws_of_pairs import write_model
 from tests.verify.conftest import SHOP
-from tests.verify.mistakes import AGAINST_LAWS, MISTAKES, OF_DATES
+from tests.verify.mistakes import AGAINST_LAWS, AGAINST_PAIRS, MISTAKES, OF_DATES
 
 
 @pytest.mark.slow
@@ -137,6 +139,41 @@ def test_a_broken_law_is_found(shop: Cube, law: str, monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(verification, "SHRINKING_S", 0.0)
     with pytest.raises(WrongAnswerError, match=f'This breaks the law "{law}'):
         verify(shop, seed=AGAINST_LAWS[law].seed, questions_max=16)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("law", AGAINST_PAIRS)
+def test_a_broken_law_for_pairs_is_found(law: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The naive statements, which may find the mistake first, are left out."""
+    AGAINST_PAIRS[law].put(monkeypatch)
+    monkeypatch.setattr(verification, "PAIR_EVERY", 1)
+    monkeypatch.setattr(verification.Verification, "_difference", lambda *_, **__: None)
+    with CubeTester.of(**write_model(1, 2, 3, 4)) as cube, pytest.raises(WrongAnswerError, match=f'the law "{law}'):
+        verify(cube, questions_max=100, seconds=600)
+
+
+def test_running_out_of_time_is_no_difference(calls: CubeTester, monkeypatch: pytest.MonkeyPatch) -> None:
+    def run_out(*_: object) -> None:
+        raise EngineError("", "Query exceeded maximum execution time", "interrupted")
+
+    monkeypatch.setattr(Cube, "query_sync", run_out)
+    with pytest.warns(UserWarning, match="the time ran out"):
+        assert verify(calls, questions_max=5).difference is None
+
+
+@pytest.mark.slow
+def test_a_chain_of_references_is_verified() -> None:
+    """As a cross product, looking up the zones would run out of time."""
+    rows = [{"id": i, "next": i * 7 % 30_011, "zone": i % 3} for i in range(30_000)]
+    with CubeTester.of(
+        dict.fromkeys(["sales", "customers", "addresses", "towns"], rows),
+        keys={name: ["id"] for name in ("customers", "addresses", "towns")},
+        references=["sales.next -> customers.id", "customers.next -> addresses.id", "addresses.next -> towns.id"],
+        dimensions={"Place": ["customers.addresses.towns.zone"]},
+        measures={"n": {"sum": "customers.addresses.zone"}},
+        derive=False,
+    ) as cube:
+        assert verify(cube, questions_max=3).answers == 3
 
 
 def test_the_smallest_question_is_shown(shop: Cube, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -10,7 +10,7 @@ from urllib.parse import quote
 import click
 
 from app_framework._internal.progress import progress
-from app_framework.cli.cluster_call import cluster_call
+from app_framework.cli.cluster_call import cluster_call, problem_of
 from app_framework.cli.completion import complete_cube
 from app_framework.cli.connection import Connection, connecting
 from app_framework.cli.output import as_json
@@ -72,6 +72,20 @@ def _cubes(client: Client) -> Iterator[str]:
 
 def _report(client: Client, cube: str, seconds: float, seed: int) -> dict[str, Any]:
     path = f"/cubes/{quote(cube, safe='')}/verify"
-    answer = client.post(path, {"seconds": seconds, "seed": seed}, timeout_s=seconds + MORE_S)
+    try:
+        answer = client.post(path, {"seconds": seconds, "seed": seed}, timeout_s=seconds + MORE_S)
+    except Exception as error:
+        if (problem := problem_of(error)) is None or problem.code != "TIMEOUT":
+            raise
+        reason = "the time ran out"
+        empty = {
+            "cube": cube,
+            "seed": seed,
+            "answers": 0,
+            "seconds": seconds + MORE_S,
+            "advice": [],
+            "difference": None,
+        }
+        return {**empty, "notChecked": {cube: reason}, "text": f"{cube}: not verified, because {reason}."}
     report: dict[str, Any] = json.loads(answer)
     return report

@@ -18,8 +18,10 @@ from app_framework.distribution.errors import DataNodeUnavailableError, RulesUnf
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.access.restricted_model import readable_model
 from app_framework.olap.builder.query_measures import DefinedMeasures
-from app_framework.olap.model.dimension import Condition, levels_of
+from app_framework.olap.calendars.levels import is_date, is_left_whole
+from app_framework.olap.model.dimension import Condition, levels_of, place_of
 from app_framework.olap.partial.plan_splitter import restrictions
+from app_framework.olap.partial.query import TIME_ZONE
 from app_framework.security.cube_rules import ALL_ROWS, ReadablePart
 
 if TYPE_CHECKING:
@@ -31,7 +33,7 @@ if TYPE_CHECKING:
     from app_framework.distribution.serving.row_reading import RowsQuery
     from app_framework.olap.execution.arrow import ArrowRows
     from app_framework.olap.partial import PartialAnswer, PartialQuery
-    from app_framework.olap.partial.query import Restriction
+    from app_framework.olap.partial.query import PartialCuboid, Restriction
 
 
 class ReadableRegistry:
@@ -69,6 +71,21 @@ class ReadableRegistry:
     def why_not(self, data_cube: str) -> str:
         """Return why a data cube cannot be queried now, without the text of a refusal, which names members."""
         return self._whole.why_not(data_cube).partition(": ")[0]
+
+    def is_calendar(self, cuboid: PartialCuboid) -> bool:
+        """Return whether a request lists only a calendar table. Other members without rows would reveal hidden ones."""
+        known = {level.full_name: level for level in self._whole.view.federated.model.levels}
+        if not cuboid.levels or not known.keys() >= {*cuboid.levels}:
+            return False
+        levels = [known[name] for name in cuboid.levels]
+        # A filter on another level of the hierarchy joins its table. Paths and alternatives may name any of them.
+        filtered = {one.name for one in cuboid.where} - {TIME_ZONE}
+        beside = [each for each in known.values() if place_of(each) == place_of(levels[0])]
+        levels += [each for each in beside if each.full_name in filtered or filtered - known.keys()]
+        # A calendar table that is joined by date also has the date of the facts.
+        dates = {level.date for level in levels if level.role == "listed"}
+        levels = [each for each in levels if not is_date(each) or each.date not in dates or each.order.key]
+        return is_left_whole(levels, self.rule)
 
     @contextmanager
     def reading(self) -> Iterator[View]:
@@ -117,8 +134,10 @@ class _ReadableClient:
     async def query(self, contribution: Contribution, query: PartialQuery, deadline_s: float) -> PartialAnswer:
         """Return the partial answer of a data cube over the readable rows."""
         rule = self._rule(contribution)
-        # Members without rows are those that no readable row has.
-        cuboids = tuple(replace(cuboid, where=(*cuboid.where, *rule), members=False) for cuboid in query.cuboids)
+        cuboids = tuple(
+            replace(each, where=(*each.where, *rule), members=each.members and self._registry.is_calendar(each))
+            for each in query.cuboids
+        )
         return await self._whole.query(contribution, replace(query, cuboids=cuboids), deadline_s)
 
     async def rows(self, contribution: Contribution, query: RowsQuery) -> ArrowRows:

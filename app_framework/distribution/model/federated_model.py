@@ -40,6 +40,7 @@ from app_framework.olap.model.definition import (
     LevelDefinition,
     MeasureDefinition,
     OrderDefinition,
+    PeriodTraits,
     TreeDefinition,
 )
 from app_framework.olap.model.tree import find_owner
@@ -267,6 +268,7 @@ class MergedModel:
     columns: the types of the columns that measures of a query may aggregate.
     calendars: the levels of calendars, each with the level of its dates.
     listed: those of them whose members are read from a calendar table.
+    periods: what the rows of calendar tables have shown about levels.
     """
 
     dimensions: Mapping[str, PublishedDimension]
@@ -276,6 +278,7 @@ class MergedModel:
     columns: Mapping[str, str]
     calendars: Mapping[str, str]
     listed: frozenset[str]
+    periods: Mapping[str, PeriodTraits]
 
     @staticmethod
     def of(outlines: Iterable[PublishedModel]) -> MergedModel:
@@ -300,7 +303,8 @@ class MergedModel:
         calendars = {level: date for outline in reversed(outlines) for level, date in outline.calendars.items()}
         listed = frozenset(level for outline in outlines for level in outline.levels if outline.is_listed(level))
         columns = widen_columns(outlines)
-        return MergedModel(dimensions, hierarchies, measures, frozenset(concealed), columns, calendars, listed)
+        periods = {level: traits for outline in reversed(outlines) for level, traits in outline.periods.items()}
+        return MergedModel(dimensions, hierarchies, measures, frozenset(concealed), columns, calendars, listed, periods)
 
     def without(self, measure: str) -> MergedModel:
         """Return the merged model with a measure concealed."""
@@ -404,6 +408,7 @@ class RowlessCube:
             level.text,
             calendar=self.merged.calendars.get(full_name, ""),
             is_listed=full_name in self.merged.listed,
+            period=self.merged.periods.get(full_name),
         )
 
     def _measure(self, measure: PublishedMeasure) -> MeasureDefinition:

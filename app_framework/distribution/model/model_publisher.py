@@ -27,7 +27,7 @@ from app_framework.distribution.model.published_model import (
 )
 from app_framework.errors import near_matches
 from app_framework.olap.access.hidden_fields import Concealed, alike, drillable, revealing
-from app_framework.olap.calendars.membership import list_calendars
+from app_framework.olap.calendars.membership import list_calendars, list_traits
 from app_framework.olap.model.calculation import (
     Ancestor,
     At,
@@ -135,6 +135,7 @@ class _ModelPublisher:
             alike(visible),
             list_calendars([*visible.levels]),
             listed=tuple(level.full_name for level in visible.levels if level.role == "listed"),
+            periods=list_traits([*visible.levels]),
         )
 
     @property
@@ -155,9 +156,8 @@ class _ModelPublisher:
 
     def name_options(self, definition: MeasureDefinition, measure: Measure) -> dict[str, object]:
         options = {key: self._option(key, value, measure) for key, value in definition.options.items()}
-        if not options.get("ignore", True):  # query cubes see none of the levels
-            del options["ignore"]
-        return options
+        # Query cubes may see none of the levels.
+        return {key: value for key, value in options.items() if value or key not in ("ignore", "keep")}
 
     def _option(self, key: str, value: object, measure: Measure) -> object:
         """Return an option with full names of levels and hierarchies. Short ones may be ambiguous elsewhere."""
@@ -170,6 +170,9 @@ class _ModelPublisher:
             if isinstance(value, list | tuple):
                 return [self._model.find_hierarchies(str(name))[0].full_name for name in value]
             return self._model.find_hierarchies(str(value))[0].full_name
+        if key == "keep":
+            kept = cast("Shift | Cumulative | DateShift", calculation).kept
+            return [level.full_name for level in self._concealed.visible(self._model).levels if level.full_name in kept]
         if key == "ignore":
             visible = self._concealed.visible(self._model)
             ignored = cast("Shift | Cumulative | DateShift | Rank | Ancestor", calculation).ignored

@@ -23,7 +23,7 @@ from app_framework.database.model.datatype import DataType
 from app_framework.distribution.errors import InvalidContributionError
 from app_framework.distribution.protocol.json_documents import Text, TypeName, read_json
 from app_framework.olap.model.aggregation import AGGREGATIONS, FORMULA, Aggregation, Aggregations
-from app_framework.olap.model.definition import ConfigurationPath, DimensionDefinition, MeasureDefinition
+from app_framework.olap.model.definition import ConfigurationPath, DimensionDefinition, MeasureDefinition, PeriodTraits
 from app_framework.olap.model.language import FORMS, LOOKUP, PYTHON, SIGNS
 from app_framework.olap.model.reader import DimensionReader, MeasureReader
 from app_framework.olap.query import MemberError, parse_member
@@ -163,11 +163,12 @@ class PublishedMeasure:
 
     def over(self, levels: Container[str]) -> PublishedMeasure:
         """Return the measure for a model with some levels, given by full names. It ignores no filters on others."""
-        if "ignore" not in self.options:
-            return self
-        ignored = [level for level in cast("list[str]", self.options["ignore"]) if level in levels]
-        options = {name: value for name, value in self.options.items() if name != "ignore"}
-        return replace(self, options={**options, "ignore": ignored} if ignored else options)
+        options = dict(self.options)
+        for key in options.keys() & {"ignore", "keep"}:
+            options[key] = [level for level in cast("list[str]", options[key]) if level in levels]
+            if not options[key]:
+                del options[key]
+        return replace(self, options=options)
 
     @property
     def text(self) -> str:
@@ -211,14 +212,21 @@ class PublishedModel:
     # Lookups, Python measures and those built on them, each with a digest of its definition. They are listed as
     # concealed, because a query cube takes code and tables only from its own node.
     merged_measures: Annotated[Mapping[str, str], Field(alias="merged-measures")] = field(default_factory=dict)
+    # what the rows of calendar tables have shown about levels
+    periods: Mapping[str, PeriodTraits] = field(default_factory=dict, compare=False)
+    # like `of_trees`, the measures with `keep`, which release 0.3 would refuse
+    with_keep: Annotated[tuple[tuple[int, PublishedMeasure], ...], Field(alias="keep-measures")] = field(
+        default=(), compare=False
+    )
 
     def __post_init__(self) -> None:
-        if self.of_trees:
+        if apart := sorted([*self.of_trees, *self.with_keep], key=lambda each: each[0]):
             measures = [*self.measures]
-            for position, measure in self.of_trees:
+            for position, measure in apart:
                 measures.insert(position, measure)
-            concealed = self.concealed_measures - {measure.name for _, measure in self.of_trees}
-            for name, value in {"measures": (*measures,), "concealed_measures": concealed, "of_trees": ()}.items():
+            concealed = self.concealed_measures - {measure.name for _, measure in apart}
+            read = {"measures": (*measures,), "concealed_measures": concealed, "of_trees": (), "with_keep": ()}
+            for name, value in read.items():
                 object.__setattr__(self, name, value)
 
     @cached_property
@@ -292,7 +300,9 @@ class PublishedModel:
 
     def to_json(self) -> dict[str, object]:
         """Return the published model as a JSON document."""
-        apart = {each.name: (i, asdict(each)) for i, each in enumerate(self.measures) if each.needs(self.trees)}
+        trees = {each.name: (i, asdict(each)) for i, each in enumerate(self.measures) if each.needs(self.trees)}
+        keeping = {each.name: (i, asdict(each)) for i, each in enumerate(self.measures) if "keep" in each.options}
+        apart = trees | keeping
         hierarchies = map(asdict, self.hierarchies)
         return {
             "dimensions": [asdict(each) for each in self.dimensions],
@@ -305,7 +315,9 @@ class PublishedModel:
             **({"calendars": dict(self.calendars)} if self.calendars else {}),
             **({"listed": list(self.listed)} if self.calendars and self.listed is not None else {}),
             **({"merged-measures": dict(self.merged_measures)} if self.merged_measures else {}),
-            **({"tree-measures": [*apart.values()]} if apart else {}),
+            **({"tree-measures": [*trees.values()]} if trees else {}),
+            **({"keep-measures": [*keeping.values()]} if keeping else {}),
+            **({"periods": {name: asdict(each) for name, each in self.periods.items()}} if self.periods else {}),
         }
 
     @staticmethod

@@ -69,6 +69,7 @@ class _Comparison:
             {name: others for each in models for name, others in each.alike.items()},
             {name: dates for name, dates in models[0].calendars.items() if {name, dates} <= levels},
             listed=models[0].listed,
+            periods={name: traits for each in reversed(models) for name, traits in each.periods.items()},
             merged_measures=self._share_merged(),
         )
 

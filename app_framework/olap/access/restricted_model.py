@@ -311,6 +311,10 @@ class ReadableRows(JoinTree):
         tree.sources = tree._readable()
         return tree
 
+    def without_rule(self) -> JoinTree:
+        """Return the tree with all rows."""
+        return self._whole
+
     def _readable(self) -> Mapping[str, str]:
         """Return the sources of the tables, with that of the base table restricted to the readable rows."""
         if self.rule is None:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import cast
 
 from app_framework.database import Database
 from app_framework.database.model.datatype import BIGINT, DOUBLE, DataType
 from app_framework.errors import near_matches
-from app_framework.olap.calendars.levels import is_placed, tells_time
+from app_framework.olap.calendars.levels import is_above, is_date, is_placed, tells_time
 from app_framework.olap.model.aggregation import ADDITIVE, Aggregation, Aggregations
 from app_framework.olap.model.calculation import (
     Ancestor,
@@ -97,7 +98,10 @@ class CalculationBuilder:
 
     def build(self, definition: MeasureDefinition, of: Measure) -> CalculatedMeasure | None:
         """Return a measure calculated from another one, None if it has a problem."""
-        return _measure(definition, self._kinds[definition.kind](definition, of))
+        built = self._kinds[definition.kind](definition, of)
+        if built and "keep" in definition.options and isinstance(built[0], Shift | Cumulative | Closing | DateShift):
+            built = replace(built[0], kept=self._read_kept(definition, built[0].level)), built[1]
+        return _measure(definition, built)
 
     def lookup(self, definition: MeasureDefinition) -> CalculatedMeasure | None:
         """Return a lookup, which uses no other measure, None if it has a problem."""
@@ -285,13 +289,28 @@ class CalculationBuilder:
             text = f"`by` names {level.name!r} or a level above it in hierarchy {level.dimension}.{level.hierarchy}."
             self._refuse(definition, "by", "INVALID_PARTITION", text)
             return None
-        if level.timed or (level.date and level.day is None and not tells_time((*above, level))):
+        is_known = level.day is not None or level.role in ("", "listed") or tells_time((*above, level))
+        if level.timed or not is_known:
             text = f"to move by members, {level.name!r} needs a calendar of days; add the date as a level."
             if level.timed:
                 text = f"to move by members, `level` must have days or longer periods; {level.name!r} has times."
             self._refuse(definition, "level", "TYPE_MISMATCH", text)
             return None
         return DateShift(of.name, level, None, above, self._ignored(definition), (by, count)), of.type
+
+    def _read_kept(self, definition: MeasureDefinition, way: Level) -> frozenset[str]:
+        """Return the full names of the levels whose members and filters a measure along a level keeps."""
+        found = [self._level(definition, "keep", str(name), (i,)) for i, name in enumerate(_names(definition, "keep"))]
+        for level in filter(None, found):
+            if level == way or (level.date == way.date and (is_above(level, way) or is_date(level))):
+                text = (
+                    f"{definition.kind} moves along {level.name!r}, so it cannot keep it. `keep` names levels of "
+                    "another hierarchy, such as the weekday."
+                )
+                self._refuse(definition, "keep", "INVALID_PARTITION", text)
+            elif level.full_name in self._ignored(definition):
+                self._refuse(definition, "keep", "INVALID_SHAPE", f"{level.name!r} is in both `keep` and `ignore`.")
+        return frozenset(level.full_name for level in found if level is not None)
 
     def _ignored(self, definition: MeasureDefinition) -> frozenset[str]:
         """Return the full names of the levels whose filters a measure ignores."""
@@ -346,6 +365,8 @@ class CalculationBuilder:
             return bool(wrong)
         if level.type.family not in TIMES:
             text = f"{definition.kind} needs a level of dates or times; {level.name} is {level.type.name}."
+            if level.role == "listed" and level.day is None:
+                text += " Add the date of its table as a level, or count members."
             self._refuse(definition, "level" if "level" in definition.options else key, "TYPE_MISMATCH", text)
             return True
         parts = [period for period in periods if period.seconds]

@@ -12,7 +12,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from app_framework.database.model.quoting import literal, quote
-from app_framework.olap.calendars.levels import is_date
+from app_framework.olap.calendars.levels import decides, is_date
+from app_framework.olap.calendars.placeholders import write_is_ordinary, write_is_placeholder
 from app_framework.olap.calendars.table import COUNTS, HAS_FACTS, NUMBER, TIME, UNDATED, Calendar
 from app_framework.olap.model.calculation import DateShift, LastMember
 from app_framework.olap.model.dimension import Level
@@ -48,6 +49,7 @@ def write_starts(calendar: Calendar, days: str, path: Sequence[Level], unit: str
         wrong += f" OR bool_or({_LOW} < {_HIGH}) OVER ()"
         why = "are not single months, and only a calendar table would tell when they begin"
     text = f"the members of level {path[-1].name!r} {why}. Count members, as in `window: [-2, 0]`, or use the date."
+    wrong = f"({wrong}) AND NOT {write_is_placeholder(_LOW)}"
     start = f"CASE WHEN {wrong} THEN error({literal(text)}) ELSE CAST({_LOW} AS TIMESTAMP) END"
     return f"SELECT {names}, {start} AS {PLACE} FROM (SELECT {names}, {ends} FROM {source} GROUP BY ALL)"
 
@@ -109,10 +111,10 @@ def write_pairs(
     return f"SELECT {columns}\nFROM {days} AS t JOIN {days} AS s ON {' AND '.join(same)}\nJOIN {reach} AS r ON {within}"
 
 
-def chain_pairs(outer: str, inner: str, apart: Sequence[str]) -> str:
-    """Write the pairs of a shift inside another one."""
+def chain_pairs(outer: str, inner: str, apart: Sequence[str], carried: Sequence[str]) -> str:
+    """Write the pairs of a shift inside another one, with some further columns of the outer pairs."""
     same = [f"i.{NUMBER} = o.{READ}", *(f"i.{name} IS NOT DISTINCT FROM o.{name}" for name in apart)]
-    columns = ", ".join([f"o.{NUMBER}", f"i.{READ}", *(f"o.{name}" for name in apart)])
+    columns = ", ".join([f"o.{NUMBER}", f"i.{READ}", *(f"o.{name}" for name in (*apart, *carried))])
     return f"SELECT {columns} FROM {outer} AS o JOIN {inner} AS i ON {' AND '.join(same)}"
 
 
@@ -135,7 +137,8 @@ def _write_positions(calendar: Calendar, move: DateShift, days: str) -> str:
     facts = f"{NUMBER} BETWEEN {first} AND {last}"
     message = literal(" has no rows, so its place in the calendar is unknown. Use a calendar table with all days.")
     checked = f"CASE WHEN {known} THEN true WHEN NOT {HAS_FACTS} AND {facts} THEN error(concat({TIME}, {message})) END"
-    sql = f"SELECT * FROM {days} WHERE {NUMBER} < {UNDATED} QUALIFY {checked}"
+    real = f"SELECT * FROM {days} WHERE {NUMBER} < {UNDATED} QUALIFY {write_is_ordinary(TIME)} IS NOT FALSE"
+    sql = f"SELECT * FROM ({real}) QUALIFY {checked}"
     for depth in range(len(between) + 1):
         member = f"row({', '.join(map(calendar.column, [*above, *between[:depth]]))})"
         sql = f"SELECT *, {member} IS DISTINCT FROM lag({member}) {order} AS begins{depth} FROM ({sql})"
@@ -159,7 +162,7 @@ def _match_positions(calendar: Calendar, move: DateShift) -> list[str]:
     same = [f"t.run0 = s.run0 + {move.members[1]}"]
     same += [f"t.position{depth} = s.position{depth}" for depth in range(len(_list_between(move)))]
     if not calendar.clock:
-        others = [level for level in calendar.levels if level not in move.path]
+        others = [level for level in calendar.levels if level not in move.path and not decides(move.path, level)]
         return same + [f"{calendar.column(e, 's.')} IS NOT DISTINCT FROM {calendar.column(e, 't.')}" for e in others]
     # Along months, a month reads the whole earlier one, also if that has more days.
     return [*same, "t.day = s.day" if is_date(move.level) else "t.day = least(s.day, t.days - 1)"]
@@ -188,6 +191,10 @@ def write_last_days(
     accounts = [f"v.{quote(f'#own {i}')}" for i in range(len(last.own))]
     shown = [f"v.{sql} AS {name}" for name, sql in own.items()]
     dated = f"d.{PLACE} < {UNDATED}"
+    if last.whole:
+        is_one = f"min(d.{PLACE}) = max(d.{PLACE}) AND min(d.{PLACE}) = min(d.{READ})"
+        columns = ", ".join([*keys, f"CASE WHEN {is_one} THEN min(d.{PLACE}) END AS {PLACE}"])
+        return f"SELECT {columns} FROM {days} AS d GROUP BY ALL"
     if not last.carried:
         there = [f"w.{PLACE} = d.{PLACE}", *(f"w.{each[2:]} IS NOT DISTINCT FROM {each}" for each in accounts)]
         each = (

@@ -16,7 +16,7 @@ from app_framework.olap.calendars.table import COUNTS, HAS_FACTS, NUMBER, TIME, 
 
 DAYS_MAX = 40_000
 """The most days of a calendar that is kept, about 110 years. Each statement computes a longer one itself."""
-SHIFTS_MAX = 8
+SHIFTS_MAX = FILTERS_MAX = 8
 TRUE = "true"
 _AS_TEXT = ("integer", "decimal", "float", "text", "boolean", "date", "time", "timestamp", "uuid")
 """The families of types whose values the engine reads back unchanged from its own texts."""
@@ -36,6 +36,8 @@ class DayTable:
     columns: Mapping[str, Texts]  # by the SQL of their names
     # the days that recent shifts read for each day
     pairs: RecentValues[Hashable, Mapping[int, Sequence[int]]] = field(default_factory=lambda: RecentValues(SHIFTS_MAX))
+    # the days that pass recent filters
+    chosen: RecentValues[Hashable, Sequence[int]] = field(default_factory=lambda: RecentValues(FILTERS_MAX))
 
     @cached_property
     def _packed(self) -> Mapping[str, str]:

@@ -21,6 +21,8 @@ def is_above(level: Level, other: Level) -> bool:
 
 def is_along(level: Level, way: Level) -> bool:
     """Return whether a level says where a row is along another level, as a fiscal year does beside a date."""
+    if level.is_kept:
+        return False
     if place_of(level) == place_of(way):
         return True
     return level.date == way.date if level.date and way.date else level.dimension == way.dimension
@@ -31,6 +33,8 @@ def is_in_calendar(level: Level, way: Level) -> bool:
 
     The hour is not part of a calendar of days: every day has all hours, as it has all shops.
     """
+    if level.is_kept:
+        return level == way
     if level == way or not way.date:
         return level.dimension == way.dimension
     if level.date != way.date:
@@ -41,6 +45,12 @@ def is_in_calendar(level: Level, way: Level) -> bool:
 def filters_calendar(condition: Condition, way: Level) -> bool:
     """Return whether a condition selects days of a calendar, and reads nothing else."""
     return all(is_in_calendar(level, way) for level in read_by(condition))
+
+
+def is_left_whole(levels: Sequence[Level], rule: Condition | None) -> bool:
+    """Return whether some levels are those of a calendar table that a cube rule does not concern."""
+    is_ruled = rule is not None and any(is_along(each, level) for each in read_by(rule) for level in levels)
+    return bool(levels) and not is_ruled and all(level.period.is_public for level in levels)
 
 
 def holds_along(condition: Condition, way: Level) -> bool:
@@ -110,11 +120,20 @@ def decides(path: Sequence[Level], level: Level) -> bool:
         return False
     if is_above(level, path[-1]) and is_placed(path):
         return True
+    if follows(path, level):
+        return True
     dates = [each for each in path if is_date(each)]
     if dates or len(find_civil_parts(path)) > len(ABOVE["day"]):
         return not level.timed or any(each.timed for each in dates)
     parts, name = {each.part[0] for each in path if each.part is not None}, level.part[0] if level.part else ""
     return name in parts or (name in ("quarter", "monthname") and "month" in parts)
+
+
+def follows(path: Sequence[Level], level: Level) -> bool:
+    """Return whether the calendar has shown one member of a level in each period of a path, such as its name."""
+    if level.computed is not None:
+        return all(each in path or decides(path, each) for each in level.of_rows)
+    return path[-1].full_name in level.period.follows and (is_placed(path) or not path[-1].ordinal)
 
 
 def divides(level: Level, way: Level) -> bool:

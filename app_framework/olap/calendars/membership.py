@@ -13,7 +13,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import EngineError, ExpressionError
@@ -21,7 +21,10 @@ from app_framework.database.expressions.parser import Name
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.levels import is_date
+from app_framework.olap.calendars.periods import add_traits, list_periods, mark_following, reads_only
+from app_framework.olap.calendars.survey import MOST, Survey, names_time
 from app_framework.olap.model.calendar import ABOVE, CALENDAR, DAY, TIMES, read_date, read_part
+from app_framework.olap.model.definition import PeriodTraits
 from app_framework.olap.model.dimension import Dimension, Hierarchy, Join, JoinTree, Level, Path
 
 if TYPE_CHECKING:
@@ -44,6 +47,7 @@ class CalendarFinder:
     database: Database
     tree: JoinTree
     definitions: Mapping[str, LevelDefinition]  # the definitions of the levels, by their full names
+    _tables: dict[str, Survey] = field(default_factory=dict, init=False)  # the calendar tables, by their dates
 
     def assign_roles(self, dimensions: Sequence[Dimension]) -> tuple[Dimension, ...]:
         """Return dimensions whose levels know their calendar."""
@@ -59,13 +63,44 @@ class CalendarFinder:
         for name in [*levels]:
             if is_date(levels[name]):
                 levels |= self._list_in_table(levels[name], [*levels.values()])
+        levels |= self._adopt_traits(levels)
         dates = [level for level in levels.values() if is_date(level)]
-        levels = {name: replace(level, day=_find_day(level, dates)) for name, level in levels.items() if level.date}
+        levels = {name: replace(level, day=_find_day(level, dates)) for name, level in levels.items()}
+        self._survey_periods(levels)
 
         def assign(hierarchy: Hierarchy) -> Hierarchy:
             return replace(hierarchy, levels=tuple(levels.get(each.full_name, each) for each in hierarchy.levels))
 
         return tuple(replace(each, hierarchies=tuple(map(assign, each.hierarchies))) for each in dimensions)
+
+    def _adopt_traits(self, levels: Mapping[str, Level]) -> dict[str, Level]:
+        """Return the levels of a query cube with what its data cubes have found in their tables."""
+        found = {}
+        for name, level in levels.items():
+            if (traits := self.definitions[name].period) is None:
+                continue
+            found[name] = replace(level, period=traits)
+            if traits.anchor and not level.date:
+                date = (traits.anchor in levels and levels[traits.anchor].date) or traits.anchor
+                found[name] = replace(found[name], date=date, role="listed" if traits.is_listed else "stored")
+        return found
+
+    def _survey_periods(self, levels: dict[str, Level]) -> None:
+        """Add what only days and rows can show to the levels."""
+        days = Survey(self.database, self.tree)
+        for date in dict.fromkeys(level.date for level in levels.values() if level.date):
+            own = [level for level in levels.values() if level.date == date]
+            if not any(level.period.follows for level in own):
+                table = self._tables.get(date, days)
+                levels |= {each.full_name: each for each in mark_following(days if table.is_empty else table, own)}
+        for join in self._list_joins():
+            if not any(is_date(level) and level.joins == {join.path} for level in levels.values()):
+                levels |= {each.full_name: each for each in list_periods(days, join, [*levels.values()])}
+
+    def _list_joins(self) -> list[Join]:
+        return [
+            join for join in self.tree.joins.values() if join.reference and not (join.reference.latest or join.flat)
+        ]
 
     def _read_only_column(self, level: Level) -> str:
         """Return the name of the column that a level reads, "" if it reads several."""
@@ -132,7 +167,7 @@ class CalendarFinder:
         same |= {each.date for each in levels if each.full_name in told - listed and each.date}
         for level in levels:
             is_listed = level.full_name in listed or (
-                table is not None and _reads_only(level, table) and not level.slicing
+                table is not None and reads_only(level, table) and not level.slicing
             )
             if is_listed and not (level.of_day and level.date in same):
                 found[level.full_name] = replace(
@@ -140,7 +175,33 @@ class CalendarFinder:
                 )
             elif level.date in same:
                 found[level.full_name] = replace(level, date=date.date)
-        return found
+        if table is None:
+            return found | self._store_in_table(date, levels)
+        survey = self._tables[date.date] = self._survey(date, self.tree.joins[table])
+        own = [level for level in found.values() if reads_only(level, table)]
+        is_joined, is_named = len(same) > 1, survey.is_named or all(names_time(level.name) for level in own)
+        is_regular = is_named and (survey.dates.is_regular or (survey.is_named and survey.is_empty))
+        traits = {
+            "is_public": is_joined or is_regular or survey.dates.is_numbered,
+            "is_doubtful": survey.is_empty or survey.dates.days < survey.dates.rows,
+        }
+        return found | {level.full_name: add_traits(level, **traits) for level in own}
+
+    def _store_in_table(self, date: Level, levels: Sequence[Level]) -> dict[str, Level]:
+        """Return the levels that follow from the date in a calendar with several rows a day, as for each country."""
+        join = next((join for join in self._list_joins() if date.joins == {join.path}), None)
+        if join is None or date.timed or not (survey := self._survey(date, join)).is_named:
+            return {}
+        others = [level for level in levels if reads_only(level, join.path) and not (level.date or level.slicing)]
+        return {
+            level.full_name: add_traits(replace(level, date=date.date, role="stored"), anchor=date.full_name)
+            for level in survey.list_following([date], others)
+        }
+
+    def _survey(self, date: Level, join: Join) -> Survey:
+        assert join.reference is not None
+        key = f"{quote(join.alias)}.{quote(join.reference.target_columns[0])}"
+        return Survey(self.database, self.tree, join, date.sql if date.joins == {join.path} else key)
 
     def _name_joined_date(self, date: Level, table: Path) -> str:
         """Return the name of the date on the other side of the reference to a calendar table, "" if it has none."""
@@ -154,9 +215,7 @@ class CalendarFinder:
 
     def _find_table(self, date: Level, levels: Sequence[Level]) -> Path | None:
         """Return the path of the table with one row for each day of a date, None if there is none."""
-        joins = [
-            join for join in self.tree.joins.values() if join.reference and not (join.reference.latest or join.flat)
-        ]
+        joins = self._list_joins()
         if by_date := [join.path for join in joins if not date.timed and self._name_joined_date(date, join.path)]:
             read = [path for path in by_date if any(path in level.joins for level in levels)]
             return (read or by_date)[0]
@@ -168,19 +227,15 @@ class CalendarFinder:
         return own.path if self._has_one_row_a_day(own, date, is_expected=above) else None
 
     def _has_one_row_a_day(self, join: Join, date: Level, *, is_expected: bool) -> bool:
-        """Return whether the dates of a table are unique. Unless that is expected, its keys must be like 20240131."""
-        assert join.reference is not None
-        key = f"{quote(join.alias)}.{quote(join.reference.target_columns[0])}"
-        numbered = "true" if is_expected else f"bool_and(CAST({key} AS VARCHAR) = strftime({date.sql}, '%Y%m%d'))"
-        source = f"{quote(join.table.name)} AS {quote(join.alias)}"
-        try:
-            found = self.database.query(
-                f"SELECT count(*) = count(DISTINCT {date.sql}) AND {numbered}"
-                f" FROM {source} WHERE {date.sql} IS NOT NULL"
-            )
-        except EngineError:
-            return False
-        return bool(found[0][0])
+        """Return whether the dates of a table are unique, but for placeholders and a few mistakes.
+
+        Unless that is expected, its keys must be like 20240131, or its name and its dates those of a calendar.
+        """
+        survey = self._survey(date, join)
+        dates = survey.dates
+        if survey.is_empty or (is_expected and dates.days == dates.rows):
+            return is_expected or survey.is_named
+        return dates.days > MOST * dates.rows and (dates.is_numbered or (dates.is_regular and survey.is_named))
 
 
 def probe_level(database: Database, level: Level, kind: DataType, spellings: Sequence[str]) -> Level:
@@ -220,6 +275,18 @@ def list_calendars(levels: Sequence[Level]) -> dict[str, str]:
     return {each.full_name: dates[each.date] for each in levels if each.date in dates and each.role != "stored"}
 
 
+def list_traits(levels: Sequence[Level]) -> dict[str, PeriodTraits]:
+    """Return what a query cube cannot find out about some levels without their tables. It names no other levels."""
+    names, joined = {level.full_name for level in levels}, {level.date for level in levels if any(level.joins)}
+    firsts = {level.date: level.full_name for level in reversed(levels)}
+    found = {}
+    for level in (each for each in levels if each.date in joined and each.period != PeriodTraits()):
+        traits = level.period
+        anchor = traits.anchor if traits.anchor in {"", *names} else firsts[level.date]
+        found[level.full_name] = replace(traits, anchor=anchor, follows=tuple(e for e in traits.follows if e in names))
+    return found
+
+
 def _store_above_date(levels: Sequence[Level]) -> dict[str, Level]:
     """Return the levels of a hierarchy that belong to the calendar of a date only because they stand above it."""
     dates = [level for level in levels if is_date(level)]
@@ -237,10 +304,6 @@ def _store_above_date(levels: Sequence[Level]) -> dict[str, Level]:
         and level.date not in {date.date, *own}
         and not level.slicing
     }
-
-
-def _reads_only(level: Level, table: Path) -> bool:
-    return all(path[: len(table)] == table for path in level.joins)
 
 
 def _find_day(level: Level, dates: Sequence[Level]) -> Level | None:

@@ -8,11 +8,13 @@ them are added. If a query reads only years and months, or single times, the cal
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date
 
-from app_framework.database.model.quoting import literal, quote
+from app_framework.database.model.quoting import quote
+from app_framework.olap.calendars.checks import write_day_checks, write_period_checks
 from app_framework.olap.calendars.levels import (
     decides,
     find_civil_parts,
@@ -21,9 +23,16 @@ from app_framework.olap.calendars.levels import (
     is_in_calendar,
     order_in_time,
 )
+from app_framework.olap.calendars.placeholders import (
+    FIRST_DAY,
+    LAST_DAY,
+    write_is_endless,
+    write_is_ordinary,
+    write_is_placeholder,
+)
 from app_framework.olap.model.calculation import DateShift
 from app_framework.olap.model.calendar import CALENDAR, DAY, Period
-from app_framework.olap.model.dimension import Level
+from app_framework.olap.model.dimension import Condition, Level, shown
 
 TIME = quote("#time")
 """The column with the time of a row: its date, or the first day of its month. Null for facts without a date."""
@@ -34,10 +43,12 @@ UNDATED = 2**40
 HAS_FACTS = quote("#has facts")
 """The column that says whether facts have the members of a row."""
 COUNTS = quote("#counts")
-"""The column that says whether a row has facts, or is asked for with `all-members`."""
+"""The column that says whether a row has facts, or is asked for with `all-members` or by a filter."""
 
-FIRST_DAY, LAST_DAY = date(1800, 1, 1), date(2200, 12, 31)
-"""The limits of the days that are added. Placeholders such as 31 December 9999 would otherwise add millions."""
+_YEARS_AHEAD = 5
+"""The years after the facts, and after any year that filters name, in which their period is looked for."""
+_YEAR = re.compile(r"(?<!\d)(?:19|2[01])\d\d")
+_END, _PASSES = quote("#end"), quote("#passes")
 _MARGIN_DAYS = 371
 """The days that complete the first and the last period, which is at most a year of 53 weeks."""
 
@@ -56,6 +67,9 @@ class Calendar:
     asked: tuple[date | None, date | None] | None = None
     forward: bool = False  # whether `descending` is ignored also for levels that are not known to be times
     whole: bool = False  # whether it needs all days of its first and last period
+    # The filters on time. If they select only days after the last facts, the calendar reaches to the last of these.
+    selected: tuple[Condition, ...] = ()
+    path: tuple[Level, ...] = ()  # the level along which a measure moves, after those that tell its members apart
 
     @staticmethod
     def of(
@@ -77,7 +91,7 @@ class Calendar:
         clock = _choose_clock(way, found, by_members=any(move.members for move in moves)) if in_time else ()
         rest = sorted({*found, *clock} - {*path}, key=lambda each: (each.ordinal, each.full_name))
         levels = (*path, *rest)
-        return Calendar(levels, clock, tuple(moves), asked, forward and not way.date)
+        return Calendar(levels, clock, tuple(moves), asked, forward and not way.date, path=tuple(path))
 
     @property
     def is_exact(self) -> bool:
@@ -88,7 +102,15 @@ class Calendar:
     def listed(self) -> tuple[Level, ...]:
         """The levels that are read from a calendar table, after the date; none if there is no such table."""
         listed = tuple(level for level in self.levels if level.role == "listed")
-        return (*self.clock, *listed) if listed and self.is_exact and self.clock[0].type.family == "date" else ()
+        if not self.clock:  # a table of periods
+            return listed if listed == self.levels and listed[0].day is None else ()
+        return (*self.clock, *listed) if listed and self.is_exact and not self.clock[0].timed else ()
+
+    @property
+    def margin(self) -> int:
+        """The number of days that are added at both ends."""
+        is_whole = self.whole or any(move.members or move.level not in self.clock for move in self.moves)
+        return _MARGIN_DAYS if is_whole else 0
 
     def has(self, level: Level) -> bool:
         """Return whether the members of a level are a column, or computed from columns by the query."""
@@ -135,24 +157,46 @@ def _choose_clock(way: Level, levels: set[Level], *, by_members: bool) -> tuple[
         return (min(dates, key=lambda each: (not each.timed, each != way, each.full_name)),)
     parts = find_civil_parts(sorted(levels, key=lambda each: each.full_name))
     is_enough = bool(parts) and all(each in parts or decides(parts, each) for each in levels)
+    is_enough = is_enough and not any(each.role == "listed" and each.period.follows for each in levels)
     return parts if way.day is None or (is_enough and not by_members) else (way.day,)
 
 
-def write_calendar(calendar: Calendar, facts: tuple[str, Columns], listed: tuple[str, Columns] | None) -> str:
+def write_calendar(
+    calendar: Calendar,
+    facts: tuple[str, Columns],
+    listed: tuple[str, Columns] | None,
+    write_filter: Callable[[Condition], str],
+) -> str:
     """Write the calendar.
 
     Args:
         calendar: its columns and extent.
         facts: the table with the members that facts have, and its columns.
         listed: the same for the calendar table, if there is one.
+        write_filter: writes a condition on the days `t`, and binds its values.
     """
     tables = {"with_facts": _write_members(calendar, calendar.levels, *facts)}
     days = f"SELECT *, true AS {HAS_FACTS}, true AS {COUNTS} FROM with_facts"
+
+    def write_passes() -> str:
+        return " AND ".join(map(write_filter, calendar.selected))
+
+    if listed is not None:
+        tables["in_table"] = _write_members(calendar, calendar.listed, *listed)
+    if calendar.selected:
+        tables["selected"] = f"SELECT 1 FROM with_facts AS t WHERE {write_passes()}"
     if calendar.is_exact:
-        if listed is not None:
-            tables["in_table"] = _write_members(calendar, calendar.listed, *listed)
+        if not calendar.clock[-1].timed:
+            tables["ends"] = _write_ends(calendar, is_listed=listed is not None)
         tables["without_facts"] = _write_days_without_facts(calendar, is_listed=listed is not None)
+        if listed is not None and any(level.period.is_doubtful for level in calendar.listed):
+            days += f" WHERE (SELECT count(*) FROM ({_check_table(calendar)})) >= 0"
         days = _fill_gaps(calendar, f"{days}\nUNION ALL BY NAME\nSELECT * FROM without_facts")
+        days = _cut_after_selected(calendar, days, write_passes()) if calendar.selected else days
+    elif listed is not None:
+        counts = "NOT EXISTS (FROM selected)" if calendar.selected else "false"
+        flags = f"false AS {HAS_FACTS}, {counts if calendar.asked is None else 'true'} AS {COUNTS}"
+        days += f"\nUNION ALL BY NAME\nSELECT *, {flags} FROM (FROM in_table EXCEPT FROM with_facts)"
     elif calendar.asked is not None and (months := find_named_months(calendar.levels)):
         days += f"\nUNION ALL BY NAME\n({_write_months_without_facts(calendar, months)})"
     order = [TIME] if calendar.clock else []
@@ -160,12 +204,22 @@ def write_calendar(calendar: Calendar, facts: tuple[str, Columns], listed: tuple
         own = order_in_time(level, calendar.levels)
         reverse = calendar.forward and own.descending
         order += own.terms(calendar.column(level), calendar.sort_column(level), reverse=reverse)
-    first = calendar.levels[0]
-    undated = f"{TIME} IS NULL" if calendar.clock else f"{calendar.column(first)} IS NULL" if first.date else "false"
+    undated = _write_is_undated(calendar)
     number = f"row_number() OVER (ORDER BY {', '.join(order)}) + CASE WHEN {undated} THEN {UNDATED} ELSE 0 END"
     # The names are those of this subquery alone, and it reads no table of the database.
     named = ", ".join(f"{name} AS ({sql})" for name, sql in tables.items())
     return f"WITH {named}\nSELECT *, {number} AS {NUMBER}\nFROM ({days}){_check_days(calendar)}"
+
+
+def _write_is_undated(calendar: Calendar) -> str:
+    """Write the condition for the rows after all days: those without a date, or with one that stands for no end."""
+    if calendar.clock:
+        return f"{TIME} IS NULL OR {write_is_endless(TIME)}"
+    first = calendar.levels[0]
+    found = [f"{calendar.column(first)} IS NULL"] if first.date else []
+    if first.date or find_named_months(calendar.levels):
+        found.append(f"starts_with(CAST({calendar.column(first)} AS VARCHAR), '{date.max.year}')")
+    return " OR ".join(found) or "false"
 
 
 def _write_members(calendar: Calendar, levels: Sequence[Level], table: str, columns: Columns) -> str:
@@ -182,7 +236,7 @@ def _write_days_without_facts(calendar: Calendar, *, is_listed: bool) -> str:
     if clock.timed:
         times, counts = _write_moved_times(calendar), "false"
     else:
-        times, counts = _write_series(calendar, is_listed=is_listed)
+        times, counts = _write_series(calendar)
     computed = [level for level in calendar.levels if _is_computed(level, calendar)]
     columns = [f"CAST({level.of_day} AS {level.type.sql}) AS {calendar.column(level)}" for level in computed]
     columns += [f"{DAY} AS {TIME}", f"false AS {HAS_FACTS}", f"{counts} AS {COUNTS}"]
@@ -195,20 +249,47 @@ def _write_days_without_facts(calendar: Calendar, *, is_listed: bool) -> str:
     return f"SELECT {', '.join(columns)}\nFROM ({times}) AS {CALENDAR}{join}"
 
 
-def _write_series(calendar: Calendar, *, is_listed: bool) -> tuple[str, str]:
-    """Write the days or months from the first to the last one, and the condition for those that a query asks for."""
+def _write_ends(calendar: Calendar, *, is_listed: bool) -> str:
+    """Write the first and the last day, the last one of the calendar table, and the last one that filters may add."""
     first, last = calendar.asked or (None, None)
-    low = ["min(" + TIME + ")", *([f"DATE '{first.isoformat()}'"] if first else [])]
-    high = ["max(" + TIME + ")", *([f"DATE '{last.isoformat()}'"] if last else [])]
-    high += [f"(SELECT max({TIME}) FROM in_table)"] if is_listed and calendar.asked is not None else []
-    ends = f"SELECT least({', '.join(low)}) AS low, greatest({', '.join(high)}) AS high FROM with_facts"
-    is_whole = calendar.whole or any(move.members or move.level not in calendar.clock for move in calendar.moves)
-    margin = _MARGIN_DAYS if is_whole else 0
+    listed = f"(SELECT max({TIME}) FROM in_table WHERE NOT {write_is_placeholder(TIME)})" if is_listed else "NULL::DATE"
+    low = [f"min({TIME})", *([f"DATE '{first}'"] if first else [])]
+    high = [f"max({TIME})", *([f"DATE '{last}'"] if last else []), *([listed] if calendar.asked else [])]
+    horizon = "high"
+    if calendar.selected:
+        years = ["year(high)", "year(listed)", max(_YEAR.findall(" ".join(map(shown, calendar.selected))), default="0")]
+        ahead = f"make_date(least(greatest({', '.join(years)}) + {_YEARS_AHEAD}, {LAST_DAY.year}), 12, 31)"
+        horizon = f"CASE WHEN EXISTS (FROM selected) THEN high ELSE {ahead} END"
+    ends = f"least({', '.join(low)}) AS low, greatest({', '.join(high)}) AS high, {listed} AS listed"
+    facts = f"SELECT {TIME} FROM with_facts QUALIFY {write_is_ordinary(TIME)}"
+    return f"SELECT *, {horizon} AS horizon FROM (SELECT {ends} FROM ({facts}))"
+
+
+def _write_series(calendar: Calendar) -> tuple[str, str]:
+    """Write the days or months from the first to the last one, and the condition for those that a query asks for."""
     unit = calendar.clock[-1].part[0] if calendar.clock[-1].part else "day"
-    start = f"date_trunc('{unit}', greatest(low, DATE '{FIRST_DAY}') - {margin})"
-    series = f"generate_series({start}, least(high, DATE '{LAST_DAY}') + {margin}, INTERVAL 1 {unit})"
-    times = f'SELECT CAST(unnest({series}) AS DATE) AS "#day", low, high FROM ({ends}) WHERE low IS NOT NULL'
+    start = f"date_trunc('{unit}', greatest(low, DATE '{FIRST_DAY}') - {calendar.margin})"
+    series = f"generate_series({start}, least(horizon, DATE '{LAST_DAY}') + {calendar.margin}, INTERVAL 1 {unit})"
+    times = f'SELECT CAST(unnest({series}) AS DATE) AS "#day", low, high FROM ends WHERE low IS NOT NULL'
     return times, "false" if calendar.asked is None else f"{DAY} BETWEEN low AND high"
+
+
+def _cut_after_selected(calendar: Calendar, days: str, passes: str) -> str:
+    """Write the days up to the last facts, or up to the end of the filters if these select only later days.
+
+    A filter that still selects days in the last year before the horizon, such as one on April, has no end of its own.
+    It ends with the calendar table.
+    """
+    first, last = (f"{end}({TIME}) FILTER ({_PASSES}) OVER ()" for end in ("min", "max"))
+    in_table = f"max({TIME}) FILTER ({_PASSES} AND {TIME} <= listed) OVER ()"
+    end = f"CASE WHEN {last} < horizon - {_MARGIN_DAYS} THEN {last} ELSE {in_table} END"
+    end = f"greatest(high, CASE WHEN horizon > high AND {first} > high THEN {end} END) AS {_END}"
+    marked = f"SELECT *, {TIME} >= low AND {passes} AS {_PASSES} FROM ({days}) AS t, ends"
+    counts = f"{COUNTS} OR ({TIME} > high AND {TIME} <= {_END}) AS {COUNTS}"
+    return (
+        f"SELECT * EXCLUDE (low, high, listed, horizon, {_PASSES}, {_END}) REPLACE ({counts})"
+        f"\nFROM (SELECT *, {end} FROM ({marked}))\nWHERE {HAS_FACTS} OR {TIME} <= {_END} + {calendar.margin}"
+    )
 
 
 def _write_months_without_facts(calendar: Calendar, levels: Mapping[str, Level]) -> str:
@@ -267,7 +348,7 @@ def _guess_member(calendar: Calendar, level: Level) -> str:
 
     Otherwise it is the year, quarter or month of the day, if the level is that on all days with facts.
     """
-    column = calendar.column(level)
+    column = f"CASE WHEN {write_is_placeholder(TIME)} IS NOT TRUE THEN {calendar.column(level)} END"
     before = f"last_value({column} IGNORE NULLS) OVER (ORDER BY {TIME})"
     after = f"last_value({column} IGNORE NULLS) OVER (ORDER BY {TIME} DESC NULLS LAST)"
     cases = [f"WHEN {before} = {after} THEN {before}"]
@@ -280,15 +361,16 @@ def _guess_member(calendar: Calendar, level: Level) -> str:
     return f"CASE {' '.join(cases)} END"
 
 
+def _check_table(calendar: Calendar) -> str:
+    """Write the rows of the calendar table on days with facts, which refer to only one of two that disagree."""
+    cases = " ".join(write_day_checks(calendar.listed, calendar.column, TIME))
+    return f"SELECT 1 FROM in_table SEMI JOIN with_facts USING ({TIME}) QUALIFY CASE {cases} ELSE true END"
+
+
 def _check_days(calendar: Calendar) -> str:
-    """Write the clause that refuses a day with two members of a level. Such a level is not a level of time."""
+    """Write the clause that refuses levels whose members do not fit the days or periods."""
     doubtful = [level for level in calendar.levels if calendar.is_exact and not _is_computed(level, calendar)]
-    cases = []
-    for level in doubtful:
-        member, day = f"coalesce(CAST({calendar.column(level)} AS VARCHAR), 'N/A')", f"OVER (PARTITION BY {TIME})"
-        first, last = f"min({member}) {day}", f"max({member}) {day}"
-        start = literal(f"level {level.name!r} stands above the date, so each day needs one member of it, but ")
-        end = literal(". Correct these rows, or move the level to a hierarchy of its own.")
-        message = f"concat({start}, {TIME}, ' has ', {first}, ' and ', {last}, {end})"
-        cases.append(f"WHEN {TIME} IS NOT NULL AND {first} <> {last} THEN error({message})")
+    cases = [*write_day_checks(doubtful, calendar.column, TIME)]
+    beside = [level for level in calendar.levels if level not in calendar.path]
+    cases += write_period_checks(calendar.path, beside, calendar.column, TIME)
     return f"\nQUALIFY CASE {' '.join(cases)} ELSE true END" if cases else ""

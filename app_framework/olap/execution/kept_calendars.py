@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, cast
 from app_framework._internal.recent import RecentValues
 from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.day_sets import READ, write_pairs, write_reach
-from app_framework.olap.calendars.days import DAYS_MAX, DayTable, can_keep, list_columns, valued_column
+from app_framework.olap.calendars.days import DAYS_MAX, TRUE, DayTable, can_keep, list_columns, valued_column
 from app_framework.olap.calendars.spans import DaySpans, Pairs, find_spans
-from app_framework.olap.calendars.table import HAS_FACTS, NUMBER, write_calendar
+from app_framework.olap.calendars.table import COUNTS, HAS_FACTS, NUMBER, UNDATED, write_calendar
 from app_framework.olap.model.calculation import DateShift
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Condition, Slice, levels_of
@@ -136,11 +136,22 @@ class CalendarReader:
         numbers = days.columns[NUMBER]
         if not filters:
             return range(len(numbers))
+        if (known := days.chosen.get(tuple(filters))) is not None:
+            return known
         where = ConditionWriter(CalendarRows(days.calendar, {}))
         source = f"({days.write_table(where.bind)}) AS t"
         sql = select_cells([f"CAST({NUMBER} AS VARCHAR)"], source, [*map(where.write, filters)], "")
         passing = {number for (number,) in self.cursor.rows(sql, where.parameters)}
-        return [day for day, number in enumerate(numbers) if number in passing]
+        return days.chosen.keep(tuple(filters), [day for day, number in enumerate(numbers) if number in passing])
+
+    def _selects_later_days(self, days: DayTable, filters: Sequence[Condition]) -> bool:
+        """Return whether filters select no day from the first to the last one with facts."""
+        numbers, counts = days.columns[NUMBER], days.columns[COUNTS]
+        chosen = self._filter_days(days, filters)
+        if any(counts[day] == TRUE for day in chosen):
+            return False
+        dated = [day for day, text in enumerate(counts) if text == TRUE and int(numbers[day] or 0) < UNDATED]
+        return bool(dated) and not any(dated[0] <= day <= dated[-1] for day in chosen)
 
     def _name_days(self, plan: QueryPlan, source: CalendarSource, valued: Sequence[AggregateMeasure]) -> Hashable:
         """Return everything on which the rows of a calendar depend."""
@@ -152,6 +163,10 @@ class CalendarReader:
     ) -> DayTable | None:
         if not can_keep(source.calendar):
             return None
+        if selected := source.calendar.selected:  # most filters select days of the calendar that all queries share
+            shared = self._find_days(plan, replace(source, calendar=replace(source.calendar, selected=())), valued)
+            if shared is None or not self._selects_later_days(shared, selected):
+                return shared
         key = self._name_days(plan, source, valued)
         if (found := self._days.get(key) or self.kept.days.get(key)) is None:
             found = self._days[key] = (self._read_days(plan, source, valued),)
@@ -192,7 +207,9 @@ def _write_days(rows: QueryPlan, source: CalendarSource, where: ConditionWriter)
     if source.listed and (members := with_rowless_members("", source.listed.keys, rows.tree, (), where, alone=True)):
         tables.append(f"{_LISTED} AS ({members})")
         listed = _LISTED, read_columns(source.listed)
-    days = write_calendar(calendar, (_FACTS, read_columns(Cuboid(rows.keys))), listed)
+    days = write_calendar(
+        calendar, (_FACTS, read_columns(Cuboid(rows.keys))), listed, where.over(CalendarRows(calendar, {})).write
+    )
     same = [f"f.{quote(key.name)} IS NOT DISTINCT FROM d.{calendar.column(key.level)}" for key in rows.keys]
     flags = {valued_column(i): f"d.{HAS_FACTS} AND {has_value(value)}" for i, value in enumerate(values)}
     texts = [f"CAST({flags.get(name, f'd.{name}')} AS VARCHAR)" for name in list_columns(calendar, flags)]

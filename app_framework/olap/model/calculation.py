@@ -78,6 +78,7 @@ class Shift:
     partition: Level | None = None  # the level whose members the shift does not leave
     ignored: frozenset[str] = frozenset()  # the full names of other levels whose filters do not end the way
     hierarchy: Hierarchy | None = None  # if given, the level is the finest one that the cell shows
+    kept: frozenset[str] = frozenset()  # the full names of the levels of time whose members and filters stay
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +98,7 @@ class Cumulative:
     coarser: tuple[Level, ...] = ()
     # whether the measure is computed over all rows of the window, instead of an aggregate of its values
     merged: bool = False
+    kept: frozenset[str] = frozenset()  # the full names of the levels of time whose members and filters stay
 
     @property
     def counts_members(self) -> bool:
@@ -116,6 +118,7 @@ class Closing:
     own: tuple[Level, ...] = ()  # the same levels where the cells show them
     merged: bool = False  # whether the measure is computed over all rows of these last ones, not added up
     before: bool = False  # whether it is the opening value: the last one before the cell begins
+    kept: frozenset[str] = frozenset()  # the full names of the levels of time whose members and filters stay
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,11 +135,16 @@ class DateShift:
     members: tuple[Level, int] | None = None  # the level by whose members it moves, and their number
     # the applications of a query cube whose facts tell the last day
     applications: frozenset[str] = field(default=frozenset(), repr=False)
+    kept: frozenset[str] = frozenset()  # the full names of the levels of time whose members and filters stay
 
     @property
     def path(self) -> tuple[Level, ...]:
         """The levels that tell its members apart, the level itself last."""
         return (*self.above, self.level)
+
+
+Reach = tuple[DateShift | Level, ...]
+"""The ways on which a measure reads rows of other times: one shift away, or anywhere along a level."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,7 +172,7 @@ class Per:
     levels: tuple[Level, ...]
     aggregation: Aggregation
     applications: frozenset[str] = frozenset()  # the applications of a query cube that have the finer cells
-    reach: tuple[DateShift | Cumulative | Closing, ...] = ()  # the ways on which the measure reads rows of other times
+    reach: Reach = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,6 +183,20 @@ class ExtremeMember:
     level: Level
     largest: bool
     applications: frozenset[str] = frozenset()  # the applications of a query cube that have the finer cells
+    reach: Reach = ()
+
+    @property
+    def levels(self) -> tuple[Level, ...]:
+        """The levels of the finer cells, as with `Per`."""
+        return (self.level,)
+
+
+@dataclass(frozen=True, slots=True)
+class Rivals:
+    """The members with which cells are compared, including those that have rows only at other times."""
+
+    levels: tuple[Level, ...]  # the levels in which they differ
+    reach: Reach
 
 
 @dataclass(frozen=True, slots=True)
@@ -238,6 +260,8 @@ class Unfiltered:
     holding: tuple[Slice, ...] = ()
     # the applications of a query cube that have its cells, although other measures of the query have more cells
     applications: frozenset[str] = frozenset()
+    rivals: Rivals | None = None  # the cells that it needs beside those of the query
+    kept: frozenset[str] = frozenset()  # the full names of the levels of time whose members and filters stay
 
 
 @dataclass(frozen=True, slots=True)
@@ -264,6 +288,12 @@ class LastMember:
     own: tuple[Level, ...] = ()  # the levels of which each member has its own last one
     decided: frozenset[Level] = frozenset()  # the other levels of the query whose members follow from it
     empty: bool = False  # whether the measure may have a value there in a cell without rows
+    whole: bool = False  # whether there is one only if the cell reads this member from its beginning, and no other
+
+    @property
+    def accounts(self) -> tuple[Level, ...]:
+        """The levels of `own` whose members have their own last one also in totals."""
+        return tuple(level for level in self.own if not level.is_kept)
 
     @property
     def level(self) -> Level:

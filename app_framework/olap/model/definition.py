@@ -23,6 +23,18 @@ class OrderDefinition:
 
 
 @dataclass(frozen=True, slots=True)
+class PeriodTraits:
+    """The properties of a level of time that are found in the days of its calendar when a model is built."""
+
+    follows: tuple[str, ...] = ()  # the full names of the levels in each of whose periods it has one member
+    anchor: str = ""  # the full name of a level of its calendar, if only the rows of a table show that it is in it
+    is_listed: bool = False  # whether that table has all of its members
+    is_public: bool = False  # whether its table is certainly one of days or periods, and tells nothing about facts
+    is_doubtful: bool = False  # whether its table was empty, or had several rows for a day
+    fault: str = ""  # the reason why measures cannot move along it
+
+
+@dataclass(frozen=True, slots=True)
 class LevelDefinition:
     """A level: its name, the column or expression of its members, and how it is shown."""
 
@@ -40,6 +52,7 @@ class LevelDefinition:
     per: tuple[str, ...] = ()
     calendar: str = ""  # in a query cube, the full name of the date to whose calendar it belongs
     is_listed: bool = False  # whether its members are then read from a calendar table, not computed from the day
+    period: PeriodTraits | None = None  # in a query cube, what its data cubes have found in a calendar table
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import copy
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from app_framework.database.expressions.parser import Expression, Name, UnresolvedNameError
@@ -21,6 +21,7 @@ from app_framework.database.model.quoting import literal, quote
 from app_framework.database.model.schema import Column, Reference, TableSchema
 from app_framework.errors import near_matches
 from app_framework.olap.model.calendar import ABOVE, WEEKS
+from app_framework.olap.model.definition import PeriodTraits
 from app_framework.olap.model.tree import FlatTree, Tree
 from app_framework.olap.query import Between, In, NotIn, StartsWith, member_text
 
@@ -152,6 +153,8 @@ class Level:
         role: how it belongs to its calendar, see `calendars.membership`.
         timed: whether its member depends on the time of day.
         day: the level with the dates of its calendar, if the cube has one.
+        period: what the days of its calendar have shown about it.
+        is_kept: whether a measure with `keep` treats it like a level outside the calendar.
     """
 
     name: str
@@ -176,6 +179,8 @@ class Level:
     role: Literal["", "date", "computed", "listed", "stored"] = field(default="", compare=False)
     timed: bool = field(default=False, compare=False)
     day: Level | None = field(default=None, compare=False)
+    period: PeriodTraits = field(default=PeriodTraits(), compare=False)
+    is_kept: bool = field(default=False, compare=False)
 
     @property
     def of_rows(self) -> tuple[Level, ...]:
@@ -334,6 +339,10 @@ class JoinTree:
         tree = copy(self)
         tree.sources = sources
         return tree
+
+    def without_rule(self) -> JoinTree:
+        """Return the tree with all rows, for tables that tell nothing about those that a rule hides."""
+        return self
 
     def plus(self, join: Join) -> JoinTree:
         """Return the tree with one more join."""
@@ -529,6 +538,16 @@ def levels_of(condition: Condition) -> tuple[Level, ...]:
     if isinstance(condition, AnyOf):
         return tuple(dict.fromkeys(level for part in condition.parts for level in levels_of(part)))
     return condition.levels if isinstance(condition, AnyPath) else (condition.level,)
+
+
+def replace_levels(condition: Condition, change: Callable[[Level], Level]) -> Condition:
+    """Return a condition with changed levels. The defaults of slicing hierarchies stay as they are."""
+    if isinstance(condition, AnyOf):
+        changed = (tuple(replace_levels(one, change) for one in each) for each in condition.alternatives)
+        return replace(condition, alternatives=tuple(changed))
+    if isinstance(condition, AnyPath):
+        return replace(condition, levels=tuple(map(change, condition.levels)))
+    return replace(condition, level=change(condition.level)) if isinstance(condition, Predicate) else condition
 
 
 def read_by(condition: Condition) -> tuple[Level, ...]:

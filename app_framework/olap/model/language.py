@@ -190,7 +190,7 @@ def _forms() -> dict[str, Form]:
     hierarchy, level = Option("hierarchy", HIERARCHY, True), Option("level", LEVEL, True)
     hierarchies = Option("hierarchy", HIERARCHIES)
     aggregate, partition = Option("aggregate", AGGREGATE, True), Option("partition", LEVEL)
-    ignore = Option("ignore", IGNORED)
+    ignore, keep = Option("ignore", IGNORED), Option("keep", LEVELS)
     options: dict[str, tuple[Option, ...]] = {
         "filter": (Option("where", FILTERS, True, unless="any"), Option("any", ALTERNATIVES)),
         "at": (Option("members", MEMBERS, True),),
@@ -207,11 +207,12 @@ def _forms() -> dict[str, Form]:
             Option("strict", FLAG),
             partition,
             ignore,
+            keep,
         ),
-        "cumulative": (level, Option("aggregate", AGGREGATE), Option("window", WINDOW), partition, ignore),
-        "closing": (level, Option("per", LEVELS), ignore),
-        "opening": (level, Option("per", LEVELS), ignore),
-        "date_shift": (level, Option("by", PERIOD, True), ignore),
+        "cumulative": (level, Option("aggregate", AGGREGATE), Option("window", WINDOW), partition, ignore, keep),
+        "closing": (level, Option("per", LEVELS), ignore, keep),
+        "opening": (level, Option("per", LEVELS), ignore, keep),
+        "date_shift": (level, Option("by", PERIOD, True), ignore, keep),
         "array_sum": (),
         "array_avg": (),
         "array_min": (),

@@ -11,7 +11,9 @@ from datetime import date
 from typing import Literal
 
 from app_framework.database.model.quoting import quote
+from app_framework.olap.calendars.checks import is_checked
 from app_framework.olap.calendars.levels import (
+    filters_calendar,
     find_named_months,
     is_above,
     is_along,
@@ -20,12 +22,13 @@ from app_framework.olap.calendars.levels import (
     is_placed,
     tells_time,
 )
-from app_framework.olap.calendars.table import FIRST_DAY, LAST_DAY, Calendar
+from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
+from app_framework.olap.calendars.table import Calendar
 from app_framework.olap.model.calculation import AtEnd, Closing, Cumulative, DateShift, LastMember, Shift
 from app_framework.olap.model.calendar import TimeWindow
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, Measure, applications_of, built_on
 from app_framework.olap.model.dimension import Condition, Level, Predicate, place_of, read_by
-from app_framework.olap.planner.cuboids import Cuboid, CuboidView, Key
+from app_framework.olap.planner.cuboids import Cuboid, CuboidView, Key, is_among
 from app_framework.olap.query import Between, In
 
 
@@ -82,6 +85,13 @@ class TimePlanner:
         # Weekdays come again, so a measure follows them in their own order.
         in_time = bool(moves) or is_complete or is_placed(path)
         calendar = Calendar.of(path, read, moves, asked, forward=forward, in_time=in_time)
+        # Measures that have left the filters behind are still read in the period that these select.
+        selected = [one for one in Cuboid((), kept=cuboid.kept).held(self.filters) if filters_calendar(one, way)]
+        if selected and way.date:
+            read += [level for one in selected for level in read_by(one)]
+            wider = Calendar.of(path, read, moves, asked, forward=forward, in_time=in_time)
+            if (wider.is_exact and not wider.clock[-1].timed) or (wider.listed and not wider.clock):
+                calendar = replace(wider, selected=tuple(selected))
         slicing = [key.level for key in cuboid.keys if key.level.slicing]
         facts = self._list_members(cuboid, [*calendar.levels, *slicing])
         if calendar.moves:  # the last day with facts must not depend on the other measures of the query
@@ -92,7 +102,7 @@ class TimePlanner:
     def _list_members(self, cuboid: Cuboid, levels: Iterable[Level]) -> Cuboid:
         """Return the cuboid of all members of some levels. Only filters on slicing hierarchies apply."""
         others = tuple(one for one in self.filters if not any(level.slicing for level in read_by(one)))
-        members = Cuboid((), without=others, apart=cuboid.apart + 1, holding=cuboid.holding)
+        members = Cuboid((), without=others, apart=cuboid.apart + 1, holding=cuboid.holding, kept=cuboid.kept)
         ordered = sorted({*levels}, key=lambda level: (place_of(level), level.ordinal))
         return members.of(cuboid.applications).plus(ordered)
 
@@ -115,13 +125,14 @@ class TimePlanner:
         """Return the calendar that tells the order of the members of a level, and checks the levels above them."""
         plain = Cuboid((), without=self.filters, apart=cuboid.apart, holding=cuboid.holding).of(cuboid.applications)
         path = [key.level for key in cuboid.path(order.level)]
-        source = self.find_calendar(plain.plus(self.list_stored(cuboid, order.level)), path)
+        source = self.find_calendar(plain.keeping(cuboid.kept).plus(self.list_doubtful(cuboid, order.level)), path)
         return replace(source, calendar=replace(source.calendar, whole=True)) if order.unit else source
 
-    def list_stored(self, cuboid: Cuboid, way: Level) -> list[Level]:
-        """Return the levels of the query that are taken for levels of time only because they stand above a date."""
+    def list_doubtful(self, cuboid: Cuboid, way: Level) -> list[Level]:
+        """Return the levels of the query that later rows may have put out of step with the calendar."""
         read = [*(key.level for key in cuboid.keys), *(level for one in self.filters for level in read_by(one))]
-        return [level for level in read if level.role == "stored" and level != way and is_in_calendar(level, way)]
+        read = [e for e in read if e != way and is_in_calendar(e, way) and not is_among(e, cuboid.kept)]
+        return [level for level in read if level.role == "stored" or is_checked(level, way)]
 
     def find_moved(self, cuboid: Cuboid) -> tuple[CalendarSource, Cuboid]:
         """Return the calendar of a cuboid whose days are moved, and the cuboid with the rows of each day."""
@@ -156,7 +167,7 @@ class TimePlanner:
             return f"level {move.level.name!r} does not tell the date; add the date itself as a level"
         read = [*(key.level for key in cuboid.keys), *(e for one in cuboid.held(self.filters) for e in read_by(one))]
         # Such members would stay where they are while the date moves.
-        for level in read if move.level.date else ():
+        for level in read if calendar.clock else ():
             if not level.date and not level.slicing and is_along(level, move.level) and not is_above(move.level, level):
                 return f"level {level.name!r} is not part of the calendar; put it above the date in a hierarchy"
         return ""
@@ -208,7 +219,7 @@ def find_rows_at_ends(cuboid: Cuboid, end: AtEnd) -> Cuboid:
 
 def group_at_ends(cuboid: Cuboid, last: LastMember, rows: Cuboid, grouping: int) -> int:
     """Return the grouping of the cells of each account and day from which the cells of a grouping are merged."""
-    hidden = [key.level for i, key in enumerate(cuboid.keys) if grouping >> i & 1 and key.level not in last.own]
+    hidden = [key.level for i, key in enumerate(cuboid.keys) if grouping >> i & 1 and key.level not in last.accounts]
     return rows.bits(level for level in hidden if not last.decides(level))
 
 

@@ -20,6 +20,7 @@ from typing import Protocol
 
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
+from app_framework.olap.calendars.levels import is_left_whole
 from app_framework.olap.model.aggregation import Argument, PartialState, summand
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import (
@@ -141,7 +142,8 @@ class ReferencedRows(RowSource):
         root = min(roots, key=len, default=())
         if not root or not all(level.joins for level in levels) or any(path[: len(root)] != root for path in paths):
             return None
-        return ReferencedRows(tree, root, paths, dates)
+        is_whole = tree.rule is not None and is_left_whole(levels, tree.rule)
+        return ReferencedRows(tree.without_rule() if is_whole else tree, root, paths, dates)
 
     def level(self, level: Level) -> str:
         """Return the SQL of a level's member over a row."""
@@ -386,6 +388,11 @@ _QUOTED_OR_END = re.compile(r"""('[^']*'|"[^"]*")|\n""")
 def sort_key(name: str) -> str:
     """Return the name of the column with the sort key of the level that is called `name` among the cells."""
     return f"#order {name}"
+
+
+def columns_of(key: Key) -> list[str]:
+    """Return the columns of a level among the cells: its member and, if it has one, its sort key."""
+    return [quote(key.name), *([quote(sort_key(key.name))] if key.level.order.key else [])]
 
 
 def sort_key_columns(

@@ -13,7 +13,8 @@ from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from app_framework.database.model.datatype import BIGINT
-from app_framework.olap.calendars.levels import decides, is_along
+from app_framework.database.model.quoting import quote
+from app_framework.olap.calendars.levels import decides, is_along, is_in_calendar
 from app_framework.olap.model.aggregation import COUNT
 from app_framework.olap.model.calculation import (
     Ancestor,
@@ -30,6 +31,7 @@ from app_framework.olap.model.calculation import (
     LastMember,
     Per,
     Rank,
+    Rivals,
     Shift,
     Siblings,
     Unfiltered,
@@ -45,6 +47,9 @@ from app_framework.olap.model.cube_model import (
     uses_of,
 )
 from app_framework.olap.model.dimension import (
+    MEMBERS,
+    NATURAL,
+    Computed,
     Condition,
     Hierarchy,
     Level,
@@ -52,6 +57,7 @@ from app_framework.olap.model.dimension import (
     filters_of,
     levels_of,
     place_of,
+    replace_levels,
     why_cut,
 )
 
@@ -114,6 +120,8 @@ def combined_slices(name: str, known: Mapping[str, Measure], levels: tuple[Level
 def why_out_of_order(name: str, known: Mapping[str, Measure], levels: tuple[Level, ...]) -> str:
     """Return why the cells that a measure moves along are not in the order of time, "" if they are."""
     for calculation, within in _calculations(name, known, levels):
+        if isinstance(calculation, Cumulative | Closing | DateShift) and calculation.level.period.fault:
+            return calculation.level.period.fault
         if isinstance(calculation, Shift | Cumulative):
             in_time = isinstance(calculation, Cumulative) and isinstance(calculation.window, TimeWindow)
             last = calculation.partition if in_time else calculation.level
@@ -157,9 +165,9 @@ def _levels_within(calculation: AnyCalculation, levels: tuple[Level, ...]) -> tu
     if isinstance(calculation, At):
         away = {(hierarchy.dimension, hierarchy.name) for hierarchy in calculation.hierarchies}
         return tuple(level for level in levels if place_of(level) not in away)
-    if isinstance(calculation, Per):
+    if isinstance(calculation, Per | ExtremeMember):
         return tuple(dict.fromkeys([*levels, *calculation.levels]))
-    return tuple(dict.fromkeys([*levels, calculation.level])) if isinstance(calculation, ExtremeMember) else levels
+    return levels
 
 
 OTHER_CELLS = (Rank, Siblings, Shift, Cumulative, Closing, DateShift, Per, ExtremeMember)
@@ -188,6 +196,10 @@ class Key:
     name: str  # the name of its column in the tables of the statement
     level: Level
     label: str = ""  # its name in the answer, if that differs because SQL ignores case and `x` and `X` would collide
+    # Its members are those of the days after this number of shifts. So `per: [date]` inside a shift has the days that
+    # are read, while the levels of the query have those that are shown.
+    shifts: int = 0
+    stands_for: Level | None = None  # the level whose members it has, if another key has them after more shifts
 
     @property
     def shown(self) -> str:
@@ -212,13 +224,14 @@ class Cuboid:
     # the coarser cells within which its cells are the last ones, with or without rows
     ends: tuple[Cuboid, LastMember] | None = None
     # the coarser cells whose members it has, also those of which a measure only reads rows of other times
-    reached: tuple[Cuboid, Per] | None = None
+    reached: tuple[Cuboid, Per | ExtremeMember | Rivals] | None = None
     # the windows, earlier periods and last members whose rows its cells have instead of their own, each over the one
     # before
     windows: tuple[Window, ...] = ()
     # the cuboid whose cells it has, too, although they may read no rows: a day without rows has a balance
     beside_of: Cuboid | None = None
     only_listed: bool = False  # whether, of its members, only those in a referenced table are needed
+    kept: frozenset[str] = frozenset()  # the full names of levels that are treated as if they were not levels of time
     _hash: int = field(default=0, init=False, compare=False, repr=False)
 
     def __hash__(self) -> int:
@@ -238,8 +251,16 @@ class Cuboid:
             while kept in left and kept not in self.without:
                 kept = left[kept]
             if kept in self.holding if isinstance(kept, Slice) else kept not in self.without:
-                found.append(kept)
+                found.append(replace_levels(kept, self._mark_kept) if self.kept else kept)
         return tuple(found)
+
+    def keeping(self, names: frozenset[str]) -> Cuboid:
+        """Return the cuboid of the same cells in which some levels are outside the calendar, as shops are."""
+        cuboid = replace(self, kept=self.kept | names)
+        return replace(cuboid, keys=tuple(replace(key, level=cuboid._mark_kept(key.level)) for key in self.keys))
+
+    def _mark_kept(self, level: Level) -> Level:
+        return replace(level, date="", role="", is_kept=True) if is_among(level, self.kept) else level
 
     def bits(self, levels: Iterable[Level]) -> int:
         """Return the grouping that rolls up only the keys of these levels."""
@@ -288,6 +309,24 @@ class Cuboid:
         beside = self.beside_of and self.beside_of.plus(key.level for key in more)
         return replace(self, keys=(*self.keys, *more), ends=None, reached=None, beside_of=beside)
 
+    def count_shifts(self, level: Level) -> int:
+        """Return the number of shifts that change the members of a level."""
+        level = self._mark_kept(level)
+        return sum(is_in_calendar(level, move.level) for move in self.moves_along(level))
+
+    def list_displaced(self, levels: Iterable[Level]) -> list[Level]:
+        """Return those of some levels of which the cells show other members than their rows have."""
+        wanted = {*levels}
+        return [key.level for key in self.keys if key.level in wanted and key.shifts < self.count_shifts(key.level)]
+
+    def divided_by(self, levels: Sequence[Level]) -> Cuboid:
+        """Return the finer cuboid with the members that the rows have of some levels, also if they were moved."""
+        displaced = self.list_displaced(levels)
+        keys = tuple(_set_aside(key) if key.level in displaced else key for key in self.keys)
+        finer = replace(self, keys=keys, beside_of=None).plus(map(self._mark_kept, levels))
+        added = [replace(key, shifts=self.count_shifts(key.level)) for key in finer.keys[len(keys) :]]
+        return replace(finer, keys=(*keys, *added)) if added else self
+
     @property
     def has_empty(self) -> bool:
         """Whether some cells have no rows."""
@@ -311,7 +350,8 @@ class Cuboid:
     def unmoved(self, way: Level) -> Cuboid:
         """Return the cuboid whose cells have their own days of the calendar of a level."""
         moves = self.moves_along(way)
-        return replace(self, windows=tuple(one for one in self.windows if one not in moves), beside_of=None)
+        keys = tuple(replace(key, shifts=0) if key.shifts and is_along(key.level, way) else key for key in self.keys)
+        return replace(self, keys=keys, windows=tuple(one for one in self.windows if one not in moves), beside_of=None)
 
     def beyond(self, calculation: Ancestor | Unfiltered | AtEnd) -> Cuboid:
         """Return the cuboid of the same cells without the filters that a calculation leaves behind."""
@@ -344,6 +384,20 @@ class Cuboid:
         return sum(1 << i for i, key in enumerate(onto.keys) if grouping >> places[key] & 1)
 
 
+def is_among(level: Level, names: frozenset[str]) -> bool:
+    """Return whether a level has one of some full names, or is computed only from such levels."""
+    read = level.computed.of if level.computed else ()
+    return level.full_name in names or (bool(read) and all(each.full_name in names for each in read))
+
+
+def _set_aside(key: Key) -> Key:
+    """Return a key with the same members that is outside their hierarchy, so that a second key can have its level."""
+    level, name = key.level, f"#{key.shifts} {key.level.hierarchy}"
+    computed = level.computed or Computed(f"{quote(MEMBERS)}.{quote(level.full_name)}", (level,))
+    copy = replace(level, hierarchy=name, order=NATURAL, part=None, role="computed", computed=computed)
+    return replace(key, level=copy, stands_for=level)
+
+
 @dataclass(frozen=True, slots=True)
 class CuboidView:
     """The cells of a cuboid, computed from the rows that pass `context`."""
@@ -369,6 +423,11 @@ class CuboidView:
                     kept.remove(condition)
             replaced = self.replaced + len(self.chosen) - len(chosen)
             return CuboidView(self.cuboid, (*kept, *new), (*chosen, *new), replaced)
+        if isinstance(calculation, Unfiltered) and calculation.kept:
+            return replace(self, cuboid=self.cuboid.keeping(calculation.kept))
+        if isinstance(calculation, Unfiltered) and calculation.rivals:
+            rivals = self.cuboid, calculation.rivals
+            return replace(self, cuboid=replace(self.cuboid, reached=rivals, ends=None, beside_of=None))
         if isinstance(calculation, Unfiltered) and (calculation.holding or calculation.applications):
             kept = [one for one in self.context if one not in calculation.holding]
             holding = (*self.cuboid.holding, *calculation.holding)
@@ -385,12 +444,10 @@ class CuboidView:
             cuboid = self.cuboid.over(calculation.window)
             cuboid = replace(cuboid, without=(*cuboid.without, *calculation.without))
             return replace(self, cuboid=replace(cuboid, beside_of=self.cuboid) if calculation.empty else cuboid)
-        if isinstance(calculation, Per):
-            finer = self.cuboid.plus(calculation.levels).of(calculation.applications)
+        if isinstance(calculation, Per | ExtremeMember):
+            finer = self.cuboid.divided_by(calculation.levels).of(calculation.applications)
             reached = (self.cuboid, replace(calculation, of="")) if calculation.reach else None
             return replace(self, cuboid=replace(finer, reached=reached))
-        if isinstance(calculation, ExtremeMember):
-            return replace(self, cuboid=self.cuboid.plus([calculation.level]).of(calculation.applications))
         return self
 
 
@@ -414,12 +471,10 @@ def target(calculation: Calculation, cuboid: Cuboid, grouping: int) -> int:
         left = [] if calculation.level.part else [key.level for key in path[:-1] if not key.level.slicing]
         left += [key.level for key in cuboid.beside(path)]
         return grouping | cuboid.bits(left)
-    if isinstance(calculation, Per):
-        return grouping & ~cuboid.bits(calculation.levels)
+    if isinstance(calculation, Per | ExtremeMember):
+        return grouping & ~cuboid.bits({*calculation.levels} - {*cuboid.list_displaced(calculation.levels)})
     if isinstance(calculation, AtEnd):
         return grouping & ~cuboid.bits(calculation.last.path)
-    if isinstance(calculation, ExtremeMember):
-        return grouping & ~cuboid.bits([calculation.level])
     return grouping
 
 
@@ -428,5 +483,5 @@ def is_unfiltered(walk: Unfiltered, cuboid: Cuboid, grouping: int) -> bool:
     if isinstance(walk.along, Level):
         return bool(cuboid.path(walk.along, grouping))
     if walk.along is None:
-        return bool(walk.holding or walk.applications) or any(cuboid.shown(grouping))
+        return bool(walk.holding or walk.applications or walk.rivals or walk.kept) or any(cuboid.shown(grouping))
     return cuboid.finest(walk.along, grouping) is not None

@@ -7,9 +7,10 @@ running total of April still ends with the 15th if the query does.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from datetime import date
+from datetime import date, timedelta
 
 from app_framework.olap.calendars.levels import decides, divides, is_placed
+from app_framework.olap.calendars.placeholders import is_placeholder
 from app_framework.olap.model.calculation import Closing, Cumulative, DateShift, Shift
 from app_framework.olap.model.calendar import TimeWindow
 from app_framework.olap.model.dimension import Condition, Level, Predicate, read_by
@@ -37,15 +38,21 @@ def left_behind(
         if all(level.full_name in passed or decides(path, level) for level in read_by(one)):
             found[one] = None
         elif (dates := _dates_below(one, walk)) is not None:
-            end = None if _looks_ahead(walk) else _move_end(dates.high, moves)
+            end = None if _looks_ahead(walk) else _move_end(dates, moves)
             found[one] = None if end is None else Predicate(read_by(one)[0], Between(None, end, below=dates.below))
     return {one: left for one, left in found.items() if left != one}
 
 
-def _move_end(end: object, moves: Sequence[DateShift]) -> object:
-    """Return the last day of a range as shifts read it. None if it has none, or only the calendar knows it."""
-    for move in moves:
-        end = move.period.subtract_from(end) if move.period is not None and isinstance(end, date) else None
+def _move_end(dates: Between, moves: Sequence[DateShift]) -> object:
+    """Return the end of a range as shifts read it. None if it has none, or only the calendar knows it."""
+    end = dates.high
+    for period in (move.period for move in moves):
+        if period is None or not isinstance(end, date) or is_placeholder(end):
+            return None
+        # A range up to 30 April reads all of March.
+        day = timedelta(not dates.below and (end + timedelta(1)).day == 1)
+        moved = period.subtract_from(end + day)
+        end = moved - day if moved and moved.year > 1 else None
     return end
 
 

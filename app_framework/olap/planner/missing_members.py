@@ -8,14 +8,16 @@ of a month therefore also contain those of customers for whom the measure looks 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from app_framework.database.model.quoting import literal, quote
-from app_framework.olap.planner.cells import EMPTY
+from app_framework.olap.planner.cells import EMPTY, columns_of
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid
 
 REACHED_MAX = 10_000_000
-TOO_MANY_REACHED = f"it looks back in more than {REACHED_MAX:,} cells of `per`; filter them, or name fewer levels"
+TOO_MANY_REACHED = (
+    f"it looks back in more than {REACHED_MAX:,} cells of `per` or of a comparison; filter them, or name fewer levels"
+)
 
 
 def with_moved(cuboid: Cuboid, cells: str, moved: str, counts: Sequence[str]) -> str:
@@ -27,8 +29,8 @@ def with_moved(cuboid: Cuboid, cells: str, moved: str, counts: Sequence[str]) ->
         moved: the table with those of the earlier period.
         counts: the columns of counts, which are 0 without rows.
     """
-    names = [quote(GROUPING), *(quote(key.name) for key in cuboid.keys)]
-    return _missing([f"m.{name}" for name in names], names, f"{moved} AS m", cells, counts)
+    values = {column: f"m.{column}" for key in cuboid.keys for column in columns_of(key)}
+    return _missing(cuboid, {quote(GROUPING): f"m.{quote(GROUPING)}", **values}, f"{moved} AS m", cells, counts)
 
 
 def with_all(
@@ -59,16 +61,26 @@ def with_all(
         sizes = f"({counted} FROM {rough} GROUP BY ALL) AS c JOIN ({counted} FROM {known} GROUP BY ALL) AS m"
         size = f"SELECT sum(c.n * m.n) FROM {sizes} ON {' AND '.join(same)}"
         few = f"CASE WHEN ({size}) > {REACHED_MAX} THEN error({literal(TOO_MANY_REACHED)}) ELSE true END"
-        values = [f"{'m' if key in members.keys else 'c'}.{quote(key.name)}" for key in cuboid.keys]
-        names = [quote(GROUPING), *(quote(key.name) for key in cuboid.keys)]
+        values = {quote(GROUPING): str(to)}
+        values |= {e: f"{'m' if key in members.keys else 'c'}.{e}" for key in cuboid.keys for e in columns_of(key)}
         source = f"{rough} AS c JOIN {known} AS m ON {' AND '.join(same)}"
-        parts.append(f"{_missing([str(to), *values], names, source, cells, counts)} AND {few}")
+        parts.append(f"{_missing(cuboid, values, source, cells, counts)} AND {few}")
     return "\nUNION BY NAME\n".join(parts)
 
 
-def _missing(values: Sequence[str], names: Sequence[str], source: str, cells: str, counts: Sequence[str]) -> str:
-    same = [f"f.{name} IS NOT DISTINCT FROM {value}" for name, value in zip(names, values, strict=True)]
-    columns = [f"{value} AS {name}" for name, value in zip(names, values, strict=True)]
+def write_periods(periods: Cuboid, sources: Sequence[tuple[str, int, int]]) -> str:
+    """Write the periods of some cells, given their tables, each with a grouping and the number that it gets."""
+    columns = "".join(f"{column}, " for key in periods.keys for column in columns_of(key))
+    return "\nUNION\n".join(
+        f"SELECT DISTINCT {columns}{to} AS {quote(GROUPING)} FROM {table} AS c WHERE c.{quote(GROUPING)} = {grouping}"
+        for table, grouping, to in sources
+    )
+
+
+def _missing(cuboid: Cuboid, values: Mapping[str, str], source: str, cells: str, counts: Sequence[str]) -> str:
+    names = [quote(GROUPING), *(quote(key.name) for key in cuboid.keys)]
+    same = [f"f.{name} IS NOT DISTINCT FROM {values[name]}" for name in names]
+    columns = [f"{value} AS {name}" for name, value in values.items()]
     columns += [f"true AS {quote(EMPTY)}", *(f"0 AS {quote(name)}" for name in counts)]
     return (
         f"SELECT DISTINCT {', '.join(columns)} FROM {source}"

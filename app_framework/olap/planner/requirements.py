@@ -18,10 +18,11 @@ from app_framework.olap.calendars.levels import (
     is_above,
     is_along,
     is_in_calendar,
+    is_placed,
     tells_time,
 )
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
-from app_framework.olap.model.aggregation import COUNT_DISTINCT, COUNTS, SUM
+from app_framework.olap.model.aggregation import COUNT_DISTINCT, COUNTS, SINGLE_VALUE, SUM
 from app_framework.olap.model.calculation import (
     Ancestor,
     AnyCalculation,
@@ -39,7 +40,9 @@ from app_framework.olap.model.calculation import (
     Lookup,
     Per,
     Rank,
+    Rivals,
     Shift,
+    Siblings,
     Signed,
     Unfiltered,
 )
@@ -80,11 +83,13 @@ from app_framework.olap.planner.cuboids import (
     CuboidView,
     Key,
     OneMeasure,
+    is_among,
     is_unfiltered,
     lifted_hierarchies,
     target,
 )
 from app_framework.olap.planner.look_back_filters import Walk, left_behind
+from app_framework.olap.planner.reach import find_reach, is_compared, list_ways, mask_absent, needs_no_rows
 from app_framework.olap.planner.signs import write_signed
 
 
@@ -147,6 +152,7 @@ class CalculationPlan:
         self.ordered: dict[Cuboid, dict[TimeOrder, None]] = {}
         self.filters = filters
         self._required: dict[tuple[CuboidView, str], set[int]] = {}
+        self._final: set[str] = set()  # derived measures that are computed from the cells of their view as they are
         self._need(self.top, asked)
         for name in names:
             self._require(self.top, name, set(asked))
@@ -174,7 +180,7 @@ class CalculationPlan:
         found: dict[tuple[str, str], Cuboid] = {}
         for level in self._complete:
             place = place_of(level)
-            keys = tuple(key for key in cuboid.keys if place_of(key.level) == place)
+            keys = tuple(key for key in self.top.cuboid.keys if place_of(key.level) == place)
             others = (one for one in self.filters if any(place_of(each) != place for each in read_by(one)))
             without = tuple(dict.fromkeys((*cuboid.without, *others)))
             found[place] = Cuboid(keys, without=without, members=True, holding=cuboid.holding)
@@ -219,6 +225,10 @@ class CalculationPlan:
     def measure(self, name: str) -> Measure:
         """Return a measure of the cube, or one that the plan has derived from it."""
         return self._known[name]
+
+    def list_parts(self, name: str) -> Iterable[Measure]:
+        """Return a measure with all that it is computed from."""
+        return built_on([name], self._known)
 
     def valued(self, name: str) -> Measure:
         """Return a measure with the kind of the one whose values it has: a filtered count is a count."""
@@ -269,7 +279,9 @@ class CalculationPlan:
             self._need(*self._rows_of(view, groupings))
         if view.cuboid.beside_of is not None:
             self._need(CuboidView(view.cuboid.beside_of), groupings)
-        if view.cuboid.has_vanished:
+        if view.cuboid.reached is not None and view.cuboid.has_vanished:
+            if isinstance(view.cuboid.reached[1], Rivals):
+                self._need(CuboidView(view.cuboid.reached[0]), groupings)
             moved, known = self.vanished(view.cuboid)
             for each in moved:
                 self._need(CuboidView(each), groupings)
@@ -308,6 +320,10 @@ class CalculationPlan:
             conditions = (*view.cuboid.held(self.filters), *view.context)
             measure = write_signed(measure, measure.calculation, view.cuboid, required, conditions)
             self.views[view].pop(name, None)
+        if isinstance(measure, CalculatedMeasure) and (kept := self._find_kept(view.cuboid, measure)) is not None:
+            self._require(view.of(kept), name, new)
+            self.views[view].setdefault(name, replace(measure, calculation=kept))
+            return
         if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Shift):
             measure = self._of_finest(view, measure, measure.calculation)
         if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Closing):
@@ -320,14 +336,15 @@ class CalculationPlan:
             self._require_ends(view, name, measure)
             or self._require_earlier(view, name, measure)
             or self._require_latest(view, name, measure)
+            or self._require_read_members(view, name, measure)
+            or self._require_read_period(view, name, measure)
+            or self._require_rivals(view, name, measure)
         ):
             return
         if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, OTHER_CELLS):
             measure = replace(measure, calculation=self._over_own_cells(view.cuboid, measure.calculation))
-        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Per):
-            measure = replace(
-                measure, calculation=replace(measure.calculation, reach=self._reach(measure.calculation.of))
-            )
+        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Per | ExtremeMember):
+            measure = replace(measure, calculation=self._add_reach(view.cuboid, measure.calculation))
         if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Ancestor):
             without = self._without(view.cuboid, measure.calculation.ignored)
             measure = replace(measure, calculation=replace(measure.calculation, without=without))
@@ -348,10 +365,97 @@ class CalculationPlan:
             self._require_order(view.cuboid, measure.calculation)
         self.views[view].setdefault(name, measure)
 
+    def _list_read(self, cuboid: Cuboid) -> list[Level]:
+        """Return the levels that the cells of a cuboid show or filter."""
+        return [*(key.level for key in cuboid.keys), *(e for one in cuboid.held(self.filters) for e in read_by(one))]
+
+    def _find_kept(self, cuboid: Cuboid, measure: CalculatedMeasure) -> Unfiltered | None:
+        """Return how a measure is read in cells whose levels of `keep` are outside the calendar, None if they are."""
+        kept = measure.calculation.kept if isinstance(measure.calculation, Walk) else None
+        if not kept or not any(is_among(level, kept) and not level.is_kept for level in self._list_read(cuboid)):
+            return None
+        return Unfiltered(f"#filtered {measure.name}", measure.name, None, (), kept=kept)
+
+    def _add_reach(self, cuboid: Cuboid, finer: Per | ExtremeMember) -> Per | ExtremeMember:
+        """Return a calculation over finer cells that also has the members with rows at other times."""
+        reach = find_reach(finer.of, self._known, with_totals=isinstance(finer, ExtremeMember))
+        # A customer has one member of a level such as her rank, and no value at the others.
+        own = [e for e in finer.levels if e.measured and {*e.measured.per} <= {key.level for key in cuboid.keys}]
+        reach = tuple(way for way in reach if way not in own)
+        if isinstance(finer, Per) or not reach:
+            return replace(finer, reach=reach)
+        self._derive(present := mask_absent(finer.of, self._known))
+        return replace(finer, of=present.name, reach=reach)
+
+    def _require_rivals(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
+        """Require a comparison with the members that have a value but no rows. Return False if there are none."""
+        step, cuboid = measure.calculation, view.cuboid
+        if not isinstance(step, Rank | Siblings) or step.of in self._final:
+            return False
+        reach = find_reach(step.of, self._known, with_totals=True)
+        levels = tuple(key.level for key in cuboid.keys if is_compared(step, key.level))
+        is_cut = any(is_along(level, way) for way in list_ways(reach) for level in self._list_read(cuboid))
+        if not reach or not levels or not (is_cut or cuboid.windows) or (isinstance(step, Siblings) and step.window):
+            return False
+        among = Unfiltered(f"#filtered {name}", f"#among {name}", None, (), rivals=Rivals(levels, reach))
+        self._derive(present := mask_absent(step.of, self._known))
+        self._derive(replace(measure, name=among.walk, calculation=replace(step, of=present.name)))
+        self._final |= {present.name, among.walk}
+        self._require(view.of(among), among.walk, self._required[view, name])
+        self.views[view][name] = replace(measure, calculation=among)
+        return True
+
+    def _require_read_members(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
+        """Require a lookup by the members of the days that cells read. Return False if these are their own."""
+        lookup, cuboid = measure.calculation, view.cuboid
+        if not isinstance(lookup, Lookup) or not (levels := cuboid.list_displaced(level for level, _ in lookup.by)):
+            return False
+        read = replace(measure, name=f"#read {name}", calculation=Per(name, tuple(levels), SINGLE_VALUE))
+        shown = {one for one in self._required[view, name] if not one & cuboid.bits(levels)}
+        self._require_of(view, cast("Per", read.calculation), shown)
+        self.views[view][read.name] = read
+        sql = f"CASE WHEN {quote(GROUPING)} & {cuboid.bits(levels)} = 0 THEN {quote(read.name)} END"
+        self.views[view][name] = _as_formula(measure, sql, [read.name])
+        return True
+
+    def _require_read_period(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
+        """Require a comparison of periods at the period that a moved cell reads. Return False for other measures.
+
+        January reads December, which has its rank in its own year. Cells that read no single period are compared with
+        each other.
+        """
+        cuboid, found = view.cuboid, dict[tuple[Level, ...], list[int]]()
+        if not cuboid.windows or name in self._final:
+            return False
+        filters = tuple(one for one in cuboid.held(self.filters) if any(map(cuboid.count_shifts, read_by(one))))
+        for grouping in sorted(self._required[view, name]):
+            if path := _find_compared_path(measure.calculation, cuboid, grouping, filters):
+                found.setdefault(path, []).append(grouping)
+        if not found:
+            return False
+        names, cases = [f"#moved {name}"], []
+        self._derive(replace(measure, name=names[0]))
+        self._final.add(names[0])
+        self._require(view, names[0], self._required[view, name])
+        for path, at in found.items():
+            names.append(f"#at {' '.join(level.full_name for level in path)} {name}")
+            self._derive(read := replace(measure, name=names[-1]))
+            last = LastMember(path, name, whole=True)
+            end = AtEnd(f"#each {read.name}", name, last, filters)
+            self._need_calendar(self.time.find_calendar(cuboid, path))
+            self._require(view.of(end), name, {*at})
+            self.views[view][read.name] = replace(read, calculation=end)
+            is_found = name_found(read.name)
+            cases.append(
+                f"WHEN {quote(GROUPING)} IN ({', '.join(map(str, at))}) AND {is_found} THEN {quote(read.name)}"
+            )
+        self.views[view][name] = _as_formula(measure, f"CASE {' '.join(cases)} ELSE {quote(names[0])} END", names)
+        return True
+
     def _require_order(self, cuboid: Cuboid, walk: Shift | Cumulative | DateShift) -> None:
         """Require the calendar for a way along the cells themselves, if it has their order or must check levels."""
         is_unordered = isinstance(walk, Cumulative) and needs_order(cuboid, walk.level)
-        if is_unordered or (cuboid.path(walk.level) and self.time.list_stored(cuboid, walk.level)):
+        if is_unordered or (cuboid.path(walk.level) and self.time.list_doubtful(cuboid, walk.level)):
             order = TimeOrder.of(walk) if is_unordered and isinstance(walk, Cumulative) else TimeOrder(walk.level)
             self.ordered.setdefault(cuboid, {})[order] = None
             self._need_calendar(self.time.find_order(cuboid, order))
@@ -412,7 +516,7 @@ class CalculationPlan:
             return False
         if any(is_along(level, walk.level) for one in view.chosen for level in read_by(one)):
             return False  # `at` reads only the rows of its member, and none of them comes from another period
-        left, empty = self._without(cuboid, walk.ignored), self._looks_along(walk.of)
+        left, empty = self._without(cuboid, walk.ignored), needs_no_rows(walk.of, self._known, walk.level)
         why = self._why_apart(walk.of) or self.time.explain_fixed(
             replace(cuboid, without=(*cuboid.without, *left)), walk
         )
@@ -592,7 +696,7 @@ class CalculationPlan:
             return False
         level = next(level for level, column in lookup.by if column.name == lookup.latest)
         required = self._required[view, name]
-        shown = {one for one in required if view.cuboid.path(level, one) and not view.cuboid.moves_along(level)}
+        shown = {one for one in required if view.cuboid.path(level, one) and not view.cuboid.list_displaced([level])}
         if shown == required or level.type.family not in TIMES:
             return False
         self._derive(ROWS)
@@ -606,6 +710,9 @@ class CalculationPlan:
         chosen = lifted_hierarchies([last.base], self._known)
         slicing = [level for key in view.cuboid.keys if (level := key.level).slicing and place_of(level) not in chosen]
         own = (*last.own, *(level for level in slicing if not is_in_calendar(level, last.level)))
+        if last.carried:  # the balance of weekends is that of the last weekend
+            own += tuple(key.level for key in view.cuboid.keys if key.level.is_kept)
+            context += tuple(one for one in view.cuboid.held(self.filters) if all(e.is_kept for e in read_by(one)))
         calendar = self.time.find_calendar(view.cuboid, last.path).calendar
         levels = (*calendar.levels, *(key.level for key in view.cuboid.keys))
         decided = frozenset(level for level in levels if decides(last.path, level))
@@ -651,10 +758,7 @@ class CalculationPlan:
             for level, at in found.items()
         ]
         self.views[view].pop(measure.name, None)
-        return FormulaMeasure(
-            measure.name, measure.kind, measure.text, measure.type, measure.partial,
-            sql=f"CASE {' '.join(cases)} END", uses=tuple(names.values()),
-        )  # fmt: skip
+        return _as_formula(measure, f"CASE {' '.join(cases)} END", names.values())
 
     def _of_each(self, measure: CalculatedMeasure, closing: Closing) -> CalculatedMeasure:
         """Return a closing balance, as a sum over members if each of them has its own last day."""
@@ -666,27 +770,25 @@ class CalculationPlan:
         self._derive(replace(measure, name=name, calculation=replace(closing, per=(), own=closing.per)))
         return replace(measure, calculation=Per(name, closing.per, SUM))
 
-    def _reach(self, name: str) -> tuple[DateShift | Cumulative | Closing, ...]:
-        """Return the ways on which a measure reads rows of other times, in an order that does not change."""
-        parts = [part.calculation for part in built_on([name], self._known) if isinstance(part, CalculatedMeasure)]
-        return tuple(replace(part, of="") for part in parts if isinstance(part, DateShift | Cumulative | Closing))
-
     def vanished(self, cuboid: Cuboid) -> tuple[list[Cuboid], Cuboid | None]:
         """Return the cuboids with the members that a cuboid must have, although it may have no rows of theirs.
 
         These are the cells of earlier periods and, if a measure may read any earlier row, all members of any time.
         """
         assert cuboid.reached is not None, "only the cells of `per` have members without rows"
-        moved, plain = [], replace(cuboid, reached=None)
-        for way in cuboid.reached[1].reach:
-            if isinstance(way, DateShift) and not self.time.explain_fixed(plain, way):
-                moved.append(plain.over(way))
-                continue
-            keys = tuple(key for key in cuboid.keys if not is_along(key.level, way.level))
-            times = tuple(one for one in self.filters if any(is_along(each, way.level) for each in read_by(one)))
-            without = (*cuboid.without, *times)
-            return [], replace(plain.unmoved(way.level), keys=keys, without=without, apart=cuboid.apart + 1, ends=None)
-        return moved, None
+        reach, plain = cuboid.reached[1].reach, replace(cuboid, reached=None)
+        shifts = [way for way in reach if isinstance(way, DateShift) and not self.time.explain_fixed(plain, way)]
+        ways = list_ways(reach)
+        keys = tuple(key for key in cuboid.keys if not any(is_along(key.level, way) for way in ways))
+        # Periods are compared only with those that have rows somewhere, not with all to which a shift leads.
+        is_across = isinstance(cuboid.reached[1], Per) or {*cuboid.reached[1].levels} <= {key.level for key in keys}
+        if len(shifts) == len(reach) and is_across:
+            return [*map(plain.over, shifts)], None
+        held = cuboid.held(self.filters)
+        times = tuple(one for one in held if any(is_along(each, way) for each in read_by(one) for way in ways))
+        for way in ways:
+            plain = plain.unmoved(way)
+        return [], replace(plain, keys=keys, without=(*cuboid.without, *times), apart=cuboid.apart + 1, ends=None)
 
     def times_of_per(self, cuboid: Cuboid, members: Cuboid) -> Cuboid | None:
         """Return the cuboid with the times for which `per` computes a measure, None if it lists other levels only.
@@ -710,7 +812,9 @@ class CalculationPlan:
     def along_time(self, view: CuboidView, name: str) -> list[str]:
         """Return the measures of a view with which another one reads rows of other times."""
         parts = (part for part in built_on([name], self._known) if isinstance(part, CalculatedMeasure))
-        names = [part.name for part in parts if isinstance(part.calculation, DateShift | Cumulative | Closing)]
+        names = [
+            part.name for part in parts if isinstance(part.calculation, Walk) and _reads_elsewhere(part.calculation)
+        ]
         return [each for each in names if each in self.views[view]]
 
     def _without(self, cuboid: Cuboid, ignored: frozenset[str]) -> tuple[Condition, ...]:
@@ -730,6 +834,41 @@ class CalculationPlan:
             members = cuboid.only(path)
             shown = [grouping for grouping in groupings if cuboid.path(calculation.level, grouping)]
             self._need(CuboidView(members), {cuboid.projected(grouping, members) for grouping in shown})
+
+
+def name_found(measure: str) -> str:
+    """Return the column that says whether a moved cell reads one period, in which it has found a measure."""
+    return quote(f"#found {measure}")
+
+
+def _find_compared_path(
+    step: AnyCalculation, cuboid: Cuboid, grouping: int, filters: Iterable[Condition]
+) -> tuple[Level, ...]:
+    """Return the levels of the periods that a calculation compares in moved cells.
+
+    There are none if filters on time choose among these periods, because the filters move with the cells.
+    """
+    keys = [key for _, key in cuboid.shown(grouping) if cuboid.count_shifts(key.level) and not key.shifts]
+    path = tuple(sorted((key.level for key in keys), key=lambda level: level.ordinal))
+    places, divided = {*map(place_of, path)}, {place_of(key.level) for key in cuboid.keys if key.shifts}
+    if len(places) != 1 or places & divided or not is_compared(step, path[-1]):
+        return ()
+    has_all = (isinstance(step, Ancestor) and not step.parent) or (isinstance(step, Rank) and step.hierarchy is None)
+    if isinstance(step, Ancestor) and step.parent and not target(step, cuboid, grouping) & cuboid.bits(path):
+        return ()
+    free = () if has_all else path if isinstance(step, Shift) else path[:-1]
+    is_period = is_placed(path) or not path[0].ordinal
+    return path if is_period and all(level in free for one in filters for level in read_by(one)) else ()
+
+
+def _reads_elsewhere(walk: Walk) -> bool:
+    return not isinstance(walk, Shift) or walk.strict
+
+
+def _as_formula(measure: Measure, sql: str, uses: Iterable[str]) -> FormulaMeasure:
+    return FormulaMeasure(
+        measure.name, measure.kind, measure.text, measure.type, measure.partial, sql=sql, uses=(*uses,)
+    )
 
 
 def asked_groupings(keys: int, totals: str) -> frozenset[int]:

@@ -9,6 +9,7 @@ of single days (`time_stages.py`).
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
@@ -28,10 +29,10 @@ from app_framework.olap.model.calculation import (
     Siblings,
 )
 from app_framework.olap.model.calendar import ABOVE, WEEKS, TimeWindow
-from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, uses_of
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, FormulaMeasure, Measure, uses_of
 from app_framework.olap.model.dimension import Condition, Level, Path, read_by
 from app_framework.olap.planner.along_time import CalendarSource
-from app_framework.olap.planner.cells import ConditionWriter, RowSource, indented, listed, select_cells, sort_key
+from app_framework.olap.planner.cells import EMPTY, ConditionWriter, RowSource, indented, listed, select_cells, sort_key
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, Key
 from app_framework.olap.planner.requirements import CalculationPlan
 
@@ -59,6 +60,7 @@ class SpanPlan:
     source: CalendarSource
     filters: tuple[Condition, ...]  # the filters on time, which choose the days of the cells
     placed: Mapping[DateShift, CalendarSource]  # for each shift by members, a calendar with all their days
+    has_rivals: bool  # whether cells without rows of their own are needed, because others are compared with them
 
     @property
     def cuboid(self) -> Cuboid:
@@ -85,7 +87,7 @@ def plan_spans(plan: CalculationPlan, names: Sequence[str]) -> SpanPlan | None:
     top = plan.top.cuboid
     measures = None if plan.top.context or plan.completing(top) else _find_routes(plan, names)
     steps = [step for each in (measures or {}).values() for step in (*each.route.moves, each.route.end) if step]
-    if measures is None or not steps or len(measures) >= ROUTES_MAX:
+    if measures is None or not steps or len(measures) >= ROUTES_MAX or any(view.cuboid.kept for view in plan.views):
         return None
     way = steps[0].level
     partitions = [level for step in steps if isinstance(step, Cumulative) for level in step.coarser]
@@ -105,7 +107,28 @@ def plan_spans(plan: CalculationPlan, names: Sequence[str]) -> SpanPlan | None:
     }
     calculations = plan.measuring(aggregates, names)
     is_alone = [*calculations.cuboids] == [top] and len(calculations.views) == 1
-    return SpanPlan(calculations, measures, source, filters, placed) if is_alone else None
+    has_rivals = any(view.cuboid.reached for view in plan.views)
+    if not is_alone or (has_rivals and not _ignores_empty_cells(calculations, measures)):
+        return None
+    return SpanPlan(calculations, measures, source, filters, placed, has_rivals)
+
+
+def _ignores_empty_cells(plan: CalculationPlan, measures: Mapping[str, RoutedMeasure]) -> bool:
+    """Return whether all compared measures are null where they read no rows, so that more cells change nothing."""
+
+    def is_strict(part: Measure) -> bool:
+        if isinstance(part, FormulaMeasure):  # only arithmetic, which is null if an operand is
+            words = {word.strip('"') for word in re.findall(r'"[^"]*"|[^\W\d]\w*', part.written)}
+            return bool(part.uses) and words <= {*part.uses, "nullif", "abs", "round"}
+        return part.name in measures and measures[part.name].base.kind not in COUNTS
+
+    for each in plan.views[plan.top].values():
+        step = each.calculation if isinstance(each, CalculatedMeasure) else None
+        if isinstance(step, FunctionCall) or (isinstance(step, Siblings) and step.window):
+            return False
+        if isinstance(step, Rank | Siblings) and not all(map(is_strict, plan.list_parts(step.of))):
+            return False
+    return True
 
 
 def _find_routes(plan: CalculationPlan, names: Sequence[str]) -> dict[str, RoutedMeasure] | None:
@@ -264,5 +287,9 @@ class SpanCells:
                 by.append(name)
                 columns += [name, *([f"min({order}) AS {order}"] if level.order.key else [])]
         linked = f"SELECT *, unnest(CAST({bind(links.readers)} AS BIGINT[][])[{_SPAN}]) AS {_LINK} FROM {_GROUPS}"
-        grouped = f"\nGROUP BY {', '.join(by)}\nHAVING bool_or({_LINK} & 1 <> 0)" if keys else ""
+        grouped, has_rows = f"\nGROUP BY {', '.join(by)}" if keys else "", f"bool_or({_LINK} & 1 <> 0)"
+        if self.plan.has_rivals:
+            columns.append(f"{f'NOT {has_rows}' if keys else 'false'} AS {quote(EMPTY)}")
+        elif keys:
+            grouped += f"\nHAVING {has_rows}"
         return f"SELECT{listed([*columns, *measures, f'{grouping} AS {quote(GROUPING)}'])}\nFROM ({linked}){grouped}"

@@ -41,6 +41,7 @@ from app_framework.olap.model.calculation import (
     Lookup,
     Per,
     Rank,
+    Rivals,
     Shift,
     Siblings,
     Signed,
@@ -62,6 +63,7 @@ from app_framework.olap.planner.cells import (
     ConditionWriter,
     ReferencedRows,
     RowSource,
+    columns_of,
     element_cells,
     in_level_order,
     indented,
@@ -73,9 +75,9 @@ from app_framework.olap.planner.cells import (
     sort_key_columns,
     with_rowless_members,
 )
-from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView, Key, is_unfiltered, target
-from app_framework.olap.planner.missing_members import with_all, with_moved
-from app_framework.olap.planner.requirements import CalculationPlan, CuboidNeeds
+from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView, is_unfiltered, target
+from app_framework.olap.planner.missing_members import with_all, with_moved, write_periods
+from app_framework.olap.planner.requirements import CalculationPlan, CuboidNeeds, name_found
 from app_framework.olap.planner.span_cells import SpanCells
 from app_framework.olap.planner.time_stages import (
     TimeStageWriter,
@@ -223,6 +225,8 @@ class StageWriter:
         if set(known) != asked:
             kept = f"SELECT * FROM {self._read(name)} WHERE {quote(GROUPING)} IN ({_numbers(asked)})"
             name = self._table("answer", kept)
+        if self._spans is not None and self._spans.plan.has_rivals:
+            name = self._table("answer", f"SELECT * FROM {self._read(name)} WHERE NOT {quote(EMPTY)}")
         self._tables[name].readers = readers
         return [str(table) for table in self._tables.values()], name
 
@@ -373,11 +377,11 @@ class StageWriter:
             )
             others = with_moved(cuboid, own, asked, self._list_counts(cuboid))
             self._cells_of[cuboid] = self._table("with_shown", f"SELECT * FROM {own}\nUNION ALL BY NAME\n({others})")
-        if cuboid.reached is not None and cuboid.has_vanished:
-            self._cells_of[cuboid] = self._table("with_vanished", self._with_vanished(cuboid, *cuboid.reached))
         if completing := self._plan.completing(cuboid):
             members = [self._time.write_gaps(each, self._read(self._cells(each))) for each in completing]
             self._cells_of[cuboid] = self._completed(cuboid, self._cells_of[cuboid], completing, members)
+        if cuboid.reached is not None and cuboid.has_vanished:
+            self._cells_of[cuboid] = self._table("with_vanished", self._with_vanished(cuboid, *cuboid.reached))
         for order in self._plan.ordered.get(cuboid, ()):
             cells = self._time.write_order(cuboid, order, self._read(self._cells_of[cuboid]))
             self._cells_of[cuboid] = self._table("ordered", cells)
@@ -418,14 +422,14 @@ class StageWriter:
         if isinstance(window, AtEnd):
             coarse = replace(cuboid, windows=cuboid.windows[:-1], ends=None, reached=None).plus(window.last.own)
             columns = self._merged_columns(cuboid, rows, needs, lambda part, read: part.merged(read))
-            pairs = [(one, one & ~coarse.bits(window.last.own)) for one in groupings]
+            pairs = [(one, one & ~coarse.bits(window.last.accounts)) for one in groupings]
             ends = self._last_members(coarse, window.last, {to for _, to in pairs})
             return write_cells_at_ends(cuboid, window.last, rows, pairs, columns, (self._share(cells), ends))
         there = ""
         if window.counts_members:
             found = [replace(measure, name=self._column(*key)) for key, measure in needs.aggregates.items()]
             there = f"({' OR '.join(map(has_value, found))})"
-        columns = [column for key in cuboid.keys for column in _columns_of(key)]
+        columns = [column for key in cuboid.keys for column in columns_of(key)]
         columns += [quote(EMPTY)] if cuboid.has_empty else []
         source, counted = self._counted(rows, needs, lambda: places(window, cuboid, groupings, there))
         columns += self._merged_columns(
@@ -520,13 +524,15 @@ class StageWriter:
         last = cuboid.ends[1]
         return keep_last_rows(last, facts.level(last.level), self._read(self._last_members(*cuboid.ends)))
 
-    def _with_vanished(self, cuboid: Cuboid, coarse: Cuboid, per: Per) -> str:
+    def _with_vanished(self, cuboid: Cuboid, coarse: Cuboid, per: Per | ExtremeMember | Rivals) -> str:
         """Write the cells of a cuboid with those of members of which a measure reads only rows of other times."""
         own, needs = self._cells_of[cuboid], self._plan.needs(cuboid)
         counts = self._list_counts(cuboid)
         moved, members = self._plan.vanished(cuboid)
         parts = [with_moved(cuboid, self._read(own), self._read(self._cells(each)), counts) for each in moved]
-        if members is not None:
+        if members is not None and isinstance(per, Rivals):
+            parts.append(self._write_rivals(cuboid, coarse, members))
+        elif members is not None and not isinstance(per, Rivals):
             groupings = sorted(self._plan.needs(coarse).groupings)
             pairs = [(one, target(per, coarse, one)) for one in groupings]
             known = [(one, to, cuboid.projected(to, members)) for one, to in pairs if to in needs.groupings]
@@ -540,6 +546,17 @@ class StageWriter:
         others = "\nUNION BY NAME\n".join(parts)
         return f"SELECT * FROM {self._read(own)}\nUNION ALL BY NAME\n({others})"
 
+    def _write_rivals(self, cuboid: Cuboid, shown: Cuboid, members: Cuboid) -> str:
+        """Write the missing cells of all members in the periods that another cuboid with the same keys shows."""
+        periods = Cuboid(tuple(key for key in cuboid.keys if key not in members.keys))
+        groupings = sorted(self._plan.needs(cuboid).groupings)
+        pairs = [(cuboid.projected(one, periods), one, cuboid.projected(one, members)) for one in groupings]
+        sources = [(self._share(self._with_arrays(shown)), one, of) for of, one, _ in pairs]
+        if (times := self._plan.times_of_per(cuboid, members)) is not None:
+            sources += [(self._share(self._cells(times)), of, of) for of, _, _ in pairs]
+        tables = self._cells_of[cuboid], self._table("periods", write_periods(periods, sources)), self._cells(members)
+        return with_all(periods, cuboid, members, pairs, [*map(self._share, tables)], self._list_counts(cuboid))
+
     def _with_ends(self, cuboid: Cuboid, coarse: Cuboid, last: LastMember) -> str:
         end, known = AtEnd("", "", last), self._plan.needs(cuboid).groupings
         groupings = [one for one in sorted(self._plan.needs(coarse).groupings) if target(end, coarse, one) in known]
@@ -551,7 +568,7 @@ class StageWriter:
         known = {key for each in completing for key in each.keys}
         rest = [key for key in cuboid.keys if key not in known]
         if rest:
-            names = ", ".join(column for key in rest for column in _columns_of(key))
+            names = ", ".join(column for key in rest for column in columns_of(key))
             shown = f"SELECT DISTINCT {names} FROM {self._read(cells)} WHERE {quote(GROUPING)} = 0"
             members = [*members, self._table("shown", shown)]
         sources = [f"{self._read(name)} AS m{i}" for i, name in enumerate(members)]
@@ -564,7 +581,7 @@ class StageWriter:
             keys = [key for _, key in cuboid.shown(grouping)]
             if not keys:
                 continue
-            columns = [column for key in keys for column in _columns_of(key)]
+            columns = [column for key in keys for column in columns_of(key)]
             same = [f"c.{quote(GROUPING)} = {grouping}"]
             same += [f"c.{quote(key.name)} IS NOT DISTINCT FROM a.{quote(key.name)}" for key in keys]
             counts = [f"0 AS {quote(name)}" for name in self._list_counts(cuboid)]
@@ -649,6 +666,8 @@ class StageWriter:
             join, value = self._join(view, measure, name, f"j{i}")
             joins.append(join)
             columns.append(f"{value} AS {quote(measure.name)}")
+            if isinstance(measure.calculation, AtEnd) and measure.calculation.last.whole:
+                columns.append(f"j{i}.{quote(GROUPING)} IS NOT NULL AS {name_found(measure.name)}")
         source = "\n".join([f"{self._read(name)} AS c", *joins])
         return self._table("step", f"SELECT{listed(columns)}\nFROM {source}")
 
@@ -663,7 +682,8 @@ class StageWriter:
         if isinstance(calculation, Per | ExtremeMember):
             of = self._plan.measure(calculation.of)
             there = ""
-            if inner.cuboid.has_vanished and (looking := self._plan.along_time(inner, of.name)):
+            is_open = isinstance(calculation, Per) and inner.cuboid.has_vanished
+            if is_open and (looking := self._plan.along_time(inner, of.name)):
                 known = (f"{quote(name)} IS NOT NULL" for name in looking)
                 there = f"{quote(EMPTY)} IS NULL OR {' OR '.join(known)}"
             return finer_join(calculation, of, table, alias, cuboid, inner.cuboid, groupings, there)
@@ -740,11 +760,6 @@ class StageWriter:
 
 def _part(place: int, column: str) -> str:
     return f"#part {place} {column}"
-
-
-def _columns_of(key: Key) -> list[str]:
-    """Return the columns of a level among the cells: its member and, if it has one, its sort key."""
-    return [quote(key.name), *([quote(sort_key(key.name))] if key.level.order.key else [])]
 
 
 def _grouping_sets(keys: Sequence[str], groupings: Iterable[int]) -> str:

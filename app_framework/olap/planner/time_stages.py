@@ -27,7 +27,7 @@ from app_framework.olap.calendars.day_sets import (
 )
 from app_framework.olap.calendars.days import DayTable, valued_column
 from app_framework.olap.calendars.levels import divides, filters_calendar, is_in_calendar
-from app_framework.olap.calendars.table import HAS_FACTS, NUMBER, Calendar, Columns, write_calendar
+from app_framework.olap.calendars.table import COUNTS, HAS_FACTS, NUMBER, Calendar, Columns, write_calendar
 from app_framework.olap.model.calculation import AtEnd, LastMember
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Level, Path, read_by
@@ -79,12 +79,13 @@ class TimeStageWriter:
         def write() -> str:
             if source in self.known:
                 return self.known[source].write_table(self.where.bind)
-            return write_calendar(source.calendar, read(source.facts), read(source.listed) if source.listed else None)
+            tables = read(source.facts), read(source.listed) if source.listed else None
+            return write_calendar(source.calendar, *tables, self.where.over(CalendarRows(source.calendar, {})).write)
 
         return self._add_once("days", source, write)
 
-    def _write_pairs(self, source: CalendarSource, shown: Sequence[Level], apart: Sequence[Level]) -> str:
-        """Write each day with those that it reads after all shifts, for cells that show some levels."""
+    def _write_pairs(self, source: CalendarSource, keys: Sequence[Key], apart: Sequence[Level]) -> str:
+        """Write each day with those that it reads after all shifts, and the members of keys on the way there."""
         calendar, days, pairs = source.calendar, self._write_calendar(source), ""
         columns, counted = [_apart(i) for i in range(len(apart))], ""
         if apart and calendar.asked is None:
@@ -92,11 +93,20 @@ class TimeStageWriter:
             members = [f"{quote(names[level])} AS {calendar.column(level)}" for level in calendar.levels]
             members += [f"{quote(names[level])} AS {name}" for level, name in zip(apart, columns, strict=True)]
             counted = f"SELECT {', '.join(members)} FROM {self.cells(source.facts)} WHERE {_GROUPING} = 0"
-        for move in calendar.moves:
-            is_single = move.level in calendar.clock[-1:] and {*calendar.clock} <= {*shown}
+            if calendar.selected:
+                later = f"{days}, (SELECT DISTINCT {', '.join(columns)} FROM ({counted}))"
+                counted += f" UNION ALL BY NAME SELECT * FROM {later} WHERE {COUNTS} AND NOT {HAS_FACTS}"
+        carried: list[str] = []
+        for done, move in enumerate(calendar.moves):
+            shown = {key.stands_for or key.level for key in keys if key.shifts <= done}
+            is_single = move.level in calendar.clock[-1:] and {*calendar.clock} <= shown
             reach = f"({write_reach(calendar, move, days, counted, columns)})"
             own = write_pairs(calendar, move, (days, reach), columns, is_single=is_single)
-            pairs = chain_pairs(f"({pairs})", f"({own})", columns) if pairs else own
+            pairs = chain_pairs(f"({pairs})", f"({own})", columns, carried) if pairs else own
+            if read := _read_members(calendar, [key for key in keys if key.shifts == done + 1]):
+                added = ", ".join(f"{sql} AS {name}" for name, sql in read.items())
+                pairs = f"SELECT p.*, {added} FROM ({pairs}) AS p JOIN {days} AS s ON s.{NUMBER} = p.{READ}"
+                carried += read
         return self._add_once("pairs", pairs, lambda: pairs)
 
     def write_moved(self, cuboid: Cuboid, cells: str, columns: Sequence[str], *, is_moved: bool = True) -> str:
@@ -116,8 +126,8 @@ class TimeStageWriter:
         read += [f"f.{quote(names[e])} IS NOT DISTINCT FROM {calendar.column(e, 's.')}" for e in list_grain(calendar)]
         joins = {}
         for grouping in groupings:
-            shown = [key.level for _, key in cuboid.shown(grouping)]
-            apart = [level for level in shown if _is_apart(level, calendar) and is_moved]
+            shown = [key for _, key in cuboid.shown(grouping)]
+            apart = [key.level for key in shown if _is_apart(key.level, calendar) and is_moved]
             pairs = f"(SELECT {NUMBER}, {NUMBER} AS {READ} FROM {days})"
             pairs = self._write_pairs(source, shown, apart) if is_moved else pairs
             same = [f"f.{quote(names[level])} IS NOT DISTINCT FROM p.{_apart(i)}" for i, level in enumerate(apart)]
@@ -128,16 +138,16 @@ class TimeStageWriter:
         members, parts = CalendarRows(calendar, names), []
         for grouping, join in joins.items():
             keys = [key for _, key in cuboid.shown(grouping)]
-            values = [members.level(key.level) for key in keys]
+            values = [members.read_key(key) for key in keys]
             found = [f"{value} AS {quote(key.name)}" for key, value in zip(keys, values, strict=True)]
             found += [
-                f"min({members.sort_key(key.level, '')}) AS {quote(sort_key(key.name))}"
-                for key in keys
-                if key.level.order.key
+                f"min({members.read_order(key)}) AS {quote(sort_key(key.name))}" for key in keys if key.level.order.key
             ]
             filters = [self.where.over(members).write(one) for one in time.list_moved_filters(cuboid, calendar)]
             filters.append(f"f.{_GROUPING} = {time.group_moved(cuboid, grouping)}")
-            kept = write_cell_days(calendar, [key.level for key in keys if calendar.has(key.level)], filters)
+            kept = write_cell_days(
+                calendar, [key.level for key in keys if calendar.has(key.level) and not key.shifts], filters
+            )
             by = f"GROUP BY {', '.join(values)}" if values else "HAVING count(*) > 0"
             parts.append(
                 f"SELECT {', '.join([*found, *columns, f'{grouping} AS {_GROUPING}'])}\nFROM {join}\nWHERE {kept}\n{by}"
@@ -154,7 +164,7 @@ class TimeStageWriter:
         calendar, days = source.calendar, self._write_calendar(source)
         levels = [level for level in calendar.levels if last.decides(level)]
         places = f"({write_places(calendar, days, levels)})"
-        valued = self.add("valued", self._write_valued(source, last, view, places))
+        valued = "" if last.whole else self.add("valued", self._write_valued(source, last, view, places))
         times = _list_times(cuboid, last)
         alike: dict[tuple[Key, ...], list[int]] = {}
         for grouping in groupings:
@@ -163,11 +173,7 @@ class TimeStageWriter:
             keys: [key.level for key in keys if key.level in last.own and _is_apart(key.level, calendar)]
             for keys in alike
         }
-        pairs = {
-            keys: self._write_pairs(source, [key.level for key in keys], apart[keys])
-            for keys in alike
-            if calendar.moves
-        }
+        pairs = {keys: self._write_pairs(source, keys, apart[keys]) for keys in alike if calendar.moves}
         found = [f"{calendar.column(level, 'm.')} AS {_at(level)}" for level in last.path]
         decided = [key.level for key in list_decided(cuboid, last) if key.level not in last.path]
         found += [f"{calendar.column(level, 'm.')} AS {_at(level)}" for level in decided]
@@ -262,16 +268,17 @@ class _CellDays:
         days, pairs, places, valued = tables
         own = self.last.own
         times = [key for key in self.keys if key.level not in own]
-        columns = [f"{self.calendar.column(key.level, 't.')} AS {quote(key.name)}" for key in times]
+        columns = [f"{CalendarRows(self.calendar, {}).read_key(key)} AS {quote(key.name)}" for key in times]
+        columns += [f"p.{READ}"] if self.last.whole else []
         columns += [f"p.{_apart(i)}" for i in range(len(self.apart))]
         source = f"{days} AS t JOIN {places} AS m ON m.{NUMBER} = t.{NUMBER}"
         if pairs:
             source = (
                 f"{days} AS t JOIN {pairs} AS p ON p.{NUMBER} = t.{NUMBER} JOIN {places} AS m ON m.{NUMBER} = p.{READ}"
             )
-        kept = write_cell_days(self.calendar, [key.level for key in times], filters)
+        kept = write_cell_days(self.calendar, [key.level for key in times if not key.shifts], filters)
         if with_facts and self.calendar.asked is None:
-            kept += f" AND t.{HAS_FACTS}"
+            kept += f" AND t.{COUNTS}"
         elif with_facts:
             cell = ", ".join(self.calendar.column(key.level, "t.") for key in times) or "true"
             kept += f"\nQUALIFY t.{HAS_FACTS} OR NOT bool_or(t.{HAS_FACTS}) OVER (PARTITION BY {cell})"
@@ -302,9 +309,25 @@ class CalendarRows(RowSource):
             return self._calendar.sort_column(level, "t.")
         return f"f.{quote(sort_key(self._others[level]))}"
 
+    def read_key(self, key: Key) -> str:
+        """Return the SQL of the member of a key. The pairs `p` have those of days that shifts lead to."""
+        return f"p.{quote(key.name)}" if key.shifts and self._calendar.has(key.level) else self.level(key.level)
+
+    def read_order(self, key: Key) -> str:
+        """Return the same for its sort key."""
+        is_paired = key.shifts and self._calendar.has(key.level)
+        return f"p.{quote(sort_key(key.name))}" if is_paired else self.sort_key(key.level, "")
+
     def source(self, joins: Iterable[Path]) -> str:
         """Return the alias of the days."""
         return "t"
+
+
+def _read_members(calendar: Calendar, keys: Sequence[Key]) -> dict[str, str]:
+    """Return the SQL of the members and sort keys that a day `s` has, by their columns among the cells."""
+    known = [key for key in keys if calendar.has(key.level)]
+    found = {quote(key.name): calendar.column(key.level, "s.") for key in known}
+    return found | {quote(sort_key(e.name)): calendar.sort_column(e.level, "s.") for e in known if e.level.order.key}
 
 
 def write_empty_ends(
@@ -325,6 +348,8 @@ def write_empty_ends(
     values = _write_finer_cell(last, coarse, groupings, finer, "l")
     same = [f"f.{name} IS NOT DISTINCT FROM {sql}" for name, sql in values.items()]
     columns = [f"{sql} AS {name}" for name, sql in values.items()]
+    others = (key for key in finer.keys if key.level.order.key and not last.decides(key.level))
+    columns += [f"c.{quote(sort_key(key.name))}" for key in others]
     ordered = (key for key in list_decided(finer, last) if key.level.order.key)
     columns += [
         f"CASE WHEN {values[quote(key.name)]} IS NOT NULL THEN l.{_at(key.level, 'order ')} END"
@@ -387,7 +412,7 @@ def write_cells_at_ends(
         tables: the tables with the cells of each account and day, and with the last members.
     """
     names, times = _name_keys(rows), _list_times(cuboid, last)
-    accounts = [key for key in cuboid.plus(last.own).keys if key.level in last.own]
+    accounts = [key for key in cuboid.plus(last.own).keys if key.level in last.accounts]
     same = [f"f.{quote(names[level])} IS NOT DISTINCT FROM l.{_at(level)}" for level in last.path]
     parts = []
     for grouping, of in groupings:
@@ -412,7 +437,8 @@ def keep_last_rows(last: LastMember, member: str, ends: str) -> str:
 
 def _list_times(cuboid: Cuboid, last: LastMember) -> list[Key]:
     """Return the keys on which the last member of a cell depends."""
-    return [key for key in cuboid.keys if is_in_calendar(key.level, last.level) or key.level in last.own]
+    keys = (key for key in cuboid.keys if not (last.whole and key.shifts))
+    return [key for key in keys if is_in_calendar(key.level, last.level) or key.level in last.own]
 
 
 def _match_time(last: LastMember, coarse: Cuboid, alias: str) -> str:

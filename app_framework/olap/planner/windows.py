@@ -163,6 +163,8 @@ def has_value(measure: Measure) -> str:
 def shift(calculation: Shift, of: Measure, cuboid: Cuboid, groupings: Groupings) -> str:
     """Write a shift that is not strict. It skips cells without a value, and is null for them."""
     value, there = quote(calculation.of), has_value(of)
+    if cuboid.reached is not None and cuboid.has_vanished and not isinstance(cuboid.reached[1], Per):
+        there = f"({there} AND {quote(EMPTY)} IS NULL)"  # a rank compares the values that the query shows
     function = (
         f"lag({value}, {calculation.offset})" if calculation.offset >= 0 else f"lead({value}, {-calculation.offset})"
     )

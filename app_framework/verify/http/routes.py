@@ -28,8 +28,11 @@ from app_framework.web.encoding import dumps
 from app_framework.web.errors import InvalidBodyError
 from app_framework.web.openapi import BINARY, JSON, about, answers
 from app_framework.web.request_body import JsonBody, RequestBody, Seconds
+from app_framework.web.request_middleware import REQUEST_CONTEXT
 
 SECONDS_MAX = 3_600.0
+MORE_S = 110.0
+"""The time for copying the rows and for making a difference small. `af verify` waits a little longer."""
 ZIP = "application/zip"
 COORDINATES = "coordinates"
 _HEADERS = {"X-Count": "Number of rows in the file."}
@@ -78,6 +81,7 @@ async def verify_cube(
     A node runs one verification at a time, over a copy of some rows.
     """
     target, stopping = manager.cube(cube), threading.Event()
+    request.scope[REQUEST_CONTEXT].extend(verification.seconds + MORE_S)
 
     def run() -> dict[str, object]:
         if not _running.acquire(blocking=False):

@@ -92,6 +92,7 @@ def _list_counterparts(
     if (
         len(calendars) < len(found)
         or any(each.kind not in (*ALONG_DAYS, *AGGREGATIONS, "formula", "filter") for each in measures)
+        or any("keep" in each.options for each in along)
         or any(window.counts_members for window in windows)
         or not all(_has_place(statement, calendar) for calendar in calendars)
     ):

@@ -1,0 +1,63 @@
+"""Warnings about models that are valid, but hardly compute what their authors mean."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from app_framework.olap.model.calculation import Ancestor, Cumulative, Filtered
+from app_framework.olap.model.cube_model import CalculatedMeasure, CubeModel, FormulaMeasure, uses_of
+from app_framework.olap.model.definition import MeasureDefinition
+from app_framework.olap.model.dimension import Level, why_cut
+
+
+def list_warnings(model: CubeModel) -> Iterator[str]:
+    """Yield the warnings about a model, each beginning with the part that it is about."""
+    for hierarchy in model.hierarchies:
+        if why := why_cut(hierarchy.levels):
+            yield f"hierarchy {hierarchy.full_name}: {why}"
+    written = {each.name: each for each in model.definition.measures} if model.definition else {}
+    for name, running in written.items():
+        measure = model.measures.get(name)
+        step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+        if not isinstance(step, Cumulative) or "aggregate" in running.options:
+            continue
+        if share := written.get(_find_share(model, step.of, step.level)):
+            inner = f"running_{share.argument}"
+            kind = "parent_share" if share.kind.startswith("parent") else "share"
+            yield (
+                f"measure {name!r}: it adds up the share {step.of!r} of each {step.level.name!r}, which soon exceeds "
+                f"100 %. For the share of the running total, write `{inner}: "
+                f"{_spell('cumulative', share.argument, running)}` and `{name}: {_spell(kind, inner, share)}`. "
+                "If the sum is meant, add `aggregate: sum`."
+            )
+
+
+def _find_share(model: CubeModel, name: str, way: Level) -> str:
+    """Return the share, or the total in a division, that has another whole for each member of a level; "" if none.
+
+    Shares of one whole add up to 100 %, as in a Pareto chart.
+    """
+    left, seen = [(name, False)], set[tuple[str, bool]]()
+    while left:
+        name, is_divided = left.pop()
+        measure = model.measures[name]
+        step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+        if isinstance(step, Ancestor) and (step.share or is_divided):
+            if all(way not in each.levels for each in step.hierarchies):
+                return name
+        elif step is None or isinstance(step, Filtered):
+            is_divided |= isinstance(measure, FormulaMeasure) and "/" in measure.text
+            left += sorted(more := {(used, is_divided) for used in uses_of(measure)} - seen)
+            seen |= more
+    return ""
+
+
+def _spell(kind: str, of: str, like: MeasureDefinition) -> str:
+    """Return a measure with the options of another one as YAML."""
+
+    def spell(value: object) -> str:
+        if isinstance(value, list | tuple):
+            return f"[{', '.join(map(spell, value))}]"
+        return "null" if value is None else str(value)
+
+    return "{" + ", ".join(f"{key}: {spell(value)}" for key, value in {kind: of, **like.options}.items()) + "}"

@@ -1,0 +1,116 @@
+"""The periods of calendars: tables of periods without a level of the date, and levels that follow from a period.
+
+The name of a month may be in another hierarchy than the month. Only the days show that it changes with the month, so
+that a year to date must leave it behind, while a weekday cuts every month and stays.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Any
+
+from app_framework.database.model.quoting import quote
+from app_framework.olap.calendars.levels import decides, is_above, is_date, is_placed
+from app_framework.olap.calendars.survey import Survey, names_time
+from app_framework.olap.model.calendar import TIMES
+from app_framework.olap.model.dimension import Join, Level, Path
+
+
+def reads_only(level: Level, table: Path) -> bool:
+    """Return whether a level reads nothing but a referenced table and those behind it."""
+    return bool(level.joins) and all(path[: len(table)] == table for path in level.joins)
+
+
+def add_traits(level: Level, **traits: Any) -> Level:
+    """Return a level with further traits of its periods."""
+    return replace(level, period=replace(level.period, **traits))
+
+
+def mark_following(survey: Survey, levels: Sequence[Level]) -> list[Level]:
+    """Return the levels of one calendar, each with those in whose periods it has one member."""
+    known = [each for each in levels if not each.timed and (each.of_day or (survey.join and each.role == "listed"))]
+    found: dict[Level, list[str]] = {}
+    for way in (each for each in known if not is_date(each)):
+        path = _list_path(way, known)
+        if not is_placed(path) and (way.ordinal or way.day or way.part):
+            continue
+        beside = (e for e in known if e not in path and not is_above(way, e) and not is_date(e))
+        # Parts of a date are known to each other without a look at the days.
+        unknown = [e for e in beside if not decides(path, e) and not (e.part and all(each.part for each in path))]
+        for level in survey.list_following(path, unknown):
+            found.setdefault(level, []).append(way.full_name)
+    return [add_traits(level, follows=tuple(ways)) for level, ways in found.items()]
+
+
+def list_periods(days: Survey, join: Join, levels: Sequence[Level]) -> list[Level]:
+    """Return the levels of a referenced table as those of a calendar without a level of the date; none if it is none.
+
+    Levels that cut the periods, such as the weekday, stay outside the calendar.
+    """
+    assert join.reference is not None
+    own = [each for each in levels if reads_only(each, join.path) and not each.date and not each.slicing]
+    for column in _list_date_columns(join) if own else ():
+        survey = replace(days, join=join, day=column and f"{quote(join.alias)}.{quote(column)}")
+        is_joined = join.reference.target_columns == (column,)
+        names = {".".join((*join.path, column))}
+        names |= {".".join((*join.path[:-1], *join.reference.source_columns))} if is_joined else set()
+        computed = [each for each in levels if each.date in names]
+        if any(map(is_date, computed)):
+            return []
+        times = [*computed, *own]
+        paths = [_list_path(each, times) for each in times if each.date or names_time(_spell(each))]
+        paths = [path for path in paths if not path[0].ordinal]
+        if paths and (is_joined or _is_calendar(survey, paths)):
+            return _enlist(survey, paths, times, computed[0].date if computed else min(names))
+    return []
+
+
+def _list_date_columns(join: Join) -> Iterator[str]:
+    """Yield the columns that may have the dates of a table, its key first. The last one, "", stands for none."""
+    dates = [name for name, column in join.table.columns.items() if column.type.family in TIMES]
+    yield from sorted(dates, key=lambda name: name not in join.table.key)
+    yield ""
+
+
+def _is_calendar(survey: Survey, paths: Sequence[Sequence[Level]]) -> bool:
+    """Return whether a table is one of periods. A table of planes has years, too."""
+    longest = max(paths, key=len)
+    is_spelled = len(longest) > 1 and all(names_time(_spell(level)) for level in longest)
+    if survey.is_empty:
+        return survey.is_named
+    if not survey.day:
+        return survey.is_named or (is_spelled and survey.has_row_per_period(longest))
+    if not survey.is_named and not is_spelled:
+        return False
+    dates = survey.dates
+    return dates.is_numbered or (dates.is_regular and (survey.is_named or dates.days == dates.rows))
+
+
+def _enlist(survey: Survey, paths: Sequence[Sequence[Level]], levels: Sequence[Level], date: str) -> list[Level]:
+    """Return the levels of periods, and those that follow from them, as columns of a calendar table."""
+    longest = max(paths, key=len)
+    steps = {level for path in paths if len(path) > 1 or len(longest) == 1 for level in path}
+    others = [level for level in levels if level not in steps and not level.date]
+    finest = [path for path in paths if path[-1] in steps]
+    steps |= {*others} if survey.is_empty else {e for path in finest for e in survey.list_following(path, others)}
+    anchor = next((each for each in levels if each.date), longest[0]).full_name
+    is_public, found = survey.is_named or survey.dates.is_numbered, [each for each in levels if each.date == date]
+    for level in (each for each in levels if each in steps and not each.date):
+        traits = {"anchor": anchor, "is_listed": True, "is_public": is_public, "is_doubtful": survey.is_empty}
+        found.append(add_traits(replace(level, date=date, role="listed"), **traits))
+    ways = {path[-1] for path in finest}
+    found = [
+        add_traits(each, fault=survey.explain_disorder(_list_path(each, found))) if each in ways else each
+        for each in found
+    ]
+    return [*found, *mark_following(survey, found)]
+
+
+def _list_path(way: Level, levels: Sequence[Level]) -> list[Level]:
+    return sorted((each for each in levels if each == way or is_above(each, way)), key=lambda each: each.ordinal)
+
+
+def _spell(level: Level) -> str:
+    """Return the name of a level with its expression, which has the names of its table and columns."""
+    return f"{level.name} {level.expression.text}"

@@ -1,0 +1,160 @@
+"""Surveys of referenced tables when a model is built: whether one is a calendar, and how its levels fit together."""
+
+# ruff: noqa: S608 - names are quoted, expressions are checked
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+from app_framework.database.errors import EngineError
+from app_framework.database.model.quoting import quote
+from app_framework.olap.calendars.checks import write_is_period
+from app_framework.olap.calendars.levels import order_in_time
+from app_framework.olap.calendars.placeholders import write_is_placeholder
+from app_framework.olap.model.calendar import CALENDAR, DAY
+from app_framework.olap.model.dimension import Join, JoinTree, Level
+
+if TYPE_CHECKING:
+    from app_framework.database import Database
+
+MOST = 0.9
+"""The part of the rows or periods that must fit. The others are mistakes, for which queries are refused."""
+_REGULAR_MIN = 0.6
+"""The part of the dates that come a day, week, month or quarter after another one. Working days are four of five."""
+_WORDS = re.compile(r"(?:dim|fiscal)?(?:date|day|week|month|period|quarter|year|time|cal|calendar|fy|yr|moy|qoy)s?")
+_SOME_YEARS = f"""(SELECT CAST(range AS DATE) AS "#day"
+FROM range(DATE '1990-01-01', DATE '2050-01-01', INTERVAL 1 DAY)) AS {CALENDAR}"""
+
+
+def names_time(text: str) -> bool:
+    """Return whether a name has a word for a period.
+
+    >>> [names_time(name) for name in ("DimDate", "fiscal_periods", "updates")]
+    [True, True, False]
+    """
+    return any(_WORDS.fullmatch(word.lower()) for word in re.findall(r"[A-Z]?[a-z]+|[A-Z]+", text))
+
+
+@dataclass(frozen=True, slots=True)
+class DateCounts:
+    """The dates of a table, without placeholders."""
+
+    rows: int = 0
+    days: int = 0
+    numbered: int = 0  # the rows whose key is like 20240131 or 202401
+    regular: int = 0  # the dates at a usual distance from the one before
+
+    @property
+    def is_numbered(self) -> bool:
+        """Whether the keys spell the dates."""
+        return self.numbered > MOST * self.rows
+
+    @property
+    def is_regular(self) -> bool:
+        """Whether the dates follow each other as periods do."""
+        return self.regular > _REGULAR_MIN * self.days
+
+
+@dataclass(eq=False, repr=False)
+class Survey:
+    """Asks about the rows of a referenced table; without one, about the days of some decades."""
+
+    database: Database
+    tree: JoinTree
+    join: Join | None = None
+    day: str = ""  # the SQL of the date of a row, if it has one
+
+    @cached_property
+    def dates(self) -> DateCounts:
+        """The counts of its dates."""
+        if not self.day or self.join is None or self.join.reference is None:
+            return DateCounts()
+        key = f"CAST({quote(self.join.alias)}.{quote(self.join.reference.target_columns[0])} AS VARCHAR)"
+        numbered = f"count(*) FILTER ({key} IN (strftime({DAY}, '%Y%m%d'), strftime({DAY}, '%Y%m')))"
+        step = f"{DAY} - lag({DAY}) OVER (ORDER BY {DAY})"
+        days = f"SELECT count(*), {numbered}, {step} FROM {self._write_rows(())} GROUP BY {DAY}"
+        regular = "count(*) FILTER (step IN (1, 7) OR step BETWEEN 28 AND 35 OR step BETWEEN 89 AND 92)"
+        found = self._ask(f"SELECT sum(n), count(*), sum(keys), {regular} FROM ({days}) AS days(n, keys, step)")
+        return DateCounts(*(count or 0 for count in found))
+
+    @cached_property
+    def is_empty(self) -> bool:
+        """Whether the table has no rows yet."""
+        return self.join is not None and not self._ask(f"SELECT 1 FROM {quote(self.join.table.name)} LIMIT 1")
+
+    @property
+    def is_named(self) -> bool:
+        """Whether the table is called like a calendar."""
+        return self.join is not None and names_time(self.join.table.name)
+
+    def has_row_per_period(self, path: Sequence[Level]) -> bool:
+        """Return whether the members of a path tell the rows apart, and each member of its first level has several."""
+        members, first = ", ".join(map(self._read, path)), self._read(path[0])
+        several = f" AND count(DISTINCT {first}) < count(*)" if len(path) > 1 else ""
+        is_unique = f"count(DISTINCT ROW({members})) > {MOST} * count(*){several}"
+        return any(self._ask(f"SELECT {is_unique} FROM {self._write_periods(path)}"))
+
+    def list_following(self, path: Sequence[Level], levels: Sequence[Level]) -> list[Level]:
+        """Return the levels that have one member in each period of a path, or name the periods but for mistakes."""
+        if not levels:
+            return []
+        each = [f"count(DISTINCT {sql}) AS n{i}, min({sql}) AS m{i}" for i, sql in enumerate(map(self._read, levels))]
+        # A column that is null on most days, such as the name of a holiday, does not name its month.
+        each += [f"count({sql}) IN (0, count(*)) AS filled{i}" for i, sql in enumerate(map(self._read, levels))]
+        tests = []
+        for i, level in enumerate(levels):
+            is_one = f"n{i} <= 1 AND filled{i}"
+            is_name = f"avg(({is_one})::INTEGER) > {MOST} AND count(DISTINCT m{i}) > least(count(*) / 2, 11)"
+            tests.append(f"bool_and({is_one})" + ("" if level.of_day else f" OR ({is_name})"))
+        by = ", ".join(map(self._read, path))
+        periods = f"SELECT {', '.join(each)} FROM {self._write_periods(path, levels)} GROUP BY {by}"
+        found = self._ask(f"SELECT {', '.join(tests)} FROM ({periods})")
+        return [level for level, follows in zip(levels, found, strict=False) if follows]
+
+    def explain_disorder(self, path: Sequence[Level]) -> str:
+        """Return why the members of a path do not sort in the order of their dates, "" if they do."""
+        if not self.day or self.join is None:
+            return ""
+        members = ", ".join(map(self._read, path))
+        terms = (order_in_time(e).terms(self._read(e), f"min({e.order.key})") for e in path)
+        order = f"OVER (ORDER BY {', '.join(term for each in terms for term in each)})"
+        name = f"concat_ws(' ', {members})"
+        found = self._ask(
+            f"SELECT lag({name}) {order}, {name} FROM {self._write_periods(path)} GROUP BY {members}"
+            f" QUALIFY max({DAY}) < lag(min({DAY})) {order} ORDER BY ALL LIMIT 1"
+        )
+        if not found:
+            return ""
+        return (
+            f"in table {self.join.table.name!r}, {found[0]} sorts before {found[1]}, but comes later. Add the date as "
+            f"a level below {path[-1].name!r}, or give that level an `order`."
+        )
+
+    def _read(self, level: Level) -> str:
+        return level.of_day or level.sql
+
+    def _write_periods(self, path: Sequence[Level], others: Sequence[Level] = ()) -> str:
+        return f"{self._write_rows([*path, *others])} AND {write_is_period(path, self._read)}"
+
+    def _write_rows(self, levels: Sequence[Level]) -> str:
+        """Write the text after FROM for the rows that are no placeholders. It ends with a condition."""
+        if self.join is None:
+            return f"{_SOME_YEARS} WHERE true"
+        root = self.join.path
+        paths = {path for level in levels for path in level.joins | level.order.joins if path[: len(root)] == root}
+        rows = self.tree.from_referenced(root, self.tree.needed(paths))
+        return f"{rows} WHERE NOT {write_is_placeholder(DAY)}" if self.day else f"{rows} WHERE true"
+
+    def _ask(self, sql: str) -> Sequence[Any]:
+        """Return the first row of an answer; nothing if it has none, or if an expression fails on some row."""
+        try:
+            rows = self.database.query(sql.replace(DAY, f"CAST({self.day} AS DATE)") if self.day else sql)
+        except EngineError as error:
+            if error.kind == "interrupted":
+                raise
+            return ()
+        return rows[0] if rows else ()

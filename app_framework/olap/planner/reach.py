@@ -1,0 +1,113 @@
+"""The ways on which measures read rows of other times, so that they have values in cells without rows. It is pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+
+from app_framework.database.model.quoting import quote
+from app_framework.olap.calendars.levels import is_along
+from app_framework.olap.model.aggregation import COUNTS
+from app_framework.olap.model.calculation import (
+    Ancestor,
+    AnyCalculation,
+    At,
+    Closing,
+    Cumulative,
+    DateShift,
+    Filtered,
+    FunctionCall,
+    Rank,
+    Reach,
+    Shift,
+    Siblings,
+)
+from app_framework.olap.model.cube_model import CalculatedMeasure, FormulaMeasure, Measure, built_on, uses_of
+from app_framework.olap.model.dimension import Level, place_of
+from app_framework.olap.planner.cells import EMPTY
+
+Measures = Mapping[str, Measure]
+
+
+def find_reach(name: str, known: Measures, *, with_totals: bool = False) -> Reach:
+    """Return the ways of a measure, in an order that does not change.
+
+    With `with_totals`, a total over time and a fixed period are such ways, too.
+    """
+    found: list[DateShift | Level] = []
+    for step in _list_calculations(name, known):
+        is_single = isinstance(step, DateShift) and not any(map(_find_way, _list_calculations(step.of, known)))
+        if isinstance(step, DateShift) and is_single and not step.kept:
+            found.append(replace(step, of=""))
+        elif (way := _find_way(step)) and (with_totals or not isinstance(step, At | Ancestor)):
+            found.append(way)
+    return tuple(dict.fromkeys(found))
+
+
+def _find_way(step: AnyCalculation) -> Level | None:
+    if isinstance(step, Cumulative | Closing | DateShift):
+        return step.level
+    if isinstance(step, Shift):
+        return step.level if step.strict and step.level.date else None
+    if isinstance(step, At) or (isinstance(step, Ancestor) and not step.share):
+        levels = [level for each in step.hierarchies for level in each.levels]
+        return levels[-1] if levels and all(level.date for level in levels) else None
+    return None
+
+
+def _list_calculations(name: str, known: Measures) -> Iterator[AnyCalculation]:
+    return (part.calculation for part in built_on([name], known) if isinstance(part, CalculatedMeasure))
+
+
+def list_ways(reach: Reach) -> list[Level]:
+    """Return the levels along which a measure reads."""
+    return [way.level if isinstance(way, DateShift) else way for way in reach]
+
+
+def is_compared(step: AnyCalculation, level: Level) -> bool:
+    """Return whether a calculation reads the cells beside or above its own in the hierarchy of a level."""
+    if isinstance(step, Rank | Siblings):
+        return step.hierarchy is None or level in step.hierarchy.levels
+    if isinstance(step, Ancestor):
+        return any(level in each.levels for each in step.hierarchies)
+    return isinstance(step, Shift) and place_of(step.level) == place_of(level)
+
+
+def needs_no_rows(name: str, known: Measures, way: Level) -> bool:
+    """Return whether a measure reads other days, also through words that stay in their period along a level."""
+    left, seen = [name], {name}
+    while left:
+        measure = known[left.pop()]
+        step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+        if isinstance(step, Cumulative | Closing | DateShift):
+            return True
+        rolled_up = step.hierarchies if isinstance(step, At | Ancestor) else ()
+        if not isinstance(step, Shift) and not any(is_along(e, way) for each in rolled_up for e in each.levels):
+            left += (more := {*uses_of(measure)} - seen)
+            seen |= more
+    return False
+
+
+def mask_absent(name: str, known: Measures) -> FormulaMeasure:
+    """Return a measure that is null in cells that have no rows, and in which it finds no value at other times either.
+
+    A count or a formula with `coalesce` would otherwise make a rival of every member that the cube ever had.
+    """
+    of, left, seen, tests = known[name], [name], {name}, dict[str, str]()
+    while left:
+        part = known[left.pop()]
+        if not isinstance(part, CalculatedMeasure) or isinstance(part.calculation, FunctionCall):
+            left += sorted(more := {*uses_of(part)} - seen)
+            seen |= more
+        elif find_reach(part.name, known, with_totals=True):
+            tests[part.name] = f"{quote(part.name)} {'<> 0' if _is_count(part, known) else 'IS NOT NULL'}"
+    sql = f"CASE WHEN {' OR '.join([f'{quote(EMPTY)} IS NULL', *tests.values()])} THEN {quote(name)} END"
+    uses = tuple(dict.fromkeys([name, *tests]))
+    return FormulaMeasure(f"#present {name}", of.kind, of.text, of.type, of.partial, sql=sql, uses=uses)
+
+
+def _is_count(measure: Measure, known: Measures) -> bool:
+    step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+    if isinstance(step, Cumulative | Closing | DateShift | Shift | Filtered | At):
+        return _is_count(known[step.of], known)
+    return measure.kind in COUNTS

@@ -1,0 +1,205 @@
+"""Laws for measures along time together with other words. They ask questions of their own, about two words each.
+
+They need no naive statement, so they also cover lookups and Python functions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import closing
+from datetime import date, timedelta
+from itertools import cycle
+from random import Random
+from typing import TYPE_CHECKING, Any
+
+from app_framework.olap.calendars.placeholders import is_placeholder
+from app_framework.olap.cube import Cube
+from app_framework.olap.errors import QueryError
+from app_framework.olap.query import CubeQuery
+from app_framework.olap.restricted_cube import ReadableCube
+from app_framework.security.cube_rules import ReadablePart
+from app_framework.verify.comparison import Difference, same
+from app_framework.verify.questions import CALCULATION, INNER, Topics
+from app_framework.verify.raw_rows import RawRows, list_levels
+from app_framework.verify.statement import NaiveStatement, Question, names_in
+
+if TYPE_CHECKING:
+    from app_framework.olap.manager import Queryable
+
+SHIFTED = "A shifted measure shows what the measure shows for the earlier period"
+RIVALS = "Ranks and best members consider every member for which the measure has a value"
+LATER = "A period after the last row has the same numbers when a filter selects it as when all-members shows it"
+RULED = "A rule on another dimension leaves the calendar table whole"
+
+_OUTER = "outer_measure"
+_SHORTEST_MONTH = 28
+
+Word = Mapping[str, object]
+Values = dict[tuple[object, ...], Any]
+
+
+class PairLaws:
+    """Checks the laws in turn, along the dates of a cube.
+
+    Args:
+        cube: the cube.
+        raw: its rows.
+        topics: the names and members that questions can contain.
+        chance: decides the questions.
+        read: returns a question as a query of the verified version.
+    """
+
+    def __init__(
+        self, cube: Queryable, raw: RawRows, topics: Topics, chance: Random, read: Callable[[Question], CubeQuery]
+    ) -> None:
+        self._cube, self._topics, self._chance, self._read = cube, topics, chance, read
+        self._levels = [each for each in list_levels(cube) if each.full_name in raw.model.levels]
+        self._dates = [each for each in self._levels if each.role == "date" and not (each.timed or each.slicing)]
+        self._dates = [each for each in self._dates if not each.order.descending]  # a range follows the order
+        times = {each.dimension for each in self._levels if each.date}
+        self._accounts = {
+            levels[0]: name
+            for name, levels in topics.free.items()
+            if name.partition(".")[0] not in times and name not in topics.trees
+        }
+        statement = NaiveStatement(raw, {})
+        self._sums = [name for name in topics.measures if statement.measures[name].kind in ("sum", "count")]
+        # A measure that ignores filters, or reads another scenario, has other days than the question.
+        self._measures = [
+            name
+            for name in statement.measures
+            if not any("ignore" in each.options for each in statement.built_on(name))
+            and not any(each in raw.model.slicing or each.dimension in times for each in statement.fixed_levels(name))
+        ]
+        self._laws = cycle([self._check_shifted, self._check_rivals, self._check_later, self._check_ruled])
+
+    def check_next(self) -> Difference | None:
+        """Return how the next law is broken; None if it holds, or does not apply.
+
+        Raises:
+            QueryError: the language refuses the two words together.
+        """
+        if not self._dates or not self._measures:
+            return None
+        level = self._chance.choice(self._dates).full_name
+        found = self._ask({"measures": [INNER], "levels": [level], "define": {INNER: {"count": "*"}}})
+        days = sorted(day for (day,) in found if isinstance(day, date) and not is_placeholder(day))
+        return next(self._laws)(level, days) if days else None
+
+    def _check_shifted(self, level: str, days: list[date]) -> Difference | None:
+        earlier = _find_month(self._chance.choice(days))
+        later = _find_month(earlier[1] + timedelta(1))
+        if earlier[0] < days[0] or later[1] > days[-1]:
+            return None
+        of = self._chance.choice(self._measures)
+        daily: list[Word] = [{"per": [level], "aggregate": "max", "of": of}, {"max_member": of, "level": level}]
+        inner = self._chance.choice([*daily, self._draw_along(of, level), self._draw_across(of)])
+        define = {INNER: inner, CALCULATION: {"date_shift": INNER, "level": level, "by": "P1M"}}
+        shown = self._chance.sample([*self._accounts], self._chance.randint(0, bool(self._accounts)))
+        moved, own = (
+            {"measures": [name], "levels": shown, "where": _select(level, *month), "define": define}
+            for name, month in ((CALCULATION, later), (INNER, earlier))
+        )
+        return _compare(SHIFTED, moved, self._ask(moved), own, self._ask(own))
+
+    def _check_rivals(self, level: str, days: list[date]) -> Difference | None:
+        if not self._accounts or not self._sums:
+            return None
+        account, day = self._chance.choice([*self._accounts]), self._chance.choice(days)
+        define = {
+            INNER: self._draw_along(self._chance.choice(self._sums), level),
+            CALCULATION: {"rank": INNER, "hierarchy": self._accounts[account]},
+            _OUTER: {"max_member": INNER, "level": account},
+        }
+        ranks = {"measures": [CALCULATION], "levels": [account], "where": _select(level, day, day), "define": define}
+        every = {**ranks, "measures": [INNER], "all-members": [account]}
+        # A count of 0 is no value, and the last digits of doubles may decide a tie.
+        values = {cell: value for cell, value in self._ask(every).items() if value is not None and value > 0}
+        expected = {
+            cell: 1 + sum(other > value for other in values.values())
+            for cell, value in values.items()
+            if not isinstance(value, float) or sum(same(value, other) for other in values.values()) == 1
+        }
+        firsts = [cell[0] for cell, rank in expected.items() if rank == 1]
+        best = {**ranks, "measures": [_OUTER], "levels": []}
+        return _compare(RIVALS, ranks, self._ask(ranks), every, expected) or _compare(
+            RIVALS, best, self._ask(best), every, {(): firsts[0]} if len(firsts) == 1 else {}
+        )
+
+    def _check_later(self, level: str, days: list[date]) -> Difference | None:
+        if not self._sums:
+            return None
+        day = days[-1] + timedelta(self._chance.randint(1, 40))
+        day += timedelta(4 * (day.day >= _SHORTEST_MONTH))  # a shown end of a month reads a single day
+        selected = {"measures": [CALCULATION], "where": _select(level, day, day), "define": self._draw_pair(level)}
+        shown = {**selected, "levels": [level], "all-members": [level]}
+        # A count of a day without rows is 0 or null.
+        one, other = (
+            {cell[:0]: value or None for cell, value in self._ask(each).items()} for each in (selected, shown)
+        )
+        return _compare(LATER, selected, one, shown, other)
+
+    def _check_ruled(self, level: str, days: list[date]) -> Difference | None:
+        """Compare with a rule that all rows pass, because a user who reads fewer rows may have another last day."""
+        cube, way = self._cube, next(each for each in self._dates if each.full_name == level)
+        listed = [e.full_name for e in self._levels if e.role == "listed" and e.date == way.date and e.period.is_public]
+        if not isinstance(cube, Cube) or cube.model.joins.rule or not (listed and self._accounts and self._sums):
+            return None
+        account, shown = self._chance.choice([*self._accounts]), [self._chance.choice(listed)]
+        question = {"measures": [CALCULATION], "levels": shown, "all-members": shown, "define": self._draw_pair(level)}
+        whole = self._ask(question)
+        with closing(ReadableCube(cube, ReadablePart(({account: [None]}, {account: {"not": [None]}})))) as part:
+            try:
+                ruled = dict.fromkeys(whole, "no such cell") | self._ask(question, part)
+            except QueryError as error:
+                ruled = dict.fromkeys(whole, f"refused: {error}")
+        return _compare(RULED, question, whole, question, ruled)
+
+    def _draw_pair(self, level: str) -> Mapping[str, Word]:
+        outer = self._chance.choice([self._draw_across(INNER), {"date_shift": INNER, "level": level, "by": "P7D"}])
+        return {INNER: self._draw_along(self._chance.choice(self._sums), level), CALCULATION: outer}
+
+    def _draw_along(self, of: str, level: str) -> Word:
+        words: list[Word] = [{"cumulative": of}, {"cumulative": of, "window": "P30D"}, {"closing": of}, {"opening": of}]
+        words += [{"date_shift": of, "by": "P7D"}, *({"closing": of, "per": [e]} for e in [*self._accounts][:1])]
+        return {**self._chance.choice(words), "level": level}
+
+    def _draw_across(self, of: str) -> Word:
+        """Return a word that stays in the period of its cell."""
+        if not self._accounts:
+            return {"formula": f'2 * "{of}"'}
+        account, hierarchy = self._chance.choice([*self._accounts.items()])
+        member = self._chance.choice(self._topics.members[account])
+        words: list[Word] = [
+            {"formula": f'2 * "{of}"'},
+            {"filter": of, "where": {account: [member]}},
+            {"at": of, "members": {account: member}},
+            {"per": [account], "aggregate": "sum", "of": of},
+            {"siblings": of, "hierarchy": hierarchy, "aggregate": "max"},
+            *({word: of, "hierarchy": hierarchy} for word in ("total", "share", "parent_value", "parent_share")),
+        ]
+        return self._chance.choice(words)
+
+    def _ask(self, question: Question, cube: Queryable | None = None) -> Values:
+        """Return the values of the only measure of a question, by the members of their cells."""
+        return {tuple(row[:-1]): row[-1] for row in (cube or self._cube).query_sync(self._read(question)).rows}
+
+
+def _compare(law: str, question: Question, found: Values, other: Question, expected: Values) -> Difference | None:
+    """Return the first difference in the cells that two answers have."""
+    for cell, value in found.items():
+        if cell in expected and not same(value, expected[cell]):
+            members = dict(zip(names_in(question, "levels"), cell, strict=True))
+            return Difference(
+                question, names_in(question, "measures")[0], members, value, expected[cell], "", law, other
+            )
+    return None
+
+
+def _find_month(day: date) -> tuple[date, date]:
+    first = day.replace(day=1)
+    return first, (first + timedelta(31)).replace(day=1) - timedelta(1)
+
+
+def _select(level: str, first: date, last: date) -> Mapping[str, object]:
+    return {level: {"from": first.isoformat(), "to": last.isoformat()}}

@@ -1,0 +1,244 @@
+"""Tables that just miss being a calendar, placeholder dates, periods after the last row, and `keep`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from datetime import date, datetime, time, timedelta
+from typing import Any
+
+import pytest
+
+from app_framework.database import Insert
+from app_framework.distribution.model.model_publisher import outline_of
+from app_framework.distribution.model.published_model import PublishedModel
+from app_framework.olap import CubeQuery, QueryError, build_cubes
+from app_framework.olap.restricted_cube import ReadableCube
+from app_framework.security.cube_rules import ReadablePart
+from app_framework.testing import CubeTester, DistributionTestHelper
+
+DAYS = [date(2024, 1, 1) + timedelta(n) for n in range(731)]
+TABLE = [
+    {"k": n, "d": day, "y": day.year, "m": day.month, "label": f"{day:%b %Y}", "w": day.isoweekday()}
+    for n, day in enumerate(DAYS)
+]
+SALES = [
+    {"k": DAYS.index(day), "day": day, "shop": "NS"[i % 2], "v": 10**i}
+    for i, day in enumerate([date(2024, 2, 1), date(2024, 4, 1), date(2025, 1, 1), date(2025, 2, 1)])
+]
+MONTHS = {"year": "days.y", "month": "days.m"}
+DATED = {**MONTHS, "date": "days.d"}
+PARTS = {"year": "year(days.d)", "month": "month(days.d)"}
+
+
+def list_unknown(day: date | None) -> list[dict[str, object]]:
+    return [{"k": k, "d": day, "y": 0, "m": 0, "label": label, "w": 0} for k, label in [(-1, "unknown"), (-2, "n/a")]]
+
+
+def write_model(levels: dict[str, str], along: str, table: list[Any], sales: list[Any] = SALES) -> dict[str, Any]:
+    return {
+        "rows": {"sales": sales, "days": table},
+        "keys": {"days": ["k"]},
+        "references": ["sales.k -> days.k"],
+        "dimensions": {"Time": {"levels": levels}, "Label": ["days.label"], "Week": ["days.w"], "Shop": ["shop"]},
+        "measures": {
+            "v": {"sum": "v"},
+            "to_date": {"cumulative": "v", "level": along, "partition": "year"},
+            "at_start": {"opening": "v", "level": along},
+            "before": {"date_shift": "v", "level": along, "by": {"year": 1}},
+            "kept": {"cumulative": "v", "level": along, "keep": ["w"]},
+        },
+        "derive": False,
+    }
+
+
+ALONG = ["to_date", "at_start", "before"]
+UNKNOWN = [*SALES, *({**SALES[0], "k": k, "v": 7} for k in (-1, -2))]
+TABLES: dict[str, tuple[Any, ...]] = {
+    "no level of the date": (MONTHS, "month", TABLE + list_unknown(None), UNKNOWN),
+    "unknown rows in 1900": (DATED, "date", TABLE + list_unknown(date(1900, 1, 1)), UNKNOWN),
+    "unknown rows in 9999": (DATED, "date", TABLE + list_unknown(date.max), UNKNOWN),
+    "unknown rows in 1970": (DATED, "date", TABLE + list_unknown(date(1970, 1, 1))),
+    "only parts of the date": (PARTS, "month", TABLE),
+    "parts above the date": ({**PARTS, "date": "days.d"}, "date", TABLE),
+    "along months above the date": (DATED, "month", TABLE),
+    "periods without dates": (MONTHS, "month", [{**row, "d": 0} for row in TABLE if str(row["d"]).endswith("-01")]),
+}
+
+
+def check_calendar(cube: Any) -> None:
+    assert cube.query(ALONG, [*MONTHS, "label"], {"year": 2025}).rows[-1] == (2025, 2, "Feb 2025", 1100, 100, 1)
+    assert cube.query(ALONG, [], {"label": "Feb 2025"}).rows == [(1100, 100, 1)]
+    assert cube.query(ALONG, [], {"label": "Apr 2025"}).rows == [(1100, 1000, 10)]
+    assert cube.query(ALONG, [*MONTHS], {"year": 2025, "month": 4}, all_members=["month"]).rows[0][2:] == (
+        1100,
+        1000,
+        10,
+    )
+    assert cube.query(ALONG, [], {"year": 2025}).rows == [(1100, 10, 1)]
+    assert cube.query(["kept"], [], {"w": [1, 6]}).value == 1010
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", TABLES)
+def test_a_table_of_dates_or_periods_is_a_calendar(name: str) -> None:
+    with CubeTester.of(**write_model(*TABLES[name])) as cube:
+        check_calendar(cube)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["no level of the date", "only parts of the date", "along months above the date"])
+def test_a_query_cube_knows_what_follows_from_a_period(name: str, distribution: DistributionTestHelper) -> None:
+    for shop in "NS":
+        distribution.data_node(shop, **write_model(*TABLES[name][:3], [row for row in SALES if row["shop"] == shop]))
+    check_calendar(distribution.query_node("world", {"app": ["shop"]}))
+
+
+def test_a_table_with_each_day_twice_has_levels_of_time() -> None:
+    twice = [*TABLE, *({**row, "k": 1000 + n} for n, row in enumerate(TABLE))]
+    with CubeTester.of(**write_model(DATED, "date", twice)) as cube:
+        assert cube.query(["to_date"], [], {"label": "Feb 2025"}).value == 1100
+
+
+@pytest.mark.parametrize(
+    ("levels", "row", "reason"),
+    [
+        (DATED, {**TABLE[40], "k": -1, "label": "X"}, "2024-02-10 has Feb 2024 and X"),
+        (DATED, {**TABLE[31], "k": -1, "label": "X"}, "2024-02-01 has Feb 2024 and X"),
+        (MONTHS, {**TABLE[40], "k": -1, "label": "X"}, "2024 2 has Feb 2024 and X"),
+        ({**MONTHS, "month": "left(days.label, 3)"}, {**TABLE[0], "k": -1}, "2024 Dec sorts before 2024 Feb"),
+    ],
+    ids=["a day without facts", "a day with facts", "a month", "an order"],
+)
+def test_rows_that_do_not_fit_are_named(levels: dict[str, str], row: object, reason: str) -> None:
+    with CubeTester.of(**write_model(levels, [*levels][-1], [*TABLE, row])) as cube:
+        assert cube.query(["v"], [], {"label": "Feb 2025"}).value == 1000
+        with pytest.raises(QueryError, match=reason):
+            cube.query(["to_date"], [*MONTHS, "label"])
+
+
+def test_a_table_that_is_filled_after_the_start_is_not_missed() -> None:
+    columns = {"days": {"k": "bigint", "d": "date", "y": "int", "m": "int", "label": "text", "w": "int"}}
+    with CubeTester.of(**write_model(MONTHS, "month", []), columns=columns) as cube:
+        cube.cube.database.commit([Insert("days", TABLE)])
+        assert cube.query(["to_date"], [*MONTHS, "w"]).rows[-1] == (2025, 2, 6, 1000)
+        with pytest.raises(QueryError, match="was empty at the start"):
+            cube.query(["to_date"], [*MONTHS, "label"])
+
+
+def test_a_rule_hides_the_orders_of_others_although_each_has_a_day_of_its_own() -> None:
+    orders = [{"k": row["k"], "placed": row["d"], "y": row["y"], "buyer": f"b{row['k']}"} for row in TABLE]
+    with (
+        CubeTester.of(
+            {"sales": SALES, "orders": orders},
+            keys={"orders": ["k"]},
+            references=["sales.k -> orders.k"],
+            dimensions={"Time": ["orders.y", "orders.placed"], "Buyer": ["orders.buyer"], "Shop": ["shop"]},
+            measures={"v": {"sum": "v"}},
+            derive=False,
+        ) as whole,
+        closing(ReadableCube(whole.cube, ReadablePart(({"shop": "N"},)))) as part,
+    ):
+        assert part.query_sync(CubeQuery(["v"], ["buyer"], all_members=["buyer"])).rows == [("b31", 1), ("b366", 100)]
+
+
+@pytest.fixture(scope="module")
+def daily() -> Iterator[CubeTester]:
+    """One sale a day up to Monday, 10 March 2025, and some with placeholders."""
+    days = [*DAYS[:435], date.max, date(2999, 12, 31), date(1900, 1, 1)]
+    with CubeTester.of(
+        {"sales": [{"moment": datetime.combine(day, time(9)), "shop": "N", "v": day.day} for day in days]},
+        dimensions={
+            "Time": {"date": "moment", "levels": ["year", "month", "date"]},
+            "Week": {"date": "moment", "levels": ["weekday"]},
+            "Fiscal": {"levels": {"fiscal": "year(moment - INTERVAL 3 MONTH)"}},
+            "Moment": ["moment"],
+            "Shop": ["shop"],
+        },
+        measures={
+            "n": {"count": "*"},
+            "v": {"sum": "v"},
+            "before": {"date_shift": "n", "level": "date", "by": "P1Y"},
+            "stock": {"closing": "v", "level": "date"},
+            "weekends": {"cumulative": "n", "level": "date", "partition": "year", "keep": ["weekday"]},
+            "monthly": {"cumulative": "n", "level": "month", "partition": "year"},
+            "part": {"share": "n", "hierarchy": "Shop"},
+            "parts": {"cumulative": "part", "level": "date", "partition": "year"},
+            "of_all": {"share": "n"},
+            "pareto": {"cumulative": "of_all", "level": "date"},
+        },
+        derive=False,
+    ) as cube:
+        yield cube
+
+
+def test_a_placeholder_is_never_the_last_day(daily: CubeTester) -> None:
+    assert daily.query(["before", "stock"]).rows == [(70, 10)]
+    assert daily.query(["n"], ["year"], all_members=["year"]).column("year") == [1900, 2024, 2025, 2999, 9999]
+    for level in ("date", "moment"):
+        assert daily.query(["v"], [], {level: {"relative": "today as of latest data"}}).value == 10
+
+
+@pytest.mark.parametrize(
+    ("where", "before"),
+    [
+        ({"fiscal": 2025}, 344),
+        ({"Time": {"path": [[2025, 4]]}}, 30),
+        ({"date": "2040-01-01"}, None),
+        ({"month": 3}, 10),
+    ],
+    ids=str,
+)
+def test_only_a_filter_after_the_last_row_extends_the_calendar(daily: CubeTester, where: Any, before: object) -> None:
+    assert daily.query(["before", "stock"], [], where).rows == [(before, 10)]
+
+
+@pytest.mark.parametrize(
+    ("word", "values"),
+    [
+        ({"formula": "weekends"}, [8, 8, 16]),
+        ({"closing": "v", "level": "date", "keep": ["weekday"]}, [22, 23, 23]),
+        ({"closing": "v", "level": "date", "per": ["shop"], "keep": ["weekday"]}, [22, 23, 23]),
+        ({"closing": "mean", "level": "date", "per": ["shop"], "keep": ["weekday"]}, [22, 23, 23]),
+        ({"opening": "v", "level": "date", "keep": ["weekday"]}, [25, 26, 26]),
+        ({"date_shift": "v", "level": "date", "by": "P1M", "keep": ["weekday"]}, [58, 62, 120]),
+        ({"date_shift": "weekends", "level": "date", "by": "P1M"}, [4, 4, 8]),
+    ],
+    ids=str,
+)
+def test_a_kept_level_has_its_own_days(daily: CubeTester, word: Any, values: list[int]) -> None:
+    where, define = {"year": 2025, "month": 2, "weekday": [6, 7]}, {"x": word, "mean": {"avg": "v"}}
+    assert daily.query(["x"], ["weekday"], where, define=define, totals="grand").column("x") == values
+
+
+def test_nodes_that_do_not_know_keep_take_the_measure_for_concealed(daily: CubeTester) -> None:
+    outline = outline_of(daily.cube.model)
+    sent: Any = outline.to_json()
+    assert sent["concealed-measures"] == ["weekends"]
+    assert "weekends" not in [each["name"] for each in sent["measures"]]
+    assert PublishedModel.parse(sent) == outline
+
+
+def test_a_measure_cannot_keep_its_own_way(daily: CubeTester) -> None:
+    with pytest.raises(QueryError, match="moves along 'month', so it cannot keep it"):
+        daily.query(["x"], define={"x": {"cumulative": "n", "level": "date", "keep": ["month"]}})
+
+
+def test_a_shift_reads_the_dates_of_the_earlier_month_also_in_totals_of_dates(daily: CubeTester) -> None:
+    inner = {"best": {"max_member": "stock", "level": "date"}, "each": {"per": ["date"], "aggregate": "sum", "of": "v"}}
+    moved = {f"{name}_before": {"date_shift": name, "level": "date", "by": "P1M"} for name in inner}
+    answer = daily.query([*moved], ["date"], {"year": 2025, "month": 2}, define={**inner, **moved}, totals="grand")
+    assert [row[1:] for row in answer.rows[-2:]] == [(date(2025, 1, 28), 28), (date(2025, 1, 31), 496)]
+
+
+def test_a_range_up_to_the_end_of_a_month_reads_all_of_a_longer_one(daily: CubeTester) -> None:
+    define = {"x": {"date_shift": "monthly", "level": "date", "by": "P1M"}}
+    assert daily.query(["x"], [], {"date": {"from": "2025-02-01", "to": "2025-02-28"}}, define=define).value == 31
+
+
+def test_the_start_warns_of_a_running_total_of_shares(daily: CubeTester, caplog: pytest.LogCaptureFixture) -> None:
+    (cube,) = build_cubes([daily.cube.model.definition], daily.cube.database)
+    cube.close()
+    (warning,) = caplog.messages
+    assert "`running_n: {cumulative: n, level: date, partition: year}`" in warning
+    assert "`parts: {share: running_n, hierarchy: Shop}`" in warning

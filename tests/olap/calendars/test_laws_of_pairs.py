@@ -1,0 +1,204 @@
+"""Four laws hold for measures along time together with every word, and with pairs of words.
+
+They compare answers with each other: from rows, from aggregates, over two nodes, and under a cube rule.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, closing
+from datetime import date, timedelta
+from itertools import product
+from random import Random
+from typing import Any
+
+import pytest
+
+from app_framework.database.engine.engine_pool import EnginePool
+from app_framework.distribution.query_cube import ReadableQueryCube
+from app_framework.olap import CubeQuery
+from app_framework.olap.model.language import FORMS
+from app_framework.olap.restricted_cube import ReadableCube
+from app_framework.security.cube_rules import ReadablePart
+from app_framework.testing import CubeTester, DistributionTestHelper
+from app_framework.testing.distribution_nodes import RunningQuestion
+from app_framework.verify.comparison import same
+
+Words = Mapping[str, Mapping[str, object]]
+Cubes = Mapping[str, Any]
+OF = "OF"
+
+ACROSS: Words = {
+    "formula": {"formula": f"2 * {OF}"},
+    "lookup": {"formula": f"{OF} * rate"},
+    "lookup by month": {"formula": f"{OF} + target"},
+    "python": {"formula": f"{OF} + copied"},
+    "filter": {"filter": OF, "where": {"shop": [1, 2]}},
+    "at": {"at": OF, "members": {"shop": 2}},
+    **{word: {word: OF, "hierarchy": "Shop"} for word in ("total", "share", "parent_value", "parent_share", "rank")},
+    "siblings": {"siblings": OF, "hierarchy": "Shop", "aggregate": "sum"},
+    "per": {"per": ["shop"], "aggregate": "max", "of": OF},
+    "max_member": {"max_member": OF, "level": "shop"},
+    "min_member": {"min_member": OF, "level": "shop"},
+    "per date": {"per": ["date"], "aggregate": "avg", "of": OF},
+    "per weekday": {"per": ["weekday"], "aggregate": "max", "of": OF},
+    "best weekday": {"max_member": OF, "level": "weekday"},
+}
+ALONG: Words = {
+    "cumulative": {"cumulative": OF, "level": "date", "partition": "year"},
+    "window": {"cumulative": OF, "level": "date", "window": "P45D"},
+    "closing": {"closing": OF, "level": "date", "per": ["shop"]},
+    "opening": {"opening": OF, "level": "date"},
+    "date_shift": {"date_shift": OF, "level": "date", "by": "P14D"},
+    "by members": {"date_shift": OF, "level": "date", "by": {"month": 1}},
+}
+AMONG_PERIODS: Words = {
+    "shift": {"shift": OF, "hierarchy": "Time"},
+    "rank of periods": {"rank": OF, "hierarchy": "Time"},
+    "share of the year": {"parent_share": OF, "hierarchy": "Time"},
+}
+WORDS = {**ACROSS, **ALONG, **AMONG_PERIODS}
+OF_ONE_NODE = {"lookup", "lookup by month", "python"}
+MONTHS = ["year", "month"]
+DAYS = [date(2023, 1, 1) + timedelta(n) for n in range(731)]
+FIRST, LAST = date(2023, 11, 1), date(2024, 4, 30)
+
+
+def list_sales() -> list[dict[str, object]]:
+    """Nothing is sold on Sundays. Shop 2 pauses in January and April, and shop 3 closes after December."""
+    chance, paused = Random(3), {1: (), 2: (1, 4), 3: (1, 2, 3, 4), 4: ()}
+    return [
+        {"day": day, "shop": shop, "n": chance.randrange(1, 10_000)}
+        for day, shop in product(DAYS, paused)
+        if FIRST <= day <= LAST and day.weekday() < 6 and day.month not in paused[shop]
+        if chance.random() < 0.3 or (shop == 1 and (day == FIRST or day.day > 27))
+    ]
+
+
+def copy(values: object) -> object:
+    return values
+
+
+def write_model(*shops: int, is_local: bool = True) -> dict[str, Any]:
+    local = {
+        "rate": {"lookup": "rates.rate", "by": {"date": "latest(since)"}},
+        "target": {"lookup": "targets.target", "by": {"year": "y", "month": "m"}},
+        "copied": {"python": copy, "of": ["n"], "type": "bigint"},
+    }
+    return {
+        "rows": {
+            "sales": [row for row in list_sales() if row["shop"] in shops],
+            "days": [{"day": day, "y": day.year, "m": day.month, "w": day.isoweekday()} for day in DAYS],
+            "rates": [{"since": day, "rate": n} for n, day in enumerate(DAYS[::3])],
+            "targets": [{"y": y, "m": m, "target": y * m} for y, m in product((2023, 2024), range(1, 13))],
+        },
+        "keys": {"days": ["day"]},
+        "references": ["sales.day -> days.day"],
+        "dimensions": {
+            "Time": {"levels": {"year": "days.y", "month": "days.m", "date": "days.day"}},
+            "Week": {"levels": {"weekday": "days.w"}},
+            "Shop": ["shop"],
+        },
+        "measures": {"n": {"sum": "n"}, **(local if is_local else {})},
+        "derive": False,
+    }
+
+
+@pytest.fixture(scope="module")
+def cubes(_spare_engines: EnginePool) -> Iterator[Cubes]:
+    """The function with which each cube answers a query."""
+    with ExitStack() as opened:
+        rows, aggregated, few = (
+            opened.enter_context(CubeTester.of(**write_model(*shops))).cube for shops in [(1, 2, 3, 4)] * 2 + [(2, 3)]
+        )
+        aggregated.aggregates.build(aggregated.aggregates.shape([*MONTHS, "date", "weekday", "shop"])).result()
+        ruled = opened.enter_context(closing(ReadableCube(aggregated, ReadablePart(({"shop": [2, 3]},)))))
+        nodes = opened.enter_context(DistributionTestHelper(engines=_spare_engines))
+        nodes.data_node("a", **write_model(1, 2, is_local=False))
+        nodes.data_node("b", **write_model(3, 4, is_local=False))
+        world = nodes.query_node("world", {"app": ["shop"]})
+        local = {"rows": rows, "aggregates": aggregated, "few": few, "ruled": ruled}
+        ruled_world = ReadableQueryCube(world.cube, ReadablePart(({"shop": [2, 3]},)))
+        yield {
+            **{name: cube.query_sync for name, cube in local.items()},
+            "nodes": lambda query: world.ask(query).cells,
+            "ruled nodes": lambda query: (
+                RunningQuestion(nodes, world._node.living.begin(ruled_world.query(query))).result().cells
+            ),
+        }
+
+
+def ask(cube: Any, words: list[Mapping[str, object]], levels: list[str], **more: Any) -> dict[tuple[Any, ...], Any]:
+    """Return the values of some words inside each other, the outermost first, by the members of their cells."""
+    define, of = {}, "n"
+    for number, word in enumerate(reversed(words)):
+        define[f"m{number}"] = {
+            key: each.replace(OF, of) if isinstance(each, str) else each for key, each in word.items()
+        }
+        of = f"m{number}"
+    return {tuple(row[:-1]): row[-1] for row in cube(CubeQuery([of], levels, define=define, **more)).rows}
+
+
+def list_cases(outer: Words, inner: Words) -> list[Any]:
+    """Return every pair, with the sources in turn. Only one pair for each outer word is among the slow tests."""
+    cases = []
+    for (i, first), (j, second) in product(enumerate(outer), enumerate(inner)):
+        source = ["rows", "aggregates", "nodes"][(2 * i + j) % (2 if {first, second} & OF_ONE_NODE else 3)]
+        mark = pytest.mark.slow if j == (5 * i + 1) % len(inner) else pytest.mark.soak
+        cases.append(
+            pytest.param([WORDS[first], WORDS[second]], source, marks=mark, id=f"{first} of {second}, {source}")
+        )
+    return cases
+
+
+def assert_same(found: Mapping[Any, Any], expected: Mapping[Any, Any]) -> None:
+    assert found
+    assert not {cell: (value, expected[cell]) for cell, value in found.items() if not same(value, expected[cell])}
+
+
+def test_the_laws_know_every_word() -> None:
+    """Words over arrays are formulas."""
+    assert {word for word in FORMS if not word.startswith("array")} <= WORDS.keys()
+
+
+@pytest.mark.parametrize(("words", "source"), list_cases(WORDS, WORDS))
+def test_a_shift_shows_what_the_earlier_month_shows(cubes: Cubes, words: list[Any], source: str) -> None:
+    shift = {"date_shift": OF, "level": "date", "by": "P1M"}
+    own, moved = (ask(cubes[source], each, [*MONTHS, "shop"], totals="all") for each in (words, [shift, *words]))
+    expected = {(y + m // 12, m % 12 + 1, shop): value for (y, m, shop), value in own.items() if m}
+    assert_same({cell: value for cell, value in moved.items() if cell in expected}, expected)
+
+
+PLAIN = {name: ACROSS[name] for name in ("formula", "lookup", "filter", "share", "parent_share", "per")}
+"""The words that have no value for a member of which they read no rows."""
+
+
+@pytest.mark.parametrize(("words", "source"), [*list_cases(ALONG, WORDS), *list_cases(PLAIN, ALONG)])
+def test_every_member_with_a_value_is_compared(cubes: Cubes, words: list[Any], source: str) -> None:
+    cube, where = cubes[source], {"year": 2024, "month": 1}
+    every = ask(cube, words, ["shop"], where=where, all_members=["shop"])
+    values = {cell: value for cell, value in every.items() if value is not None}
+    ranks = {cell: 1 + sum(other > value for other in values.values()) for cell, value in values.items()}
+    assert_same(ask(cube, [WORDS["rank"], *words], ["shop"], where=where), every | ranks)
+    for word, choose in (("max_member", max), ("min_member", min)):
+        (best,) = choose(values, key=values.__getitem__, default=[None])
+        assert ask(cube, [WORDS[word], *words], [], where=where) == {(): best}
+
+
+SELECTABLE = {name: word for name, word in {**ACROSS, **ALONG}.items() if name != "lookup by month"}
+"""The words that do not need the month to be shown."""
+
+
+@pytest.mark.parametrize(("words", "source"), list_cases(SELECTABLE, SELECTABLE))
+def test_a_later_month_is_the_same_when_it_is_selected(cubes: Cubes, words: list[Any], source: str) -> None:
+    shown = ask(cubes[source], words, MONTHS, all_members=MONTHS)
+    assert_same(ask(cubes[source], words, [], where={"year": 2024, "month": 5}), {(): shown[2024, 5]})
+
+
+@pytest.mark.parametrize(("words", "source"), list_cases(ALONG, WORDS))
+def test_a_rule_hides_other_rows_and_no_days(cubes: Cubes, words: list[Any], source: str) -> None:
+    """The answer is that of a database with the whole calendar table, which never had the other rows."""
+    sources = "ruled nodes" if source == "nodes" else "ruled", "few"
+    ruled, few = (ask(cubes[each], words, MONTHS, all_members=MONTHS, totals="grand") for each in sources)
+    assert ruled.keys() == few.keys()
+    assert_same(ruled, few)
