@@ -44,7 +44,16 @@ schemas:
         dimensions: {P: [part], C: [customer], B: [brand], K: [kind], W: [channel], M: [month], L: [land]}
         measures: {amount: {sum: amount}, sold: {count: "*"}, euros: {sum: amount * rates.rate}}
 """
-CHARTS = ([], ["brand"], ["kind"], ["channel"], ["month"], ["land"], ["month", "channel"], ["kind", "land"])
+CHARTS: Sequence[list[str]] = (
+    [],
+    ["brand"],
+    ["kind"],
+    ["channel"],
+    ["month"],
+    ["land"],
+    ["month", "channel"],
+    ["kind", "land"],
+)
 DASHBOARD = [CubeQuery(["amount", "sold"], levels, where={"month": {"from": 2}}) for levels in CHARTS]
 TOP = [CubeQuery(["amount"], ["customer"], order=[{"by": "amount", "descending": True}], limit=10)]
 FIRST = [CubeQuery(["amount"], ["customer"], limit=10)]
