@@ -43,7 +43,7 @@ const table = new Table(sheet, {
   member: (...at) => controls?.questions.ofMember(...at),
 });
 
-// ---- the layout and its answer -------------------------------------------------------------------------------------------
+// ---- the layout and its answer ----
 
 // Shows another layout. A step can be taken back with the Back button.
 const change = (next, { isStep = true, keepAddress = false, about = "" } = {}) => {
@@ -150,7 +150,7 @@ const cancel = () => {
   else refuse(new RefusedError({ detail: "The query was cancelled." }, 0));
 };
 
-// ---- what the page says ----------------------------------------------------------------------------------------------------
+// ---- what the page says ----
 
 const action = (text, act) => el("button", { type: "button", onclick: act }, text);
 const write = (place, text, actions) => {
@@ -201,7 +201,7 @@ const showMissing = (answer) => {
   partial.replaceChildren(...missing, leftOut);
 };
 
-// ---- new data ----------------------------------------------------------------------------------------------------------------
+// ---- new data ----
 
 const refresh = () => {
   if (document.hidden || running) isStale = true;
@@ -209,7 +209,7 @@ const refresh = () => {
 };
 document.addEventListener("visibilitychange", () => !document.hidden && isStale && !running && run({ isQuiet: true }));
 
-// ---- the address -------------------------------------------------------------------------------------------------------------
+// ---- the address ----
 
 const first = { ...EMPTY, ...cube.first };
 const fromPerspective = async (old) => (await import("./model/perspective.js")).converted(cube, old);

@@ -97,7 +97,7 @@ const date = (value) => time(value).replace(/^\d{4}-\d\d-\d\d(?= |$)/, (day) => 
 
 const plain = (value) => (Array.isArray(value) ? `[${value.map((each) => each ?? "null").join(", ")}]` : String(value));
 
-// ---- parts of dates -------------------------------------------------------------------------------------------------------
+// ---- parts of dates ----
 
 const MONTHS = ["January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December"];
 const WEEKDAYS = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
@@ -131,7 +131,7 @@ const spanWriter = (span) => (value) => {
 // Returns some days as the reader's language writes them: "Mar 3 \u2013 9, 2025".
 export const writeDays = ({ from, to }) => new Intl.DateTimeFormat(undefined, { timeZone: "UTC", calendar: "gregory", dateStyle: "medium" }).formatRange(Date.parse(from), Date.parse(to));
 
-// ---- fields ---------------------------------------------------------------------------------------------------------------
+// ---- fields ----
 
 // Returns the function that writes the values of a field of the cube. A measure without a value is empty.
 export const writerOf = (field) => {
@@ -211,7 +211,7 @@ export const nameOfLast = (fields, members) => {
   return name.startsWith(`${field.caption} `) ? name.slice(field.caption.length + 1) : name;
 };
 
-// ---- arithmetic with all digits -------------------------------------------------------------------------------------------
+// ---- arithmetic with all digits ----
 
 // Returns the difference of two numbers as a whole number, with the number of its decimal places.
 const exactDifference = (a, b) => {

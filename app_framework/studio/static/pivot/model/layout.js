@@ -90,7 +90,7 @@ const isDefinition = (body) => (body.formula === undefined ? areRanges(body) : t
 const isOwnSound = ({ only, period, define, styles }) => only.every((each) => isObject(each) && Object.values(each).every(listsMembers)) && (period === null || (isObject(period) && isPeriod(period) && !period.grain)) && isObject(define) && Object.values(define).every(isDefinition) && isObject(styles) && Object.values(styles).every((each) => Object.hasOwn(STYLES, each));
 const isSound = ({ where, having, sort, toggled, opened, ...own }) => isOwnSound(own) && opened.every(Array.isArray) && isObject(where) && isObject(having) && Array.isArray(toggled) && toggled.every(Array.isArray) && (sort === null || (isObject(sort) && Array.isArray(sort.at ?? [])));
 
-// ---- changes: each returns another layout -----------------------------------------------------------------------------
+// ---- changes: each returns another layout ----
 
 const without = (names, name) => names.filter((each) => each !== name);
 

@@ -21,7 +21,7 @@ export class FieldPanel {
     for (const place of PLACES) this.#acceptDrops(place);
   }
 
-  // ---- the tree ---------------------------------------------------------------------------------------------------------
+  // ---- the tree ----
 
   #build() {
     const { dimensions, measures, fields } = this.cube;
@@ -125,7 +125,7 @@ export class FieldPanel {
     openMenu(button, caption, choices);
   }
 
-  // ---- the places -------------------------------------------------------------------------------------------------------
+  // ---- the places ----
 
   update(layout) {
     const focus = this.shelves.contains(document.activeElement) ? document.activeElement.closest("[data-chip]")?.dataset.chip : null;

@@ -33,7 +33,7 @@ export const isPeriod = ({ date, range, grain, compare, ...others }) => {
 // Returns the date of a period: {name, names, unit, day}; undefined if the cube does not have it.
 export const dateOf = ({ dates = [] }, period) => (period?.date ? dates.find(({ name }) => name === period.date) : dates[0]);
 
-// ---- the range ------------------------------------------------------------------------------------------------------------
+// ---- the range ----
 
 const monthOf = (day) => 12 * Number(day.slice(0, 4)) + Number(day.slice(5, 7)) - 1;
 const daysOf = ({ from, to }) => (Date.parse(to) - Date.parse(from)) / DAY_MS + 1;
@@ -64,7 +64,7 @@ export const daysIn = (answer, cube, period, others = {}) => {
   return answer.periods?.find(({ field }) => field === `where.${name}`);
 };
 
-// ---- the grain ------------------------------------------------------------------------------------------------------------
+// ---- the grain ----
 
 export const grainsOf = ({ unit }) => (unit === "week" ? ["week"] : UNITS.slice(UNITS.indexOf(unit)));
 export const nameOfGrain = (date, grain) => `${date.name.replaceAll(".", "_")}_by_${grain}`;
@@ -77,7 +77,7 @@ export const grainOf = (cube, period) => {
   return { level, define: { [level]: { expression: truncate(date.day, period.grain) } } };
 };
 
-// ---- the comparison -------------------------------------------------------------------------------------------------------
+// ---- the comparison ----
 
 const times = (count, unit) => ({ count: count * LENGTHS[unit][0], unit: LENGTHS[unit][1] });
 

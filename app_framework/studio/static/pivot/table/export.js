@@ -28,7 +28,7 @@ const exactWriterOf = (field) => (field.format || field.ranges ? writerOf(field)
 // A range is exported by its name. Other members keep their types.
 const memberIn = (field, member) => (field.ranges ? writerOf(field)(member) : (member ?? NOT_AVAILABLE));
 
-// ---- the table as values ------------------------------------------------------------------------------------------------
+// ---- the table as values ----
 
 // Returns the rows of a shown table as [{isTotal, values}]. The names of the rows come first, one for each of their levels.
 const valuesOf = ({ rows, columns, grid, layout, fields }) => rows.filter(({ isMore, isBlank, others }) => (!isMore || others) && !isBlank).map(({ row, others }) => {
@@ -71,7 +71,7 @@ const aboutOf = ({ cube, layout, answers, at, fields }) => [
   ["link", new URL(toHash(withoutComparison(layout)), location.href).href],
 ];
 
-// ---- files --------------------------------------------------------------------------------------------------------------
+// ---- files ----
 
 const typeOf = ({ role, type, format, ranges }) => ({ role, type: ranges ? "string" : type, format: format ?? null });
 
@@ -125,7 +125,7 @@ export const addressOf = (cube, { layout, rows }, format) => {
   return `${location.origin}${addressOfPath("/cubes")}/${encodeURIComponent(cube.name)}/query?${given.filter(([, value]) => value).map(([name, value]) => `${name}=${encodeURIComponent(value).replaceAll("%2C", ",")}`).join("&")}`;
 };
 
-// ---- the clipboard ------------------------------------------------------------------------------------------------------
+// ---- the clipboard ----
 
 export const copyTable = (table, answer) => {
   const lines = valuesOf(table).map(({ values }) => values.map((value, at) => (value !== null && at >= table.layout.rows.length && table.numeric[table.columns[at - table.layout.rows.length].measure] ? { number: value } : value)));

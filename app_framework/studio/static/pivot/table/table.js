@@ -96,7 +96,7 @@ export class Table {
     return copy;
   }
 
-  // ---- what is visible ------------------------------------------------------------------------------------------------
+  // ---- what is visible ----
 
   #visibleRows() {
     const first = Math.floor(this.place.scrollTop / this.height);
@@ -182,7 +182,7 @@ export class Table {
     return names(this.layout.values) + (by ? ` by ${by}` : "");
   }
 
-  // ---- headings -------------------------------------------------------------------------------------------------------
+  // ---- headings ----
 
   #head() {
     const { columns: levels, values, rows } = this.layout;
@@ -249,7 +249,7 @@ export class Table {
     return isIt ? (sort.descending ? "descending" : "ascending") : "none";
   }
 
-  // ---- rows -----------------------------------------------------------------------------------------------------------
+  // ---- rows ----
 
   #line({ row, isOpen, hasMembers, isMore, isBlank, others }, at) {
     const depth = (row.indent ?? row.depth) + (isMore ? 1 : 0);
@@ -305,7 +305,7 @@ export class Table {
     return cell;
   }
 
-  // ---- mouse and keyboard ---------------------------------------------------------------------------------------------
+  // ---- mouse and keyboard ----
 
   // Tab reaches one cell of the table; the arrow keys go to the others.
   #reach(cell, row, column) {
