@@ -144,6 +144,8 @@ def _levels(name: str, dimension: Mapping[str, Any]) -> str:
     """Return a dimension as ``Region > State``, as ``Order date (year, month)``, or with its levels by themselves."""
     if "hierarchies" in dimension:
         return ", ".join(dimension["hierarchies"])
+    if "tree" in dimension:
+        return f"{name} (a tree of {dimension['levels']} levels)"
     levels = dimension.get("levels", {})
     if "date" in dimension:
         return f"{name} ({', '.join(levels.values())})"

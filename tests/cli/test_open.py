@@ -211,3 +211,15 @@ def test_an_application_is_replaced_only_on_request(af: Af, folder: Path) -> Non
     result = af("open", "sales.csv", "--save", ".")
     assert "already has an application" in result.stderr
     assert "--overwrite" in result.stderr
+
+
+@pytest.mark.processes
+def test_a_table_with_a_tree_opens(folder: Path, environ: Callable[..., dict[str, str]]) -> None:
+    staff = "".join(f"{each},Clerk {each},{each // 2 or ''}\n" for each in range(1, 8))
+    (folder / "employees.csv").write_text(f"employee_id,name,manager_id\n{staff}")
+    (folder / "sales.csv").write_text("employee_id,amount\n" + "".join(f"{1 + n % 7},{n}.5\n" for n in range(60)))
+    line = ("sales.csv", "employees.csv", "--no-browser", "--port", "0")
+    with node(folder, environ("server"), *line, command="open") as (process, facts):
+        assert read(f"{facts['http']}/cubes/sales/query?measures=amount")["rows"] == [[1800]]
+        process.send_signal(signal.SIGINT)
+        assert "(a tree of 3 levels)" in process.communicate(timeout=DEADLINE_S)[0]
