@@ -23,10 +23,13 @@ from app_framework.olap import CubeQuery, Manager
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import ContextRunner
 from benchmarks.comparison import Case, Target
-from benchmarks.processes import ROOT, python, served
+from benchmarks.machine import resident_memory_mb
+from benchmarks.processes import ROOT, af, python, served
+from benchmarks.start import READY
 from benchmarks.trials import Bound, Figure, Tell
+from benchmarks.wire import KeepAlive, post
 
-COPIES = 5
+COPIES = 18
 """The number of times that ClickHouse has each flight of the sample for a single query."""
 CLIENTS = 20
 TICK_S = 0.001
@@ -74,6 +77,29 @@ def engine_load(trials: int, tell: Tell) -> Sequence[Figure]:
     ]
 
 
+def engine_memory(trials: int, tell: Tell) -> Sequence[Figure]:
+    """Measure a node of its own after the same answers over few and over many facts."""
+    computed = {"define": {"band": {"expression": "strip_accents(origin)"}}, "levels": ["band"]}
+    found: dict[int, list[float]] = {1: [], COPIES: []}
+    for copies, sizes in found.items():
+        with _server(copies) as (address, _):
+            for trial in range(trials):
+                tell(f"memory of a node over ClickHouse {trial + 1} of {trials}")
+                with TemporaryDirectory() as folder:
+                    settings = ["--server.port={port}", "--sql-endpoint.port=0", f"--app.data-dir={folder}"]
+                    settings += ["--profile", "clickhouse", f"--engines.warehouse.url={address}"]
+                    with (
+                        served(af("run", "sample_app.main:app", *settings), READY) as node,
+                        KeepAlive(node.port) as link,
+                    ):
+                        link.p50_ms([post("/cubes/flights/query", {**QUESTION, **more}) for more in ({}, computed)])
+                        sizes.append(resident_memory_mb(node.pid))
+    return [
+        Figure("Memory of a node over 336,776 rows in ClickHouse", found[1], "MB"),
+        Figure(f"… over {COPIES * 336_776:,} rows", found[COPIES], "MB", Bound(round(1.1 * max(found[1])))),
+    ]
+
+
 async def _delay_ms(context: ApplicationContext) -> float:
     """Return the delay that 99 of 100 callbacks of the event loop stay below while clients wait for answers."""
     cube = context[Manager].cube("flights")
@@ -90,15 +116,7 @@ async def _delay_ms(context: ApplicationContext) -> float:
 @contextlib.contextmanager
 def _sample(copies: int) -> Iterator[tuple[ApplicationContext, Any, list[EngineQuery]]]:
     """Yield the sample over ClickHouse, its client, and a list that gets each query."""
-    with (
-        TemporaryDirectory() as folder,
-        served(python("-m", "tests.engines.http_server", "{port}", folder), "/") as server,
-    ):
-        address = f"clickhouse://127.0.0.1:{server.port}/default"
-        client = clickhouse_connect.get_client(dsn=address)
-        for file in sorted((ROOT / "sample_app/data/nycflights13").glob("*.parquet")):
-            rows = f"SELECT f.* FROM file('{file}') AS f, numbers({copies if file.stem == 'flights' else 1}) AS n"
-            client.command(f"CREATE TABLE {file.stem} ENGINE = MergeTree ORDER BY tuple() AS {rows}")
+    with _server(copies) as (address, client):
         sent: list[EngineQuery] = []
 
         class Recorded(ClickHouse):
@@ -112,4 +130,19 @@ def _sample(copies: int) -> Iterator[tuple[ApplicationContext, Any, list[EngineQ
         with runner.override(CellEngine, engine).run() as context:
             context[Manager].query_sync("flights", CubeQuery.parse(QUESTION))  # also compares the keys
             yield context, client, sent
+
+
+@contextlib.contextmanager
+def _server(copies: int) -> Iterator[tuple[str, Any]]:
+    """Yield the address of a ClickHouse with the tables of the sample, and a client."""
+    with (
+        TemporaryDirectory() as folder,
+        served(python("-m", "tests.engines.http_server", "{port}", folder), "/") as server,
+    ):
+        address = f"clickhouse://127.0.0.1:{server.port}/default"
+        client = clickhouse_connect.get_client(dsn=address)
+        for file in sorted((ROOT / "sample_app/data/nycflights13").glob("*.parquet")):
+            rows = f"SELECT f.* FROM file('{file}') AS f, numbers({copies if file.stem == 'flights' else 1}) AS n"
+            client.command(f"CREATE TABLE {file.stem} ENGINE = MergeTree ORDER BY tuple() AS {rows}")
+        yield address, client
         client.close()

@@ -25,7 +25,7 @@ from benchmarks.distribution import two_nodes
 from benchmarks.distribution_streams import large_partials
 from benchmarks.distribution_trials import helper_tests, late_nodes
 from benchmarks.documents import documents, idle_databases, replication_lag
-from benchmarks.engines import engine_load, engine_queries
+from benchmarks.engines import engine_load, engine_memory, engine_queries
 from benchmarks.facts import Ground
 from benchmarks.ingest import ingestion
 from benchmarks.loading import lake_tables, sample_data
@@ -147,6 +147,7 @@ help. Polars, DataFusion and chdb hold the same data in the form that suits each
             "node-memory": Experiment(memory_after_the_suite, 1),
             "sql-connections": Experiment(idle_connections, 1),
             "clickhouse-load": _without_facts(engine_load),
+            "clickhouse-memory": _without_facts(engine_memory),
         },
     ),
     Section(

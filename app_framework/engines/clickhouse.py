@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import math
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from itertools import islice
 from threading import Lock
@@ -21,6 +21,7 @@ from app_framework.engines.clickhouse_sql import TRANSLATOR
 from app_framework.engines.clickhouse_values import split_values
 from app_framework.engines.engine import CellEngine, EngineSettings
 from app_framework.engines.errors import EngineAwayError, EngineUnavailableError, RowsReadError
+from app_framework.engines.sent_tables import ZONED, SentTable
 from app_framework.engines.translation import (
     ENCODED,
     EngineQuery,
@@ -33,6 +34,7 @@ LIKE_DUCKDB = {
     "join_use_nulls": 1,
     "output_format_arrow_string_as_string": 1,
     "output_format_arrow_low_cardinality_as_dictionary": 0,
+    "precise_float_parsing": 1,
     "decimal_check_overflow": 1,
     "prefer_column_name_to_alias": 1,
     "enable_extended_results_for_datetime_functions": 1,  # the first days of months before 1970
@@ -73,12 +75,20 @@ _VIEW = (
 )
 _READ_TABLE = re.compile(r"(?:FROM|JOIN|IN|,) (`[^`]+`|\w+)\.(`[^`]+`|\w+)")
 """A table in a view, as the server writes it: always with its database."""
+_TYPES = {
+    "Int8": "TINYINT", "Int16": "SMALLINT", "Int32": "INTEGER", "Int64": "BIGINT", "UInt8": "UTINYINT",
+    "UInt16": "USMALLINT", "UInt32": "UINTEGER", "UInt64": "UBIGINT", "Float32": "FLOAT", "Float64": "DOUBLE",
+    "String": "VARCHAR", "FixedString": ENCODED, "Enum8": ENCODED, "Enum16": ENCODED, "Date": "DATE",
+    "Date32": "DATE", "Bool": "BOOLEAN", "UUID": "UUID",
+}  # fmt: skip
+_SENT = {ours: theirs for theirs, ours in _TYPES.items()} | {ZONED: "Int64"}
 
 
 class ClickHouse(CellEngine):
     """A ClickHouse server."""
 
     translator = TRANSLATOR
+    _sent_types = frozenset(_SENT)
 
     def __init__(self, settings: EngineSettings) -> None:
         super().__init__(settings)
@@ -118,6 +128,15 @@ class ClickHouse(CellEngine):
                     raise EngineUnavailableError(f"engine {self.settings.name!r}: {text}")
                 read = [(each[1].strip("`"), each[2].strip("`")) for each in _READ_TABLE.finditer(select)]
                 names += [each for each in dict.fromkeys(read) if each not in names]
+
+    def _write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
+        lists, columns = [], []
+        for number, (name, column) in enumerate(table.items()):
+            lists.append(f"{{{bind(column.texts)}: Array(Nullable(String))}} AS _text{number}")
+            value = f"CAST(_text{number} AS Nullable({_SENT.get(column.type, column.type)}))"
+            value = f"fromUnixTimestamp64Micro({value})" if column.type == ZONED else value
+            columns.append(f"{value} AS {exp.to_identifier(name, quoted=True).sql('clickhouse')}")
+        return f"SELECT {', '.join(columns)} FROM (SELECT 1) ARRAY JOIN {', '.join(lists)}"  # noqa: S608 - bound
 
     def ping(self) -> None:
         """Check that the engine answers."""
@@ -201,14 +220,6 @@ def duckdb_type(kind: str) -> str:
     if name == "DateTime64" or name == "DateTime":
         return "TIMESTAMP WITH TIME ZONE"
     return _TYPES.get(name, "")
-
-
-_TYPES = {
-    "Int8": "TINYINT", "Int16": "SMALLINT", "Int32": "INTEGER", "Int64": "BIGINT", "UInt8": "UTINYINT",
-    "UInt16": "USMALLINT", "UInt32": "UINTEGER", "UInt64": "UBIGINT", "Float32": "FLOAT", "Float64": "DOUBLE",
-    "String": "VARCHAR", "FixedString": ENCODED, "Enum8": ENCODED, "Enum16": ENCODED, "Date": "DATE",
-    "Date32": "DATE", "Bool": "BOOLEAN", "UUID": "UUID",
-}  # fmt: skip
 
 
 def _reason(error: Exception) -> str:

@@ -12,7 +12,9 @@ from sqlglot import exp
 from app_framework.engines import clickhouse_floats as floats
 from app_framework.engines.errors import UntranslatableError
 from app_framework.engines.translation import (
+    KEY,
     TEXTS,
+    TIMES,
     Rule,
     Translator,
     as_it_is,
@@ -21,6 +23,7 @@ from app_framework.engines.translation import (
     discrete_quantile,
     filtered,
     has_type,
+    is_day_enough,
     named,
     of_several,
 )
@@ -37,9 +40,8 @@ PARTS = {
 }  # fmt: skip
 PERIODS = {
     "YEAR": ["toStartOfYear"], "QUARTER": ["toStartOfQuarter"], "MONTH": ["toStartOfMonth"], "WEEK": ["toMonday"],
-    "DAY": ["toStartOfDay"], "HOUR": ["toStartOfHour"], "MINUTE": ["toStartOfMinute"],
+    "DAY": ["toStartOfDay"],
 }  # fmt: skip
-TIMES = {"TIMESTAMP", "TIMESTAMPNTZ", "TIMESTAMPTZ"}
 WRITTEN_ALIKE = {"UUID", "DATE", "BOOLEAN"}
 """Types whose values are the same texts as in DuckDB."""
 COMPARISONS = (exp.EQ, exp.NEQ, exp.GT, exp.GTE, exp.LT, exp.LTE)
@@ -156,9 +158,19 @@ def _cast(node: exp.Cast) -> exp.Expr:
         return call("toDate32", node.this)
     if kind == "TIMESTAMPTZ" and (bound := node.this.find(exp.Placeholder)) and "String" in bound.text("kind"):
         return _read_time(node.this)
+    if kind == "TIMESTAMPTZ" and node.this.is_string:
+        return _read_time(node.this)
     if kind in TIMES:
+        is_level = node.this.find(exp.Column) and not node.find_ancestor(exp.AggFunc)
+        if kind != "TIMESTAMPTZ" and has_type(node.this, {"TIMESTAMPTZ"}) and is_level and not is_day_enough(node):
+            # Through its text, because two hours become one when the clocks go back.
+            return _read_time(call("toString", node.this))
         return call("toDateTime64", node.this, 6, call("timeZone"))
+    if kind == "DECIMAL" and _is_decimal(node.this) and node.find(exp.Column) and len(node.to.expressions) > 1:
+        return exp.Cast(this=call("round", node.this, int(node.to.expressions[1].name)), to=node.to)  # a cast truncates
     if kind in INTEGERS:
+        if node.this.is_int and node.find_ancestor(exp.In):  # integers are not looked up among decimals
+            return call("toInt128", node.this)
         if has_type(node.this, {"BOOLEAN"}):
             return call("toInt64", node.this)
         if not _is_whole(node.this):
@@ -169,6 +181,16 @@ def _cast(node: exp.Cast) -> exp.Expr:
             raise UntranslatableError("cast to text")
         return call("toString", node.this)
     return node
+
+
+def _begin_of_period(node: exp.TimestampTrunc | exp.DateTrunc) -> exp.Expr:
+    """Return `date_trunc`. Before 1970, the functions for hours and minutes can round up."""
+    unit = node.args["unit"].name.upper()
+    if unit not in ("HOUR", "MINUTE"):
+        return _COMMON[type(node)](node)
+    whole = call("toStartOfSecond", call("toDateTime64", node.this, 6, call("timeZone")))
+    minutes = call("toMinute", whole.copy()) if unit == "HOUR" else 0
+    return call("subtractMinutes", call("subtractSeconds", whole, call("toSecond", whole.copy())), minutes)
 
 
 def _read_time(text: exp.Expr) -> exp.Expr:
@@ -291,6 +313,12 @@ def _unnested(node: exp.Explode) -> exp.Expr:
     return value if _is_whole(value) else _cast(exp.cast(value, kind))
 
 
+def _key(node: exp.Anonymous) -> exp.Expr:
+    """Return `KEY`. The text of a time would be the same in two hours when the clocks go back."""
+    values = [call("toUnixTimestamp64Micro", each) if has_type(each, TIMES) else each for each in node.expressions]
+    return call("toString", call("tuple", *(floats.canonical(v) if floats.may_be_nan(v) else v for v in values)))
+
+
 def _is_whole(node: exp.Expr) -> bool:
     return node.type is not None and (node.type.this.name in INTEGERS or node.type.sql("duckdb") == "DECIMAL(38, 0)")
 
@@ -318,8 +346,10 @@ def _kind(value: object) -> str:
     return found.get(type(value), "String")
 
 
+_COMMON = common_rules("upperUTF8", "lowerUTF8", "translateUTF8", lambda value: call("anyOrNull", value), PERIODS)
 RULES: Mapping[type[exp.Expr], Any] = {
-    **common_rules("upperUTF8", "lowerUTF8", "translateUTF8", lambda value: call("anyOrNull", value), PERIODS),
+    **_COMMON,
+    **dict.fromkeys((exp.TimestampTrunc, exp.DateTrunc), _begin_of_period),
     **{kind: named(name) for kind, name in PARTS.items()},
     exp.Count: lambda node: call("count") if isinstance(node.this, exp.Star) else node,  # `*` takes no FILTER in 25.8
     exp.Grouping: as_it_is,
@@ -361,6 +391,7 @@ RULES: Mapping[type[exp.Expr], Any] = {
     exp.Explode: _unnested,
 }
 FUNCTIONS: Mapping[str, Any] = {
+    KEY: _key,
     "isoyear": lambda node: call("toISOYear", *node.expressions),
     "row": lambda node: call("tuple", *map(floats.sort_key, node.expressions)),
 }

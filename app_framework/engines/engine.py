@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
+
+from app_framework.engines.errors import UntranslatableError
+from app_framework.engines.sent_tables import SentTable
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -28,6 +31,7 @@ class CellEngine(ABC):
     """An engine that answers queries over its tables."""
 
     translator: ClassVar[Translator]
+    _sent_types: ClassVar[Collection[str]] = ()  # the types of DuckDB that `_write_table` knows, beside decimals
 
     def __init__(self, settings: EngineSettings) -> None:
         self.settings = settings
@@ -49,6 +53,10 @@ class CellEngine(ABC):
         from app_framework.engines.translation import EngineTable
 
         return EngineTable(name, {column: kind for column, kind in self.columns(name).items() if kind})
+
+    def _write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
+        """Return the engine's query for rows of the node. `bind` returns the name of the placeholder for a value."""
+        raise UntranslatableError("a tree, or a level that the node computes")
 
     @abstractmethod
     def ping(self) -> None:

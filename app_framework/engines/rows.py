@@ -11,9 +11,15 @@ from functools import cached_property, lru_cache
 from threading import Lock
 from typing import TYPE_CHECKING, Any
 
+from sqlglot import exp
+
+from app_framework._internal.recent import RecentValues
 from app_framework.database.model.quoting import literal, names, quote
+from app_framework.engines.conversation import Conversation
 from app_framework.engines.engine import CellEngine
-from app_framework.engines.errors import EngineUnavailableError, UntranslatableError
+from app_framework.engines.errors import EngineUnavailableError
+from app_framework.engines.lacking_levels import LackingLevels
+from app_framework.engines.sent_tables import SentTable
 from app_framework.engines.translation import EngineQuery, EngineTable
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.execution.external_engine import OutsideRows
@@ -25,11 +31,13 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.model.rows import ArrowBatch, Row
     from app_framework.olap.execution.drillthrough import CellRowInput
+    from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.planner.stages import AggregateRows
 
 
 TEXTS_KEPT = 500
 """The number of translated queries that a cube remembers."""
+TREES_KEPT = 8
 
 
 class EngineRows(OutsideRows):
@@ -39,9 +47,15 @@ class EngineRows(OutsideRows):
         engine: has the rows.
         tables: the names of its tables by their names on this node.
         keys: the key columns of the tables that rows refer to.
+        model: the model of the cube.
     """
 
-    def __init__(self, engine: CellEngine, tables: Mapping[str, str], keys: Mapping[str, Sequence[str]]) -> None:
+    def __init__(
+        self, engine: CellEngine, tables: Mapping[str, str], keys: Mapping[str, Sequence[str]], model: CubeModel
+    ) -> None:
+        self.lacking = LackingLevels(model, engine.translator)
+        self.trees = RecentValues[object, SentTable](TREES_KEPT)
+        self.sent_types = engine._sent_types
         self._keys = keys
         self._checking = Lock()
         self._checked: int | None = None  # the version whose keys are known to be unique
@@ -62,9 +76,9 @@ class EngineRows(OutsideRows):
         return int(time.time() // self._engine.settings.refresh_s)
 
     @contextmanager
-    def aggregating(self, cursor: Cursor, timeout_s: float) -> Iterator[AggregateRows]:
+    def aggregating(self, cursor: Cursor, timeout_s: float, model: CubeModel) -> Iterator[AggregateRows]:
         """Yield a function that aggregates rows for one answer."""
-        until_s, zone = time.monotonic() + timeout_s, _time_zone(cursor)
+        conversation = Conversation(self, model, cursor, timeout_s)
         self._check_keys(timeout_s)
         with ExitStack() as registered:
             number = 0
@@ -72,7 +86,7 @@ class EngineRows(OutsideRows):
             def aggregate(sql: str, values: Sequence[object]) -> str:
                 nonlocal number
                 number += 1
-                found = self.answer(sql, values, until_s - time.monotonic(), zone)
+                found = conversation.answer(sql, values)
                 if not found.num_rows:  # DuckDB has a total of no rows, other engines may not
                     found = _numbered(cursor.arrow(sql, values))
                 registered.enter_context(cursor.registered(f"#engine {number}", found))
@@ -86,9 +100,9 @@ class EngineRows(OutsideRows):
             text = f"it needs rows of table {min(read)!r} beside its cells, which engine {self.engine!r} does not send."
             raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
 
-    def reading(self, stream: RowStream) -> CellRowInput:
+    def reading(self, stream: RowStream, model: CubeModel) -> CellRowInput:
         """Return what reads the rows of a cell."""
-        return _CellRows(self, stream)
+        return _CellRows(self, stream, model)
 
     def _check_keys(self, timeout_s: float) -> None:
         """Refuse answers while a key is there twice, because rows that refer to it would be counted twice.
@@ -113,44 +127,56 @@ class EngineRows(OutsideRows):
             self._checked = version
 
     def _rows(self, sql: str, timeout_s: float) -> list[tuple[Any, ...]]:
-        return [tuple(row.values()) for row in self.answer(sql, (), timeout_s, "UTC").to_pylist()]
+        return [tuple(row.values()) for row in self.run(sql, (), {}, timeout_s, "UTC").to_pylist()]
 
-    def translated(self, sql: str, values: Sequence[object]) -> str:
-        """Return a query, after a check that the engine computes it like DuckDB.
+    def translated(self, model: CubeModel, sql: str, values: Sequence[object]) -> str:
+        """Return a query, after a check that the engine computes it like DuckDB, unless the node has a part in it.
 
         Raises:
             UntranslatableError: it does not.
         """
-        self._query(sql, values)
+        has_tree = any(join.flat and quote(join.alias) in sql for join in model.joins.joins.values())
+        if not has_tree and not self.lacking.find(model, sql):
+            self._text(sql, tuple(map(self._engine.translator.kind, values)))
         return sql
 
-    def _query(self, sql: str, values: Sequence[object]) -> EngineQuery:
-        text = self._text(sql, tuple(map(self._engine.translator.kind, values)))
-        return EngineQuery(text, {f"p{place}": value for place, value in enumerate(values)})
-
-    def answer(self, sql: str, values: Sequence[object], timeout_s: float, time_zone: str) -> pa.Table:
-        """Return the answer of the engine to a query in DuckDB's SQL.
+    def run(
+        self,
+        query: str | exp.Expr,
+        values: Sequence[object],
+        sent: Mapping[str, SentTable],
+        timeout_s: float,
+        zone: str,
+    ) -> pa.Table:
+        """Return the answer of the engine to a query in DuckDB's SQL, which may also read tables that are sent with it.
 
         Raises:
             EngineUnavailableError: the engine refuses the query, or does not answer in time.
-            QueryError: the engine does not compute a part of it like DuckDB.
+            UntranslatableError: the engine does not compute a part of it like DuckDB.
         """
-        try:
-            query = self._query(sql, values)
-        except UntranslatableError as error:
-            text = f"it uses {error} in engine {self.engine!r}."
-            raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)]) from None
-        return _numbered(self._engine.run(query, max(timeout_s, 0.1), time_zone))
+        translator, tables = self._engine.translator, {**self._tables}
+        kinds, bound = tuple(map(translator.kind, values)), {f"p{place}": value for place, value in enumerate(values)}
+
+        def bind(value: object) -> str:
+            bound[name := f"p{len(bound)}"] = value
+            return name
+
+        for name in sent if isinstance(query, str) else sent.keys() & {each.name for each in query.find_all(exp.Table)}:
+            types = {column: each.type for column, each in sent[name].items()}
+            tables[name] = EngineTable(name, types, self._engine._write_table(sent[name], bind))
+        is_plain = isinstance(query, str) and not sent
+        text = self._text(query, kinds) if is_plain else translator.translate(query, kinds, tables)
+        return _numbered(self._engine.run(EngineQuery(text, bound), max(timeout_s, 0.1), zone))
 
 
 class _CellRows:
     """Reads the rows of a cell from the engine, with the types of DuckDB."""
 
-    def __init__(self, rows: EngineRows, stream: RowStream) -> None:
+    def __init__(self, rows: EngineRows, stream: RowStream, model: CubeModel) -> None:
         self._rows = rows
         self._stream = stream
         self._until_s = time.monotonic() + stream.timeout_s
-        self._time_zone = "UTC"
+        self._model = model
 
     def query(self, sql: str, parameters: Sequence[object] = ()) -> list[Row]:
         with self._answered(sql, parameters) as read:
@@ -158,7 +184,6 @@ class _CellRows:
 
     def use_time_zone(self, name: str) -> None:
         self._stream.use_time_zone(name)
-        self._time_zone = name or self._time_zone
 
     def rows(self, sql: str, parameters: Sequence[object] = ()) -> Iterator[list[Row]]:
         with self._answered(sql, parameters) as read:
@@ -172,17 +197,14 @@ class _CellRows:
         self._stream.close()
 
     def _answered(self, sql: str, parameters: Sequence[object]) -> AbstractContextManager[str]:
-        found = self._rows.answer(sql, parameters, self._until_s - time.monotonic(), self._time_zone)
+        with self._stream._borrow_cursor() as own:
+            found = Conversation(self._rows, self._model, own, self._until_s - time.monotonic()).answer(sql, parameters)
         return self._stream.registered("#engine", found, lambda cursor: _converted(cursor, sql, parameters, "#engine"))
 
 
 def _numbered(rows: pa.Table) -> pa.Table:
     """Return a table whose columns have numbers. Engines name columns without a name in different ways."""
     return rows.rename_columns([f"c{i}" for i in range(rows.num_columns)])
-
-
-def _time_zone(cursor: Cursor) -> str:
-    return str(cursor.rows("SELECT current_setting('TimeZone')")[0][0])
 
 
 def _converted(cursor: Cursor, sql: str, values: Sequence[object], table: str) -> str:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import re
 import warnings
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from datetime import datetime
 from threading import Event, Lock, Timer
 from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import quote
@@ -16,7 +18,9 @@ from sqlglot import exp
 from app_framework.database.errors import EngineError, QueryTimeoutError
 from app_framework.engines.engine import CellEngine, EngineSettings
 from app_framework.engines.errors import EngineAwayError, EngineUnavailableError, UntranslatableError
+from app_framework.engines.sent_tables import ZONED, SentTable
 from app_framework.engines.translation import (
+    KEY,
     TEXTS,
     WHOLE,
     EngineQuery,
@@ -57,6 +61,12 @@ ALIKE = (
     exp.Min, exp.Max, exp.Count, exp.Abs, exp.Sum, exp.StddevSamp, exp.StddevPop, exp.Variance,
     exp.VariancePop, exp.Median, exp.DateFromParts,
 )  # fmt: skip
+_TYPES = {
+    "tinyint": "TINYINT", "smallint": "SMALLINT", "int": "INTEGER", "bigint": "BIGINT", "float": "FLOAT",
+    "double": "DOUBLE", "string": "VARCHAR", "date": "DATE", "boolean": "BOOLEAN", "timestamp_ntz": "TIMESTAMP",
+    "timestamp": "TIMESTAMP WITH TIME ZONE",
+}  # fmt: skip
+_SENT = {ours: theirs for theirs, ours in _TYPES.items()} | {ZONED: "bigint"}
 
 
 def _calculated(node: exp.Binary) -> exp.Expr:
@@ -88,6 +98,20 @@ def _cast(node: exp.Cast) -> exp.Expr:
     if kind in ("TEXT", "VARCHAR") and not has_type(node.this, TEXTS | WHOLE | {"DATE", "BOOLEAN"}):
         raise UntranslatableError("cast to text")
     return node
+
+
+def _begin_of_period(node: exp.TimestampTrunc | exp.DateTrunc) -> exp.Expr:
+    """Return `date_trunc`. Spark's function gives every time a zone, which moves those that the clocks skip."""
+    zoned, unit = _COMMON[type(node)](node.copy()), node.args["unit"].name.upper()
+    if not has_type(node.this, {"DATE", "TIMESTAMP", "TIMESTAMPNTZ"}):
+        return zoned
+    value = exp.cast(node.this, "TIMESTAMPNTZ")
+    day = exp.cast(value, "DATE")
+    if unit not in ("HOUR", "MINUTE"):
+        return exp.cast(day if unit == "DAY" else call("trunc", day, unit), "TIMESTAMPNTZ")
+    minute = call("minute", value.copy()) if unit == "MINUTE" else 0
+    parts = [call(name, value.copy()) for name in ("year", "month", "day", "hour")]
+    return call("make_timestamp_ntz", *parts, minute, 0)
 
 
 def _end(name: str) -> Any:
@@ -122,8 +146,33 @@ def _joined_table(node: exp.Join) -> exp.Expr:
     return node
 
 
+def _key(node: exp.Anonymous) -> exp.Expr:
+    """Return `KEY`. The text of a time would be the same in two hours when the clocks go back."""
+    values = [call("unix_micros", each) if has_type(each, {"TIMESTAMPTZ"}) else each for each in node.expressions]
+    return call("to_json", call("array", *(exp.cast(each, "TEXT") for each in values)))
+
+
+def _kind(value: object) -> str:
+    """Return the type of a value that is bound as text. The client would read a time in the zone of this process."""
+    if isinstance(value, list | tuple):
+        return next((f"ARRAY<{kind}>" for kind in map(_kind, value) if kind), "")
+    return ("TIMESTAMP" if value.tzinfo else "TIMESTAMP_NTZ") if isinstance(value, datetime) else ""
+
+
+def _bind(value: object) -> object:
+    if isinstance(value, list | tuple):
+        return [*map(_bind, value)]
+    return value.isoformat() if isinstance(value, datetime) else value
+
+
+def _placeholder(node: exp.Placeholder) -> exp.Expr:
+    return exp.cast(exp.Placeholder(this=node.name), node.text("kind"), dialect="spark") if node.text("kind") else node
+
+
+_COMMON = common_rules("upper", "lower", "translate", lambda value: call("any_value", value, True), PERIODS)
 RULES: Mapping[type[exp.Expr], Any] = {
-    **common_rules("upper", "lower", "translate", lambda value: call("any_value", value, True), PERIODS),
+    **_COMMON,
+    **dict.fromkeys((exp.TimestampTrunc, exp.DateTrunc), _begin_of_period),
     **dict.fromkeys(ALIKE, as_it_is),
     **{kind: named(name) for kind, name in PARTS.items()},
     **dict.fromkeys((exp.Add, exp.Sub, exp.Mul), _calculated),
@@ -139,6 +188,7 @@ RULES: Mapping[type[exp.Expr], Any] = {
     exp.Join: _joined_table,
     exp.Left: _end("left"),
     exp.Right: _end("right"),
+    exp.Placeholder: _placeholder,
     exp.Cast: _cast,
     exp.Div: _quotient,
     exp.Mod: _remainder,
@@ -148,6 +198,7 @@ RULES: Mapping[type[exp.Expr], Any] = {
     exp.Explode: named("explode"),
 }
 FUNCTIONS: Mapping[str, Any] = {
+    KEY: _key,
     "isoyear": lambda node: call("date_part", "YEAROFWEEK", *node.expressions),
     "row": lambda node: call("struct", *node.expressions),
 }
@@ -156,7 +207,8 @@ FUNCTIONS: Mapping[str, Any] = {
 class Spark(CellEngine):
     """A cluster of Spark that has a Connect server."""
 
-    translator = Translator("spark", RULES, lambda value: "", FUNCTIONS)
+    translator = Translator("spark", RULES, _kind, FUNCTIONS)
+    _sent_types = frozenset(_SENT)
 
     def __init__(self, settings: EngineSettings) -> None:
         super().__init__(settings)
@@ -165,11 +217,20 @@ class Spark(CellEngine):
 
     def run(self, query: EngineQuery, timeout_s: float, time_zone: str) -> pa.Table:
         """Return the rows of a query, whose calendar is that of a time zone."""
-        return self._ask(lambda it: it.sql(query.text, args=dict(query.values)).toArrow(), timeout_s, time_zone)
+        values = {name: _bind(value) for name, value in query.values.items()}
+        return self._ask(lambda it: it.sql(query.text, args=values).toArrow(), timeout_s, time_zone)
 
     def columns(self, table: str) -> Mapping[str, str]:
         """Return the columns of a table with DuckDB's types."""
         return {name: duckdb_type(kind) for name, kind in self._ask(lambda session: session.table(table).dtypes)}
+
+    def _write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
+        rows, columns = bind(json.dumps([*zip(*(each.texts for each in table.values()), strict=True)])), []
+        for number, (name, column) in enumerate(table.items()):
+            value = f"CAST(col[{number}] AS {_SENT.get(column.type, column.type)})"
+            value = f"timestamp_micros({value})" if column.type == ZONED else value
+            columns.append(f"{value} AS {exp.to_identifier(name, quoted=True).sql('spark')}")
+        return f"SELECT {', '.join(columns)} FROM explode(from_json(:{rows}, 'array<array<string>>'))"  # noqa: S608
 
     def ping(self) -> None:
         """Check that the engine answers."""
@@ -260,10 +321,3 @@ def duckdb_type(kind: str) -> str:
     'DECIMAL(15,2)'
     """
     return kind.upper() if kind.startswith("decimal(") else _TYPES.get(kind, "")
-
-
-_TYPES = {
-    "tinyint": "TINYINT", "smallint": "SMALLINT", "int": "INTEGER", "bigint": "BIGINT", "float": "FLOAT",
-    "double": "DOUBLE", "string": "VARCHAR", "date": "DATE", "boolean": "BOOLEAN", "timestamp_ntz": "TIMESTAMP",
-    "timestamp": "TIMESTAMP WITH TIME ZONE",
-}  # fmt: skip

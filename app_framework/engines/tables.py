@@ -93,19 +93,10 @@ class EngineTables(TableQueries, OutsideTables):
             text = f"cube {model.name!r} reads {read}. Put all its tables into one of them."
             raise ModelError([ModelProblem(("database", "tables", min(places[max(places)])), "SEVERAL_PLACES", text)])
         ((engine, tables),) = places.items()
-        for tree in (each for each in model.hierarchies if each.tree):
-            assert model.definition is not None, "it has tables"
-            text = (
-                f"tree {tree.name!r} needs a recursive query, which is not sent to engine {engine!r}. Give its table a"
-                " column for each level, and use these as ordinary levels."
-            )
-            raise ModelError(
-                [ModelProblem((*model.definition.path, "dimensions", tree.dimension), "NOT_COMPUTED", text)]
-            )
         keys = {
             join.table.name: join.table.key for join in model.joins.joins.values() if join.table != model.joins.base
         }
-        rows = EngineRows(self.engines[engine], {name: self._sources[name][1] for name in tables}, keys)
+        rows = EngineRows(self.engines[engine], {name: self._sources[name][1] for name in tables}, keys, model)
         if problems := [*_problems(model, rows)]:
             raise ModelError(problems)
         return rows
@@ -118,10 +109,10 @@ def _problems(model: CubeModel, rows: EngineRows) -> Iterator[ModelProblem]:
     paths = {level.name: level.path for level in definition.levels}
     paths |= {measure.name: measure.path for measure in definition.measures}
     parts = [("level", level.name, partial(plan_members, model, level.full_name, None)) for level in model.levels]
-    parts += [("measure", name, partial(plan_query, model, CubeQuery([name]))) for name in model.measures]
+    parts += [("measure", name, partial(plan_query, model, CubeQuery([name]))) for name in model.measure_names]
     for kind, name, planned in parts:
         try:
-            write_sql(planned(), aggregate=rows.translated)
+            write_sql(planned(), aggregate=partial(rows.translated, model))
         except EngineAwayError:
             return  # queries are refused instead
         except UntranslatableError as error:

@@ -34,6 +34,9 @@ ALIKE = (
 
 _WINDOW_OF_STATES = "a window over median, quantile, variance, stddev or approx_count_distinct"
 
+KEY = "key_of_values"
+"""The function for a text that is equal for equal arguments only, and never null."""
+
 ENCODED = "ENUM"
 """The type of texts that an engine keeps in another form. Rules convert them."""
 
@@ -44,6 +47,7 @@ class EngineTable:
 
     name: str  # its name in the engine, perhaps with a database: ``ops.flights``
     columns: Mapping[str, str]  # its columns with DuckDB's types
+    query: str = ""  # the engine's query for its rows, if they are sent to it
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,23 +80,36 @@ class Translator:
         self.kind = kind
         self._functions = functions
 
-    def translate(self, sql: str, kinds: Sequence[str], tables: Mapping[str, EngineTable]) -> str:
+    def translate(
+        self,
+        sql: str | exp.Expr,
+        kinds: Sequence[str],
+        tables: Mapping[str, EngineTable],
+        check: Callable[[exp.Expr], None] | None = None,
+    ) -> str:
         """Return a query for the engine, whose bound values are named ``p0``, ``p1`` and so on.
 
         Args:
-            sql: the query in DuckDB's SQL.
+            sql: the query in DuckDB's SQL, or the result of `parse_query`.
             kinds: the types of its bound values in the engine, in the order of the question marks.
             tables: the tables in the engine by their names in the query.
+            check: may refuse each part of the query, with its type, before anything is translated.
 
         Raises:
             UntranslatableError: the engine does not compute a part of the query like DuckDB.
         """
         bound = {f"p{number}": kind for number, kind in enumerate(kinds)}
-        tree = _parse(_with_names(sql, [*bound]))
+        tree = parse_query(sql, len(kinds)) if isinstance(sql, str) else sql.copy()
+        for each in reversed([*tree.find_all(exp.Anonymous, exp.Sub)]):
+            if (part := _as_function(each) or _as_truncation(each)) is not None:
+                each.replace(part)
         types: dict[str, object] = {name: dict(table.columns) for name, table in tables.items()}
         schema = MappingSchema(types, dialect="duckdb", normalize=False)  # engines distinguish capital letters
         tree = qualify_columns(tree, schema, expand_alias_refs=False, dialect="duckdb")
         tree = annotate_types(tree, schema=schema, dialect="duckdb")
+        if check is not None:
+            for node in tree.walk():
+                check(node)
         for node in reversed([*tree.dfs()]):  # the arguments of a function before the function
             found = self._translated(node, bound, tables)
             if found is not node:
@@ -104,10 +121,13 @@ class Translator:
     def _translated(self, node: exp.Expr, bound: Mapping[str, str], tables: Mapping[str, EngineTable]) -> exp.Expr:
         if isinstance(node, exp.Placeholder):
             kind = bound[node.name]
-            return exp.Placeholder(this=node.name, kind=exp.Var(this=kind) if kind else None)
+            typed = exp.Placeholder(this=node.name, kind=exp.Var(this=kind) if kind else None)
+            return self._rules.get(exp.Placeholder, as_it_is)(typed)
         if isinstance(node, exp.Table):
             if node.name not in tables:
                 raise UntranslatableError(node.name)
+            if query := tables[node.name].query:
+                return exp.alias_(exp.Subquery(this=exp.Var(this=query)), node.alias_or_name, table=True, quoted=True)
             return exp.to_table(tables[node.name].name, dialect=self._dialect, alias=node.alias_or_name)
         name = node.name.lower() if isinstance(node, exp.Anonymous) else node.key
         rule = self._functions.get(name) if isinstance(node, exp.Anonymous) else self._rules.get(type(node))
@@ -118,6 +138,34 @@ class Translator:
         raise UntranslatableError(name)
 
 
+_DATE_PARTS: Mapping[str, type[exp.Func]] = {
+    "year": exp.Year, "quarter": exp.Quarter, "month": exp.Month, "week": exp.Week, "day": exp.Day,
+    "doy": exp.DayOfYear, "isodow": exp.DayOfWeekIso, "hour": exp.Hour, "minute": exp.Minute,
+}  # fmt: skip
+
+
+def _as_function(node: exp.Expr) -> exp.Expr | None:
+    """Return ``year(day)`` for ``date_part('year', day)``, and None for all but such parts."""
+    if not isinstance(node, exp.Anonymous) or node.name.lower() != "date_part":
+        return None
+    part, value = node.expressions
+    part = part.this if isinstance(part, exp.Cast) else part
+    kind = _DATE_PARTS.get(part.name.lower()) if part.is_string else None
+    return kind(this=value) if kind else None
+
+
+def _as_truncation(node: exp.Expr) -> exp.Expr | None:
+    """Return `date_trunc` for the start of an hour that keeps its offset, as the SQL endpoint writes it. Engines do."""
+    found = node.expression.find(exp.TimestampTrunc) if isinstance(node, exp.Sub) else None
+    if found is None or (unit := found.text("unit").lower()) not in ("hour", "minute"):
+        return None
+    local = f"CAST({node.this.sql('duckdb')} AS TIMESTAMP)"
+    rest = f"to_microseconds((epoch_us({local}) - epoch_us(date_trunc('{unit}', {local}))))"
+    is_same = sqlglot.parse_one(rest, read="duckdb") == node.expression
+    return exp.TimestampTrunc(this=node.this, unit=found.args["unit"]) if is_same else None
+
+
+TIMES = {"TIMESTAMP", "TIMESTAMPNTZ", "TIMESTAMPTZ"}
 WHOLE = {"TINYINT", "SMALLINT", "INT", "BIGINT"}
 TEXTS = {kind.name for kind in exp.DataType.TEXT_TYPES}
 
@@ -125,6 +173,14 @@ TEXTS = {kind.name for kind in exp.DataType.TEXT_TYPES}
 def has_type(node: exp.Expr, names: Collection[str]) -> bool:
     """Return whether the type of an expression is known, and one of these."""
     return node.type is not None and node.type.this.name in names
+
+
+def is_day_enough(node: exp.Expr) -> bool:
+    """Return whether only the day or a numbered part of a time is used."""
+    user = node.parent
+    if isinstance(user, exp.TimestampTrunc | exp.DateTrunc):
+        return user.args["unit"].name.upper() not in ("HOUR", "MINUTE")
+    return user.is_type("date") if isinstance(user, exp.Cast) else type(user) in _DATE_PARTS.values()
 
 
 def common_rules(
@@ -200,14 +256,14 @@ def as_it_is(node: exp.Expr) -> exp.Expr:
     return node
 
 
-def _parse(sql: str) -> exp.Expr:
-    """Return the tree of a query.
+def parse_query(sql: str, values: int) -> exp.Expr:
+    """Return the tree of a query with a number of bound values.
 
     Raises:
         UntranslatableError: it has syntax that only DuckDB knows.
     """
     try:
-        return sqlglot.parse_one(sql, read="duckdb")
+        return sqlglot.parse_one(_with_names(sql, [f"p{number}" for number in range(values)]), read="duckdb")
     except ParseError as error:
         word = str(error.errors[0]["highlight"]) if error.errors else "its SQL"
         # Only DuckDB can write the states that the node would merge.

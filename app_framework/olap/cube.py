@@ -292,6 +292,13 @@ class Cube:
         """Return a plan after looking up the nodes of trees that it names."""
         return plan if self._nodes is None else self._nodes.resolve(plan, view, run)
 
+    def _find_nodes(self, plan: QueryPlan, view: DataView, cursor: Cursor, query: CubeQuery) -> QueryPlan:
+        """Return the same as `_with_nodes`, also if the rows are in an engine."""
+        if self._nodes is None:
+            return plan
+        with self._aggregating(query, cursor, query.timeout_s) as aggregate:
+            return self._nodes.resolve(plan, view, cursor.rows, aggregate)
+
     def advise(self) -> Advice:
         """Return the aggregates that would be useful for the queries so far. This blocks the calling thread."""
         return self.aggregates.advise().result()
@@ -461,11 +468,11 @@ class Cube:
         if not 0 <= limit <= MEMBERS_MAX:
             problem = QueryProblem(INVALID_QUERY, "limit", f"`limit` is a whole number from 0 to {MEMBERS_MAX:,}.")
             raise QueryError.of([problem])
-        stale = self._state_problems(CubeQuery(measures=("-",), branch=branch, version=version))
-        plan = plan_members(self.model, level, prefix, stale)
+        query = CubeQuery(measures=("-",), branch=branch, version=version)
+        plan = plan_members(self.model, level, prefix, self._state_problems(query))
 
         def read(cursor: Cursor, view: DataView) -> tuple[list[Row], KeyReader | None]:
-            with self._seen(plan, view, branch) as seen, self._aggregating(cursor) as aggregate:
+            with self._seen(plan, view, branch) as seen, self._aggregating(query, cursor) as aggregate:
                 keys = self._read_keys(cursor, seen, view, branch)
                 with keys.prepare(seen) if keys else nullcontext(seen) as final:
                     statement = write_sql(replace(final, limit=limit), aggregate=aggregate)
@@ -633,7 +640,10 @@ class Cube:
                 tables = plan.cell.tables | {join.table.name for join in plan.joins}
                 rows.missing = self._mark_behind(tables, drillthrough.query.branch)
                 return rows
-            rows = open_rows(plan, outside.reading(stream), view, self.node, self.rows_max)
+            with stream._borrow_cursor() as cursor:
+                self._find_nodes(plan.cell, view, cursor, drillthrough.query)
+            model, _ = self._model_for(self._dates.expand(drillthrough.query).query)
+            rows = open_rows(plan, outside.reading(stream, model), view, self.node, self.rows_max)
             rows.versions = {self.node: outside.version}
             return rows
 
@@ -673,13 +683,13 @@ class Cube:
 
         def read(view: DataView) -> Reading[T]:
             nonlocal of_rows, is_tuned, calendars, keys
-            known = self._with_nodes(plan, view, cursor.rows)
+            known = self._find_nodes(plan, view, cursor, query)
             of_rows = known.at(view.sources)
             calendars = self._read_calendars(cursor, plan, view, query.branch)
             with (
                 calendars.prepare(of_rows) if calendars else self._seen(known, view, query.branch) as seen,
                 running_functions(cursor, seen, self.rows_max) as run,
-                self._aggregating(cursor, query.timeout_s) as aggregate,
+                self._aggregating(query, cursor, query.timeout_s) as aggregate,
                 ExitStack() as reading,
             ):
                 is_tuned = not is_plain  # its own statements may fail, too
@@ -714,7 +724,7 @@ class Cube:
                 is_plain = True
                 return read_version()
             except EngineError as error:
-                raise diagnose(cursor, of_rows, error, self._aggregating) from error
+                raise diagnose(cursor, of_rows, error, partial(self._aggregating, query)) from error
 
     def _tune(self, plan: QueryPlan, cursor: Cursor, view: DataView) -> QueryPlan:
         """Return a faster plan for the same answer, or the plan itself."""
@@ -741,10 +751,12 @@ class Cube:
         return KeyReader(self._keys, cursor, view, branch) if self.rewrites.applies("kept-keys", pays=pays) else None
 
     def _aggregating(
-        self, cursor: Cursor, timeout_s: float = MEMBERS_TIMEOUT_S
+        self, query: CubeQuery, cursor: Cursor, timeout_s: float = MEMBERS_TIMEOUT_S
     ) -> AbstractContextManager[AggregateRows | None]:
         """Return what aggregates the rows that are not in the database."""
-        return nullcontext() if self.outside is None else self.outside.aggregating(cursor, timeout_s)
+        if self.outside is None:
+            return nullcontext()
+        return self.outside.aggregating(cursor, timeout_s, self._model_for(self._dates.expand(query).query)[0])
 
     @contextmanager
     def _seen(

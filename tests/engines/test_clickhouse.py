@@ -136,14 +136,6 @@ def test_mistakes_are_explained_at_the_start(tables: Client) -> None:
     assert "fligts" in str(in_engine(ADDRESS, **missing).fails().analysis)
 
 
-def test_a_tree_is_refused(tables: Client) -> None:
-    tree = {"tree": "airlines", "parent": "name", "levels": 2}
-    runner = in_engine(
-        ADDRESS, **{f"schemas.Ops.cubes.flights.dimensions.owner.{key}": each for key, each in tree.items()}
-    )
-    assert "tree 'owner' needs a recursive query" in str(runner.fails().analysis)
-
-
 def test_health_tells_whether_the_engine_answers(clickhouse: ApplicationContext) -> None:
     assert clickhouse.call(clickhouse[EngineHealth].health()).status == Status.UP
 
@@ -179,7 +171,7 @@ def test_a_model_that_the_engine_cannot_compute_is_refused_at_the_start(tables: 
         f"{cube}.measures.p": {"product": "distance"},
     }
     analysis = str(in_engine(ADDRESS, **changes).fails().analysis)
-    assert "level 'plain' uses `strip_accents`, which is not computed like in DuckDB in engine 'warehouse'" in analysis
+    assert "level 'plain'" not in analysis, "the node computes it"
     assert "measure 'p' uses `product`" in analysis
 
 

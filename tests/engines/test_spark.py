@@ -25,6 +25,7 @@ from app_framework.olap import Drillthrough, Manager
 from app_framework.verify.questions import CALCULATION, QuestionGenerator
 from tests.acceptance.trouble import free_port
 from tests.engines.sample import TABLES, asked, file, in_engine, on_node, runner, topics
+from tests.engines.twins import ENGINE_ZONE, Twins, start_twins
 
 SPARK = Path(__file__).parents[2] / ".make/spark"
 pytestmark = [
@@ -48,7 +49,7 @@ def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
     home, folder = SPARK / "pyspark", tmp_path_factory.mktemp("spark")
     master, connect = free_port(), free_port()
-    here = {"SPARK_HOME": str(home), "SPARK_LOCAL_IP": "127.0.0.1", "SPARK_DAEMON_MEMORY": "512m"}
+    here = {"SPARK_HOME": str(home), "SPARK_LOCAL_IP": "127.0.0.1", "SPARK_DAEMON_MEMORY": "512m", "TZ": ENGINE_ZONE}
     with ExitStack() as started, (folder / "log").open("w") as log:
 
         def start(program: str, *arguments: str) -> None:
@@ -100,6 +101,22 @@ def duckdb() -> Iterator[ApplicationContext]:
     """The sample with its rows on this node."""
     with on_node.run() as context:
         yield context
+
+
+@pytest.fixture(scope="module")
+def twins(address: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Twins]:
+    """Cubes with trees and times on a node, and over Spark."""
+    from pyspark.sql import SparkSession
+
+    session = SparkSession.builder.remote(f"{address.replace('spark:', 'sc:')}/;token={quote(TOKEN)}").create()
+    session.sql("CREATE DATABASE twins").collect()
+
+    def create(name: str, file: Path) -> None:
+        session.sql(f"CREATE TABLE twins.{name} USING parquet LOCATION '{file}'").collect()
+
+    with start_twins(tmp_path_factory.mktemp("twins"), {"url": address, "password": TOKEN}, create) as started:
+        yield started
+    session.stop()
 
 
 def wait_for(port: int) -> None:
@@ -157,3 +174,26 @@ def test_a_session_that_the_server_has_ended_is_replaced(spark: ApplicationConte
 def test_a_limit_that_spark_does_not_know_is_refused() -> None:
     settings = {"engines.warehouse.url": "spark://127.0.0.1:1", "engines.warehouse.max-rows-read": 5}
     assert "which Spark does not know" in str(runner.properties(settings).fails().analysis)
+
+
+def test_expressions_over_levels_are_equal(twins: Twins) -> None:
+    twins.check_expressions()
+
+
+def test_trees_and_times_are_equal(twins: Twins) -> None:
+    twins.check_trees_and_times()
+
+
+def test_generated_statements_are_equal_in_three_time_zones(twins: Twins) -> None:
+    twins.check_statements(0, 40)
+
+
+def test_generated_questions_are_equal_in_three_time_zones(twins: Twins) -> None:
+    twins.check_questions(0, 10)
+
+
+def test_two_executors_do_the_work(spark: ApplicationContext) -> None:
+    """Each executor is a process in the folder of its worker."""
+    sql = "SELECT DISTINCT reflect('java.lang.System', 'getProperty', 'user.dir') AS folder FROM range(0, 64, 1, 64)"
+    folders = spark[CellEngine].run(EngineQuery(sql, {}), START_S, "UTC").column("folder").to_pylist()
+    assert {Path(each).parts[-3] for each in folders} == {"worker0", "worker1"}

@@ -63,6 +63,12 @@ class RowStream:
         with cursor.registered(name, rows):
             yield query
 
+    @contextmanager
+    def _borrow_cursor(self) -> Iterator[Cursor]:
+        """Yield its cursor, which stays open inside the block."""
+        with self._lock:
+            yield self._open_cursor()
+
     def use_time_zone(self, name: str) -> None:
         """Use a time zone instead of UTC for calendars of times with a zone. An empty name changes nothing."""
         if name:

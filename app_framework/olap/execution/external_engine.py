@@ -34,12 +34,13 @@ class OutsideRows(ABC):
         """A number that changes when answers are outdated."""
 
     @abstractmethod
-    def aggregating(self, cursor: Cursor, timeout_s: float) -> AbstractContextManager[AggregateRows]:
+    def aggregating(self, cursor: Cursor, timeout_s: float, model: CubeModel) -> AbstractContextManager[AggregateRows]:
         """Return a function that aggregates rows for one answer.
 
         Args:
             cursor: receives the cells, until the context ends.
             timeout_s: the time for all queries together.
+            model: the model of the cube, with the levels that the query defines.
         """
 
     @abstractmethod
@@ -51,7 +52,7 @@ class OutsideRows(ABC):
         """
 
     @abstractmethod
-    def reading(self, stream: RowStream) -> CellRowInput:
+    def reading(self, stream: RowStream, model: CubeModel) -> CellRowInput:
         """Return what reads the rows of a cell. It is closed with the stream."""
 
 

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from app_framework.database import Database
     from app_framework.database.versions.history import DataView
     from app_framework.olap.planner.plan import QueryPlan
+    from app_framework.olap.planner.stages import AggregateRows
 
 Depths = Mapping[object, int]
 """The depth of each node of a tree, by its member."""
@@ -119,8 +120,8 @@ class NodeFinder:
         self._database = database
         self._found = RecentValues[object, Depths](LOOKUPS_KEPT)
 
-    def resolve(self, plan: QueryPlan, view: DataView, run: Run) -> QueryPlan:
-        """Return a plan with the depths of its nodes in a version.
+    def resolve(self, plan: QueryPlan, view: DataView, run: Run, aggregate: AggregateRows | None = None) -> QueryPlan:
+        """Return a plan with the depths of its nodes in a version, or in the engine that `aggregate` asks.
 
         Raises:
             QueryError: a filter names a node that does not exist.
@@ -128,8 +129,11 @@ class NodeFinder:
         depths = {}
         for filter_, field in list_node_filters(plan).items():
             tree = plan.tree.at(view.sources)
-            depths[filter_] = self._find(filter_, tree, view, run)
-            names = _list_names(filter_, tree, run)
+            members = _write_members(filter_, tree, aggregate)
+            depths[filter_] = (
+                _read_depths(filter_, tree, members, run) if aggregate else self._find(filter_, tree, view, run)
+            )
+            names = _list_names(members, run)
             refuse_missing(filter_, field, depths[filter_], names, is_part=tree.rule is not None)
         return with_depths(plan, depths)
 
@@ -141,21 +145,27 @@ class NodeFinder:
         is_kept = changed <= view.version and not view.sources and len(filter_.nodes) <= KEPT_NODES_MAX
         if is_kept and (known := self._found.get((filter_, changed))) is not None:
             return known
-        where = ConditionWriter(BaseRows(tree))
-        wanted = where.write(Predicate(replace(filter_.levels[0], sql="m"), In(filter_.nodes)))
-        sql = f"SELECT m, min(depth) FROM {_write_members(filter_, tree)} WHERE {wanted} GROUP BY m"
-        found = cast("Depths", dict(cast("list[tuple[object, int]]", run(sql, where.parameters))))
+        found = _read_depths(filter_, tree, _write_members(filter_, tree), run)
         return self._found.keep((filter_, changed), found) if is_kept else found
 
 
-def _list_names(filter_: Subtrees, tree: JoinTree, run: Run) -> Iterator[object]:
+def _read_depths(filter_: Subtrees, tree: JoinTree, members: str, run: Run) -> Depths:
+    where = ConditionWriter(BaseRows(tree))
+    wanted = where.write(Predicate(replace(filter_.levels[0], sql="m"), In(filter_.nodes)))
+    sql = f"SELECT m, min(depth) FROM {members} WHERE {wanted} GROUP BY m"
+    return dict(cast("list[tuple[object, int]]", run(sql, where.parameters)))
+
+
+def _list_names(members: str, run: Run) -> Iterator[object]:
     """Yield the nodes of a tree, those near the roots first."""
-    sql = f"SELECT m FROM {_write_members(filter_, tree)} GROUP BY m ORDER BY min(depth), m LIMIT {COMPARED_MAX}"
+    sql = f"SELECT m FROM {members} GROUP BY m ORDER BY min(depth), m LIMIT {COMPARED_MAX}"
     yield from (row[0] for row in run(sql, ()))
 
 
-def _write_members(filter_: Subtrees, tree: JoinTree) -> str:
+def _write_members(filter_: Subtrees, tree: JoinTree, aggregate: AggregateRows | None = None) -> str:
     """Return a table with the members of all levels, `m`, and the `depth` of their level."""
-    levels, (path,) = ", ".join(level.sql for level in filter_.levels), filter_.levels[0].joins
-    paths = f"SELECT DISTINCT [{levels}] AS path FROM {tree.from_referenced(path, tree.needed([path]))}"
+    levels, (path,) = {f"m{i}": level.sql for i, level in enumerate(filter_.levels)}, filter_.levels[0].joins
+    columns = ", ".join(f"{sql} AS {name}" for name, sql in levels.items())
+    rows = f"SELECT DISTINCT {columns} FROM {tree.from_referenced(path, tree.needed([path]))}"
+    paths = f"SELECT [{', '.join(levels)}] AS path FROM ({aggregate(rows, ()) if aggregate else rows})"
     return f"(SELECT unnest(path) AS m, unnest(range(1, len(path) + 1)) AS depth FROM ({paths}))"

@@ -54,9 +54,10 @@ class Outcome:
 class Comparison(logging.Handler):
     """Both servers. It listens to the log of the node, which has the causes of internal errors."""
 
-    def __init__(self, reference: Connection, endpoint: Connection) -> None:
+    def __init__(self, reference: Connection, endpoint: Connection, *, has_cubes: bool = False) -> None:
         super().__init__(logging.ERROR)
         self.reference, self.endpoint = reference, endpoint
+        self._has_cubes = has_cubes  # whether the reference is another node
         self._logged = ""
 
     @classmethod
@@ -80,7 +81,7 @@ class Comparison(logging.Handler):
     def compare(self, statement: Statement) -> Outcome:
         expected: Answer | psycopg.DataError
         try:
-            expected = _ask(self.reference, statement, for_cubes=False)
+            expected = _ask(self.reference, statement, for_cubes=self._has_cubes)
         except psycopg.DataError as error:
             expected = error
         except psycopg.Error as error:

@@ -1,0 +1,209 @@
+"""The queries to an engine for one answer, with the parts that the node computes for it.
+
+For a level that the engine lacks, the node asks for the distinct values of its columns, computes the member of each,
+and sends them back as a table to join. The engine still aggregates, so distinct counts and quantiles stay exact. A tree
+is flattened by the node, and joined in the same way.
+"""
+
+# ruff: noqa: S608 - names are quoted
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from sqlglot import exp
+
+from app_framework.database.model.quoting import quote
+from app_framework.engines.errors import EngineUnavailableError, UntranslatableError
+from app_framework.engines.lacking_levels import LackingLevel, replace_parts
+from app_framework.engines.sent_tables import SENT_ROWS_MAX, SentTable, read_sent_table
+from app_framework.engines.translation import KEY, call, parse_query
+from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.engines.rows import EngineRows
+    from app_framework.olap.model.cube_model import CubeModel
+    from app_framework.olap.model.dimension import Join
+
+ATTEMPTS_MAX = 3
+"""The number of times that a query is asked while new values keep arriving in the engine."""
+_GROUPING = (exp.Alias, exp.Select, exp.Group, exp.Grouping, exp.GroupingSets, exp.Rollup, exp.Is)
+"""The places in which any text can stand for a value."""
+
+
+@dataclass(slots=True)
+class _Attempt:
+    """The bound values and sent tables of a query."""
+
+    values: Sequence[object]
+    tables: dict[str, SentTable]
+    inputs: dict[str, exp.Select] = field(default_factory=dict)  # the query for the keys of each table of members
+
+
+class Conversation:
+    """Asks an engine for the parts of one answer.
+
+    Args:
+        rows: the rows of the cube.
+        model: its model, with the levels that the query defines.
+        cursor: computes the node's parts, and has the time zone of the query.
+        timeout_s: the time for all queries together.
+    """
+
+    def __init__(self, rows: EngineRows, model: CubeModel, cursor: Cursor, timeout_s: float) -> None:
+        self._rows = rows
+        self._model = model
+        self._cursor = cursor
+        self._until_s = time.monotonic() + timeout_s
+        self._zone = str(cursor.rows("SELECT current_setting('TimeZone')")[0][0])
+        self._trees: dict[str, SentTable] = {}
+
+    def answer(self, sql: str, values: Sequence[object]) -> pa.Table:
+        """Return the answer of the engine to a query in DuckDB's SQL.
+
+        Raises:
+            EngineUnavailableError: the engine refuses the query, or does not answer in time.
+            QueryError: neither the engine nor the node can compute a part of it.
+        """
+        try:
+            sql, trees = self._with_trees(sql)
+            if levels := self._rows.lacking.find(self._model, sql):
+                return self._answer_with_members(sql, values, trees, levels)
+            return self._ask(sql, _Attempt(values, trees))
+        except UntranslatableError as error:
+            raise _refusal("measures", f"it uses {error} in engine {self._rows.engine!r}.") from None
+
+    def _ask(self, query: str | exp.Expr, attempt: _Attempt) -> pa.Table:
+        return self._rows.run(query, attempt.values, attempt.tables, self._until_s - time.monotonic(), self._zone)
+
+    @contextmanager
+    def _received(self, rows: pa.Table, types: Mapping[str, str]) -> Iterator[str]:
+        """Yield the query that reads an answer of the engine with some names and types."""
+        columns = [f"CAST(c{i} AS {kind}) AS {quote(name)}" for i, (name, kind) in enumerate(types.items())]
+        with self._cursor.registered("#received", rows):
+            yield f'SELECT {", ".join(columns)} FROM "#received"'
+
+    # Trees
+
+    def _with_trees(self, sql: str) -> tuple[str, dict[str, SentTable]]:
+        """Return a query that reads sent tables instead of recursive queries, and these tables."""
+        tables: dict[str, SentTable] = {}
+        for number, join in enumerate(self._model.joins.joins.values()):
+            if join.flat and (recursion := join.flat.write_rows(quote(join.table.name))) in sql:
+                name = f"#tree {number}"
+                sql = sql.replace(recursion, quote(name))
+                if name not in self._trees:
+                    self._trees[name] = self._read_tree(join, recursion)
+                tables[name] = {column: each for column, each in self._trees[name].items() if quote(column) in sql}
+        return sql, tables
+
+    def _read_tree(self, join: Join, recursion: str) -> SentTable:
+        """Return the flattened rows of a tree. They are read and checked once for each version."""
+        assert join.flat is not None, "the join of a tree"
+        key, table, engine = (recursion, self._zone, self._rows.version), join.table.name, self._rows.engine
+        if (known := self._rows.trees.get(key)) is not None:
+            return known
+        types = {name: each.type.sql for name, each in join.table.columns.items() if quote(name)[1:-1] in recursion}
+        select = f"SELECT {', '.join(map(quote, types))} FROM {quote(table)} LIMIT {SENT_ROWS_MAX + 1}"
+        nodes = self._ask(select, _Attempt((), {}))
+        if nodes.num_rows > SENT_ROWS_MAX:
+            raise _refusal("levels", f"a tree in engine {engine!r} has at most {SENT_ROWS_MAX:,} nodes: {table!r}.")
+        constraint = join.flat.make_constraint(table, join.path[-1].rpartition(".")[2])
+        with self._received(nodes, types) as rows:
+            over_rows = f"WITH {quote(table)} AS ({rows}) SELECT * FROM"
+            if violations := [str(row[0]) for row in self._cursor.rows(f"{over_rows} ({constraint.sql})")]:
+                shown = violations if self._model.joins.rule is None else ["Users without rules see the reason."]
+                raise EngineUnavailableError(f"engine {engine!r}: {constraint.sentence(shown)}")
+            flat = read_sent_table(self._cursor, f"{over_rows} {recursion}", self._rows.sent_types)
+        return self._rows.trees.keep(key, flat)
+
+    # Levels
+
+    def _answer_with_members(
+        self, sql: str, values: Sequence[object], trees: Mapping[str, SentTable], levels: Sequence[LackingLevel]
+    ) -> pa.Table:
+        marks = {f"#level {number}": level for number, level in enumerate(levels)}
+        marked = parse_query(replace_parts(sql, {level.sql: quote(mark) for mark, level in marks.items()}), len(values))
+        for _ in range(ATTEMPTS_MAX):
+            query, attempt = marked.copy(), _Attempt(values, {**trees})
+            for select in reversed([*query.find_all(exp.Select)]):  # inner ones first
+                # Filters first, so that the other levels are not computed for rows that these leave out.
+                for part in filter(None, [select.args.get("where"), select]):
+                    for mark in dict.fromkeys(each.name for each in _find_marks(part, marks)):
+                        self._join_members(select, mark, marks, attempt)
+            found = self._ask(query, attempt)
+            # Engines have no transactions. A row with a value that came in between has found no member.
+            if all(
+                {*self._ask(keys, attempt).column(0).to_pylist()} <= {*attempt.tables[name]["#key"].texts}
+                for name, keys in attempt.inputs.items()
+            ):
+                return found
+        text = f"level {levels[0].name!r} is computed by the node, and its columns keep getting new values"
+        raise EngineUnavailableError(f"engine {self._rows.engine!r}: {text}. Add a column to its table instead")
+
+    def _join_members(
+        self, select: exp.Select, mark: str, marks: Mapping[str, LackingLevel], attempt: _Attempt
+    ) -> None:
+        """Join the members of a level to a query, if that reads its tables and not a query around it."""
+        level = marks[mark]
+        sources = [each.this for each in (select.args.get("from_"), *select.args.get("joins", ())) if each]
+        if not {alias for alias, _ in level.columns} <= {each.alias_or_name for each in sources}:
+            return
+        name = f"#members {len(attempt.inputs)}"
+        columns = [exp.column(column, alias, quoted=True) for alias, column in level.columns]
+        key = call(KEY, *(each.copy() for each in columns))
+        keys = attempt.inputs[name] = _select_distinct(select, [key, *columns], marks)
+        members = attempt.tables[name] = self._compute_members(level, self._ask(keys, attempt))
+        for each in _find_marks(select, {mark: level}):
+            place = each.parent
+            while isinstance(place, exp.Paren | exp.Tuple):
+                place = place.parent
+            if members["#value"].is_opaque and not isinstance(place, _GROUPING):
+                raise UntranslatableError(level.part)
+            each.replace(exp.column("#value", name, quoted=True))
+        same = key.eq(exp.column("#key", name, quoted=True))
+        select.join(exp.table_(name, quoted=True), on=same, join_type="LEFT", copy=False)
+
+    def _compute_members(self, level: LackingLevel, inputs: pa.Table) -> SentTable:
+        if inputs.num_rows > SENT_ROWS_MAX:
+            raise _refusal(
+                "levels",
+                f"engine {self._rows.engine!r} cannot compute level {level.name!r}, and the node does so for at most"
+                f" {SENT_ROWS_MAX:,} different values. Filter the rows, or add a column to the table.",
+            )
+        types = {"#key": "VARCHAR"} | {f"#{i}": kind for i, kind in enumerate(level.columns.values())}
+        tables: dict[str, list[str]] = {}  # as records, so that the SQL of the level stays as it is
+        for number, (alias, column) in enumerate(level.columns):
+            tables.setdefault(alias, []).append(f'{quote(column)} := "#{number}"')
+        records = ", ".join(f"struct_pack({', '.join(each)}) AS {quote(alias)}" for alias, each in tables.items())
+        with self._received(inputs, types) as rows:
+            sql = (
+                f'SELECT "#key", {level.sql} AS "#value" FROM (SELECT DISTINCT ON (1) "#key", {records} FROM ({rows}))'
+            )
+            return read_sent_table(self._cursor, sql, self._rows.sent_types)
+
+
+def _find_marks(part: exp.Expr, marks: Mapping[str, LackingLevel]) -> list[exp.Column]:
+    return [each for each in part.find_all(exp.Column, bfs=False) if not each.table and each.name in marks]
+
+
+def _select_distinct(select: exp.Select, values: Sequence[exp.Expr], marks: Mapping[str, LackingLevel]) -> exp.Select:
+    """Return the query for some values in the rows of another, under the conditions that the engine can test."""
+    found = exp.select(*(each.as_(f"#input {i}", quoted=True) for i, each in enumerate(values))).distinct()
+    found.set("from_", select.args["from_"].copy())
+    found.set("joins", [each.copy() for each in select.args.get("joins", ())])
+    if where := select.args.get("where"):
+        parts = where.this.flatten() if isinstance(where.this, exp.And) else [where.this]
+        found = found.where(*(each.copy() for each in parts if not _find_marks(each, marks)))
+    return found.limit(SENT_ROWS_MAX + 1)
+
+
+def _refusal(field: str, text: str) -> QueryError:
+    return QueryError.of([QueryProblem(INVALID_QUERY, field, text)])

@@ -1,0 +1,116 @@
+"""Finds the levels that an engine does not compute like DuckDB."""
+
+# ruff: noqa: S608 - names are quoted
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import TYPE_CHECKING
+
+import sqlglot
+from sqlglot import exp
+from sqlglot.tokenizer_core import TokenType
+
+from app_framework.database.model.quoting import quote
+from app_framework.engines.errors import UntranslatableError
+from app_framework.engines.translation import TEXTS, EngineTable, Translator, has_type
+from app_framework.olap.model.tree import name_member
+
+if TYPE_CHECKING:
+    from app_framework.olap.model.cube_model import CubeModel
+
+LEVELS_KEPT = 500
+_ODD_TIME = re.compile(r"(infinity|[ T]0[123]:[0-9:.]+)$", re.IGNORECASE)
+"""Infinity, or a local time in the hours that clocks skip or repeat."""
+_QUOTED = r"""'(?:[^']|'')*'|"(?:[^"]|"")*\""""
+
+
+@dataclass(frozen=True, slots=True)
+class LackingLevel:
+    """A level, or the key by which it is sorted, that the node has to compute."""
+
+    name: str
+    sql: str
+    part: str  # the function or operator that the engine lacks
+    columns: Mapping[tuple[str, str], str]  # the types of the columns that it reads, by alias and name
+
+
+class LackingLevels:
+    """Tries the levels over the tables of one cube, and remembers the results."""
+
+    def __init__(self, model: CubeModel, translator: Translator) -> None:
+        self._translator = translator
+        joins = model.joins.joins
+        self._types = {
+            (join.alias, name): column.type.sql
+            for join in joins.values()
+            for name, column in join.table.columns.items()
+        }
+        for each in model.hierarchies:
+            for depth, level in enumerate(each.levels, 1):
+                if each.tree:
+                    self._types[joins[each.tree.path].alias, name_member(depth)] = level.type.sql
+        self._tried = lru_cache(LEVELS_KEPT)(self._try)
+
+    def find(self, model: CubeModel, sql: str) -> list[LackingLevel]:
+        """Return those levels of a model that a query has, and the engine lacks."""
+        used = {part: each.name for each in model.levels for part in (each.sql, each.order.key) if part and part in sql}
+        return [*filter(None, (self._tried(name, part) for part, name in used.items()))]
+
+    def _try(self, name: str, sql: str) -> LackingLevel | None:
+        words = sqlglot.tokenize(sql, read="duckdb")  # which is also possible for syntax that only DuckDB knows
+        dots = [place for place, word in enumerate(words[:-1]) if word.token_type == TokenType.DOT]
+        read = [(words[place - 1].text, words[place + 1].text) for place in dots]
+        columns = {each: self._types[each] for each in read if each in self._types}
+        if not columns:
+            return None
+        tables = {
+            alias: EngineTable("t", {column: kind for (own, column), kind in columns.items() if own == alias})
+            for alias, _ in columns
+        }
+        try:
+            select = f"SELECT {sql} AS m FROM {', '.join(map(quote, tables))}"
+            self._translator.translate(select, (), tables, check=_check_part)
+        except UntranslatableError as error:
+            return LackingLevel(name, sql, error.part, columns)
+        return None
+
+
+def _check_part(node: exp.Expr) -> None:
+    """Refuse what engines compute alike for most values only. For a level, the node can do it."""
+    if isinstance(node, exp.Cast) and not isinstance(node.this, exp.Null):
+        _check_cast(node)
+    elif isinstance(node, exp.Add | exp.Sub | exp.Mul | exp.Coalesce | exp.Case):
+        values = [
+            (each.args["true"] if isinstance(each, exp.If) else each).unnest() for each in node.iter_expressions()
+        ]
+        has_fraction = any(each.is_number and not each.is_int for each in values)  # which ClickHouse reads as a double
+        if has_fraction and not all(each.is_number or has_type(each, {"DOUBLE", "FLOAT", "NULL"}) for each in values):
+            raise UntranslatableError("a decimal fraction")
+
+
+def _check_cast(node: exp.Cast) -> None:
+    kind, value = node.to.this.name, node.this.unnest()
+    if isinstance(value, exp.Literal):
+        is_doubtful = kind in ("INTERVAL", "TIME") or (kind not in TEXTS and bool(_ODD_TIME.search(value.name)))
+    elif has_type(value, TEXTS):
+        is_doubtful = kind not in TEXTS  # they accept other notations
+    elif kind == "DECIMAL":
+        is_doubtful = has_type(value, {"DOUBLE", "FLOAT"})  # they round the binary or the decimal digits
+    else:
+        is_doubtful = kind in ("BOOLEAN", "FLOAT", "TIME") and not has_type(value, {kind})
+    if is_doubtful or isinstance(node, exp.TryCast):
+        raise UntranslatableError(f"cast to {kind.lower()}")
+
+
+def replace_parts(sql: str, parts: Mapping[str, str]) -> str:
+    """Return a query with other text for some expressions, but not inside of quotes and names.
+
+    >>> replace_parts("f(a), ff(a), 'f(a)', g(f(a))", {"f(a)": "x", "g(f(a))": "y"})
+    "x, ff(a), 'f(a)', y"
+    """
+    pattern = "|".join([*map(re.escape, sorted(parts, key=len, reverse=True)), _QUOTED, r"\w+"])
+    return re.sub(pattern, lambda found: parts.get(found[0], found[0]), sql)

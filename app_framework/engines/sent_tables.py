@@ -1,0 +1,44 @@
+"""Small tables that the node computes and sends to an engine with a query."""
+
+# ruff: noqa: S608 - names are quoted
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from app_framework.database.model.quoting import quote
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+
+SENT_ROWS_MAX = 200_000
+"""The largest number of rows of such a table."""
+ZONED = "TIMESTAMP WITH TIME ZONE"
+
+
+@dataclass(frozen=True, slots=True)
+class SentColumn:
+    """The values of a column as texts. Times with a zone are microseconds since 1970."""
+
+    type: str  # DuckDB's name of the type that the engine gives them
+    texts: list[str | None]
+    is_opaque: bool = False  # whether the engine lacks their own type, so that it can only group by them
+
+
+SentTable = Mapping[str, SentColumn]
+
+
+def read_sent_table(cursor: Cursor, sql: str, types: Collection[str]) -> SentTable:
+    """Return the rows of a query for an engine that has some types of DuckDB, and decimals."""
+    columns = {str(name): str(kind) for name, kind, *_ in cursor.rows(f"DESCRIBE {sql}")}
+    values = [f"epoch_us({quote(name)})" if kind == ZONED else quote(name) for name, kind in columns.items()]
+    rows = cursor.rows(f"SELECT {', '.join(f'list(CAST({each} AS VARCHAR))' for each in values)} FROM ({sql})")
+    table = {}
+    for (name, kind), texts in zip(columns.items(), rows[0], strict=True):
+        is_known = kind in types or kind.startswith("DECIMAL")
+        table[name] = SentColumn(
+            kind if is_known else "VARCHAR", texts if isinstance(texts, list) else [], not is_known
+        )
+    return table
