@@ -330,13 +330,18 @@ class Cuboid:
     @property
     def has_empty(self) -> bool:
         """Whether some cells have no rows."""
-        return self.has_vanished or self.has_ends or self.beside_of is not None
+        return self.has_vanished or self.has_ends or (self.beside_of is not None and not self.is_at_ends)
+
+    @property
+    def is_at_ends(self) -> bool:
+        """Whether the cells are merged from the last days of accounts. They all have rows, and no sort keys."""
+        merged = [window for window in self.windows if not isinstance(window, Cumulative)]
+        return bool(merged) and isinstance(merged[-1], AtEnd)
 
     @property
     def has_ends(self) -> bool:
         """Whether some cells are there only because a longer cell reads a running measure in them."""
-        merged = [window for window in self.windows if not isinstance(window, Cumulative)]
-        return self.ends is not None and self.ends[1].empty and not (merged and isinstance(merged[-1], AtEnd))
+        return self.ends is not None and self.ends[1].empty and not self.is_at_ends
 
     @property
     def has_vanished(self) -> bool:

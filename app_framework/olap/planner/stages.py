@@ -273,7 +273,8 @@ class StageWriter:
             return cells
         columns = [quote(key.name) for key in view.cuboid.keys] + [quote(GROUPING)]
         columns += [quote(EMPTY)] if view.cuboid.has_empty else []
-        columns += [quote(sort_key(key.name)) for key in view.cuboid.keys if key.level.order.key]
+        if not view.cuboid.is_at_ends:
+            columns += [quote(sort_key(key.name)) for key in view.cuboid.keys if key.level.order.key]
         columns += [order.column for order in self._plan.ordered.get(view.cuboid, ())]
         # Filtered measures of this view read columns of other contexts, which keep their names among the cells.
         read = dict.fromkeys(self._filtered(view, measure) for measure in self._plan.views[view].values())

@@ -231,6 +231,16 @@ def test_a_shift_reads_the_dates_of_the_earlier_month_also_in_totals_of_dates(da
     assert [row[1:] for row in answer.rows[-2:]] == [(date(2025, 1, 28), 28), (date(2025, 1, 31), 496)]
 
 
+def test_a_filtered_mean_of_balances_can_be_shifted(daily: CubeTester) -> None:
+    define = {
+        "mean": {"avg": "v"},
+        "last": {"closing": "mean", "level": "date", "per": ["shop"]},
+        "north": {"filter": "last", "where": {"shop": "N"}},
+        "x": {"date_shift": "north", "level": "date", "by": "P1M"},
+    }
+    assert daily.query(["x"], [], {"year": 2025, "month": 2}, define=define).value == 31
+
+
 def test_a_range_up_to_the_end_of_a_month_reads_all_of_a_longer_one(daily: CubeTester) -> None:
     define = {"x": {"date_shift": "monthly", "level": "date", "by": "P1M"}}
     assert daily.query(["x"], [], {"date": {"from": "2025-02-01", "to": "2025-02-28"}}, define=define).value == 31

@@ -309,7 +309,7 @@ def test_a_query_cube_refuses_what_needs_the_rows_of_a_member(distribution: Dist
     assert world.query(["orders"], ["made"]).rows == [(2, 2)]
     assert world._node.living.wait(world.cube.members("made")) == (2,)
     assert sorted(world.cube.versions(CubeQuery(measures=["orders"], levels=["made"]))) == ["a", "b"]
-    assert "is filtered by level 'made', which comes from a measure" in str(world.error(["twice"]))
+    assert world.query(["twice"]).value == 2
     with pytest.raises(QueryError, match="whose values no data cube has for all rows"):
         world._node.living.wait(world.cube.drillthrough(Drillthrough({"made": 2})))
 
