@@ -109,7 +109,7 @@ class Calendar:
     @property
     def margin(self) -> int:
         """The number of days that are added at both ends."""
-        is_whole = self.whole or any(move.members or move.level not in self.clock for move in self.moves)
+        is_whole = self.whole or any(move.members or move.level not in self.clock[-1:] for move in self.moves)
         return _MARGIN_DAYS if is_whole else 0
 
     def has(self, level: Level) -> bool:

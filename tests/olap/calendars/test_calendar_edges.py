@@ -241,6 +241,11 @@ def test_a_filtered_mean_of_balances_can_be_shifted(daily: CubeTester) -> None:
     assert daily.query(["x"], [], {"year": 2025, "month": 2}, define=define).value == 31
 
 
+def test_a_shift_along_years_reads_whole_years_also_under_a_filter_on_months(daily: CubeTester) -> None:
+    define = {"x": {"date_shift": "n", "level": "year", "by": "P1Y"}}
+    assert daily.query(["x"], [], {"month": [3, 4]}, define=define).value == 61
+
+
 def test_a_range_up_to_the_end_of_a_month_reads_all_of_a_longer_one(daily: CubeTester) -> None:
     define = {"x": {"date_shift": "monthly", "level": "date", "by": "P1M"}}
     assert daily.query(["x"], [], {"date": {"from": "2025-02-01", "to": "2025-02-28"}}, define=define).value == 31
