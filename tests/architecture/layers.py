@@ -45,7 +45,7 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
     "sql": ("database",),
     "outbox": ("messaging", "sql"),
     "engines": ("database", "olap"),
-    "verify": ("database", "distribution", "olap"),
+    "verify": ("database", "distribution", "olap", "security"),
     "backup": (),
     "client": (),
     "web": ("security",),
