@@ -88,6 +88,7 @@ ALONE = ("client",)
 ALONE_MAY_IMPORT = (
     "errors",
     *(f"_internal.{name}" for name in ("background", "deprecation", "format", "json_text", "lazy_exports", "loopback")),
+    *("_internal.marks", "_internal.row_json"),  # the client words marks and encodes rows as nodes do
 )
 """The modules that they may import."""
 

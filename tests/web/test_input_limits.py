@@ -27,7 +27,9 @@ MODEL = """
 database:
   tables:
     sales: {columns: {id: bigint, item: text, price: "decimal(12,2)"}, key: id}
-distribution: {data-cubes: {shop: {application: shops}}}
+distribution:
+  data-cubes: {shop: {application: shops}}
+  query-cubes: {world: {applications: {shops: {}}}}
 schemas:
   Shop: {base: sales, cubes: {shop: {dimensions: {Item: [item]}, measures: {lines: {count: "*"}}}}}
 management.endpoints.web.exposure.include: ["*"]
@@ -126,6 +128,9 @@ def test_every_part_of_a_query_has_a_limit(client: Client, path: str, part: dict
 OTHER_BODIES: list[tuple[str, object, str]] = [
     (BATCH, [{}] * 101, "at most 100 queries (`olap.max-batch`)"),
     (BATCH, [{}] * 1_000_000, READ),
+    ("/cubes/world/tables/sales/rows", [{"id": VALUES}], "more than 100,000 commas"),
+    ("/cubes/world/tables/sales/delete", {"where": {"id": VALUES}}, READ),
+    ("/backups/nodes/test", {"position": {"version": DEEP}}, NESTED),
     ("/cubes/explain", [{}] * 101, "at most 100 queries (`olap.max-batch`)"),
     ("/cubes/explain", [{}] * 1_000_000, READ),
     (DRILL, {"coordinates": BY_NAME}, ENTRIES),

@@ -1,1 +1,4 @@
-"""Tables of Delta Lake and Apache Iceberg, which the libraries `deltalake` and `pyiceberg` read."""
+"""Tables of Delta Lake and Apache Iceberg, which the libraries `deltalake` and `pyiceberg` read.
+
+Start reading at `snapshot.py`.
+"""
