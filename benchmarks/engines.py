@@ -24,7 +24,7 @@ from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import ContextRunner
 from benchmarks.comparison import Case, Target
 from benchmarks.machine import resident_memory_mb
-from benchmarks.processes import ROOT, af, python, served
+from benchmarks.processes import ROOT, python, served
 from benchmarks.start import READY
 from benchmarks.trials import Bound, Figure, Tell
 from benchmarks.wire import KeepAlive, post
@@ -85,15 +85,10 @@ def engine_memory(trials: int, tell: Tell) -> Sequence[Figure]:
         with _server(copies) as (address, _):
             for trial in range(trials):
                 tell(f"memory of a node over ClickHouse {trial + 1} of {trials}")
-                with TemporaryDirectory() as folder:
-                    settings = ["--server.port={port}", "--sql-endpoint.port=0", f"--app.data-dir={folder}"]
-                    settings += ["--profile", "clickhouse", f"--engines.warehouse.url={address}"]
-                    with (
-                        served(af("run", "sample_app.main:app", *settings), READY) as node,
-                        KeepAlive(node.port) as link,
-                    ):
-                        link.p50_ms([post("/cubes/flights/query", {**QUESTION, **more}) for more in ({}, computed)])
-                        sizes.append(resident_memory_mb(node.pid))
+                command = python("-m", "benchmarks.subjects.engine_node", "{port}", address)
+                with served(command, READY) as node, KeepAlive(node.port) as link:
+                    link.p50_ms([post("/cubes/flights/query", {**QUESTION, **more}) for more in ({}, computed)])
+                    sizes.append(resident_memory_mb(node.pid))
     return [
         Figure("Memory of a node over 336,776 rows in ClickHouse", found[1], "MB"),
         Figure(f"… over {COPIES * 336_776:,} rows", found[COPIES], "MB", Bound(round(1.1 * max(found[1])))),
