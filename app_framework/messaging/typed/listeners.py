@@ -25,6 +25,7 @@ from app_framework.boot.request_scope import RequestScope
 from app_framework.boot.units.functions import call_in_thread
 from app_framework.boot.wiring import Binding
 from app_framework.messaging.bus import Message
+from app_framework.messaging.errors import DeadlineExceededError, DisconnectedError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call
 from app_framework.messaging.typed.declarations import Declaration
@@ -109,6 +110,9 @@ class Listeners(Lifecycle):
             else:
                 queue = "" if each.options.every_node else quote(f"{self._context.application_name}.{each.name}")
                 self._subscriptions.append(await messenger.subscribe(subject, partial(self._hear, each), queue=queue))
+        if self._subscriptions:  # a ready node answers at once; after an outage, the connection subscribes again
+            with suppress(DisconnectedError, DeadlineExceededError):
+                await messenger.flush()
         if type(self._messages) is Messages:  # a test may have replaced it
             await self._messages._send_held(messenger)
 
