@@ -25,7 +25,7 @@ class Repository:
         return ["1"] if name == "Spade" else []
 
     def find(self, *_: object, **__: object) -> Any:
-        return SimpleNamespace(id="1", name="Spade", facts={})
+        return SimpleNamespace(id="1", kind="databases", name="Spade", facts={})
 
     def chain(self, backup: object) -> list[object]:
         return [backup]

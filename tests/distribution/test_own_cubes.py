@@ -78,8 +78,13 @@ def test_cubes_are_marked_while_their_table_cannot_follow_its_source(distributio
 
     distribution.until(lambda: reasons() == [[], []])
     distribution.drop(one, 1.0, other)
-    distribution.advance(20)
-    assert reasons() == [["behind"], ["behind"]]
+    distribution.until(lambda: reasons() == [["behind"], ["behind"]])
+    distribution.advance(20)  # the partitions move away from the broken link
+    for key in range(12):
+        distribution.leader.client.put(f"/tables/sales/entries/{key}", json={"value": 1}).raise_for_status()
+    distribution.advance(10)
+    answer = one.client.get("/cubes/all/query?measures=total").json()
+    assert answer["partial"] or answer["rows"] == [[12]]
     distribution.heal()
     distribution.advance(20)
     assert reasons() == [[], []]

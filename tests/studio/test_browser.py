@@ -414,7 +414,8 @@ def test_a_node_that_restarts_is_waited_for(shop: ContextRunner, chromium: Brows
 def test_on_a_secured_node_the_browser_says_who_it_is_once(shop: ContextRunner, chromium: Browser) -> None:
     users = {"security.users.ana.password": "ana-ana-ana-ana", "security.users.ana.roles": ["reader"]}
     credentials = {"username": "ana", "password": "ana-ana-ana-ana"}
-    with shop.properties(users).run() as context, window(chromium, http_credentials=credentials) as page:
+    without_login_page = shop.properties({**users, "app.autoconfigure.exclude": ["login"]})
+    with without_login_page.run() as context, window(chromium, http_credentials=credentials) as page:
         Pivot(page, context.addresses["http"]).open()
         choose(page, "More", "Show query")
         expect(page.get_by_test_id("explained")).to_contain_text("GROUP BY")

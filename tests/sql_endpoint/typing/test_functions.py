@@ -27,7 +27,9 @@ def test_permitted_functions_compute_from_their_arguments_alone(functions):
     depending = {
         name for name in PERMITTED for _, stability in functions.get(name, ()) if stability == "CONSISTENT_WITHIN_QUERY"
     }
-    assert (changing, depending) == ({"gen_random_uuid", "random"}, {"now"})
+    read_time_zone = {"age", "date_part", "date_trunc", "day", "generate_series", "make_timestamptz", "month"}
+    read_time_zone |= {"time_bucket", "timezone", "year"}
+    assert (changing, depending) == ({"gen_random_uuid", "random"}, {"now", *read_time_zone})
 
 
 @pytest.mark.slow
