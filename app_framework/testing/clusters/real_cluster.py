@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import json
+import os
 import shutil
 import socket
 import sys
@@ -79,9 +80,13 @@ class RealCluster(ApplicationCluster):
 
     @override
     def stop(self, names: Sequence[str]) -> None:
+        running = [self._folder / name / "data" for name in names if self.processes[name].alive]
         for name in names:
             self.processes[name].request_stop()
         wait_until(lambda: not any(self.processes[name].alive for name in names))
+        # A NATS server can outlive its node for a moment, and changes the folder until it has ended.
+        servers = [file for folder in running for file in folder.rglob("nats-server_*.ports")]
+        wait_until(lambda: not any(map(_is_server_running, servers)))
         for name in names:
             self.processes[name].kill()  # closes its client
 
@@ -156,6 +161,15 @@ def _find_variable(app: Application) -> tuple[ModuleType, str]:
 
 def _free_port(held: ExitStack) -> int:
     return int(held.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1])
+
+
+def _is_server_running(ports_file: Path) -> bool:
+    """Return whether the NATS server that has written a file still runs. It removes the file unless it is killed."""
+    try:
+        os.kill(int(ports_file.stem.rpartition("_")[2]), 0)
+    except OSError:
+        return False
+    return ports_file.exists()
 
 
 def _client_of(url: str) -> httpx.Client:
