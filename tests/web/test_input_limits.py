@@ -128,7 +128,7 @@ def test_every_part_of_a_query_has_a_limit(client: Client, path: str, part: dict
 OTHER_BODIES: list[tuple[str, object, str]] = [
     (BATCH, [{}] * 101, "at most 100 queries (`olap.max-batch`)"),
     (BATCH, [{}] * 1_000_000, READ),
-    ("/cubes/world/tables/sales/rows", [{"id": VALUES}], "more than 100,000 commas"),
+    ("/cubes/world/tables/sales/rows", [{"id": VALUES}], "No row ends within 100,000 commas"),
     ("/cubes/world/tables/sales/delete", {"where": {"id": VALUES}}, READ),
     ("/backups/nodes/test", {"position": {"version": DEEP}}, NESTED),
     ("/cubes/explain", [{}] * 101, "at most 100 queries (`olap.max-batch`)"),
