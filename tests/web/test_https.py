@@ -14,8 +14,8 @@ import pytest
 from fastapi import APIRouter, FastAPI, WebSocket
 from starlette.responses import PlainTextResponse, StreamingResponse
 from starlette.types import Receive, Scope, Send
+from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
-from websockets.sync.client import connect
 
 from app_framework.boot import Events
 from app_framework.security import ClusterSecret
@@ -164,6 +164,17 @@ def test_streams_and_idle_connections_do_not_hold_the_stop(
         await websocket.accept()
         await websocket.receive_text()
 
+    async def stop_while_connected() -> float:
+        # The threaded client of websockets reads and writes a TLS socket at once, and so loses a request now and then.
+        async with connect(url.replace("http", "ws") + "/talk", ssl=trusted) as talking:
+            started_s = time.monotonic()
+            context.request_stop()
+            with pytest.raises(ConnectionClosed) as caught:
+                await talking.recv()
+        assert caught.value.rcvd is not None
+        assert caught.value.rcvd.code == 1012
+        return started_s
+
     trusted = ssl.create_default_context(cafile=certificates.authority)
     with (
         httpx.Client(verify=trusted) as client,
@@ -171,19 +182,11 @@ def test_streams_and_idle_connections_do_not_hold_the_stop(
     ):
         url = context.addresses["http"]
         client.get(f"{url}/actuator/health")  # leaves an idle connection
-        with (
-            client.stream("GET", f"{url}/events") as stream,
-            connect(url.replace("http", "ws") + "/talk", ssl=trusted) as talking,
-        ):
+        with client.stream("GET", f"{url}/events") as stream:
             lines = stream.iter_lines()
             next(lines)
-            started_s = time.monotonic()
-            context.request_stop()
+            started_s = asyncio.run(stop_while_connected())
             assert set(lines) <= {"", "data: 1"}  # to its end, without an error
-            with pytest.raises(ConnectionClosed) as caught:
-                talking.recv()
-            assert caught.value.rcvd is not None
-            assert caught.value.rcvd.code == 1012
     assert time.monotonic() - started_s < 5
 
 
