@@ -26,15 +26,16 @@ VENV := $(ENV)/.folder-$(shell pwd | cksum | tr ' ' '-')
 LIBRARIES := $(ENV)/.libraries-$(shell cksum < requirements.lock | tr ' ' '-')
 PEERS := $(ENV)/.peers-$(shell cat benchmarks/requirements.lock requirements.lock | cksum | tr ' ' '-')
 READY := $(ENV)/.ready-$(shell cat requirements.lock pyproject.toml starters/*/pyproject.toml | cksum | tr ' ' '-')
+JAVASCRIPT := .make/javascript/.tools-$(shell cksum < tests/javascript/package-lock.json | tr ' ' '-')
 # Litestar serves requests without these. Installed, they would change what the tests and the benchmarks measure: faker
 # is a plugin of pytest, and httpx imports rich.
 NOT_FOR_PEERS := faker markdown-it-py mdurl polyfactory rich rich-click
 
 .DEFAULT_GOAL := help
-.PHONY: help demo run test test-slow test-processes test-installed check acceptance soak peers bench docs lock release clean
+.PHONY: help demo run test test-slow test-processes test-installed check check-javascript acceptance soak peers bench docs lock release clean
 
 help: ## show this list
-	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' Makefile | awk -F '\t' '{ printf "  make %-15s %s\n", $$1, $$2 }'
+	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' Makefile | awk -F '\t' '{ printf "  make %-16s %s\n", $$1, $$2 }'
 
 demo: $(READY) ## start the sample application on real data and print its URLs; press Ctrl+C to stop
 	@exec $(BIN)/python -m sample_app.demo $(ARGS)
@@ -54,12 +55,15 @@ test-processes: $(READY) ## run the tests that need a browser, or nodes in proce
 test-installed: $(READY) .make/uv/bin/uv ## test each starter alone, installed from wheels; needs a package index
 	@$(BIN)/python -m pytest -m "installed and not acceptance" tests/starters $(ARGS)
 
-check: $(READY) ## check style, types, import layers and import budgets
+check: $(READY) check-javascript ## check style, types, import layers and import budgets
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 	@$(BIN)/mypy
 	@$(BIN)/mypy --strict tests/typing
 	@$(BIN)/python -m pytest tests/architecture $(ARGS)
+
+check-javascript: $(READY) $(JAVASCRIPT) ## lint the scripts of the pages and check their types; needs npm
+	@$(BIN)/python -m tests.javascript.check
 
 acceptance: $(READY) .make/spark ## run every scenario on real processes (more than an hour)
 	@failed=0; \
@@ -138,6 +142,13 @@ $(PEERS): $(READY)
 	@echo "installing Spark for the tests of cubes over it (once, 450 MB)" >&2
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --target $@ "pyspark[connect]==4.3.0" \
 		|| { rm -rf $@; echo "it could not be installed" >&2; }
+
+$(JAVASCRIPT):
+	@command -v npm >/dev/null || { echo "checking JavaScript needs npm; on Debian and Ubuntu: apt-get install npm" >&2; exit 1; }
+	@rm -rf $(@D) && mkdir -p $(@D)
+	@cp $(addprefix tests/javascript/,package.json package-lock.json .npmrc) $(@D)
+	@cd $(@D) && npm ci --include=dev --loglevel=error
+	@touch $@
 
 .make/uv/bin/uv:
 	@$(PYTHON) -m venv .make/uv
