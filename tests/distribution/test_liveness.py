@@ -112,3 +112,9 @@ def test_what_turns_out_other_than_it_was_told_is_fetched_once() -> None:
     assert (peer.phase, peer.known, effects) == ("active", changed, [Fetch(FIRST, None)])
     _, effects = after(AnnouncementReceived(FIRST), Discovered(changed), AnnouncementReceived(FIRST))
     assert effects == [Fetch(FIRST, None), Fetch(FIRST, changed)]
+
+
+def test_one_that_restarts_with_a_lower_version_is_discovered() -> None:
+    restored = ContributionVersion("run-2", 1, "s")
+    peer, effects = after(AnnouncementReceived(FIRST), Discovered(FIRST), AnnouncementReceived(restored))
+    assert (peer.phase, effects[-2:]) == ("discovering", [FailQueries(), Fetch(restored, None)])

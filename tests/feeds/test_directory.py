@@ -19,6 +19,7 @@ from app_framework.boot import ApplicationContext
 from app_framework.database import Database, Insert
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.feeds.autoconfigure import Feeds, FeedsAutoConfiguration
+from app_framework.feeds.folder import Folder
 from app_framework.feeds.health import FeedsHealth
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
@@ -215,18 +216,16 @@ def test_files_may_stay_where_they_are(tmp_path: Path) -> None:
     assert "2.csv.problems.json" in shop.names("failed")
 
 
-def test_a_file_that_grows_is_taken_when_it_is_whole(shop: Shop) -> None:
-    async def work(context: ApplicationContext) -> None:
-        with (shop.incoming / "1.csv").open("w") as file:
-            file.write("id\n")
-            for n in range(50):
-                file.write(f"{n}\n")
-                file.flush()
-                await asyncio.sleep(0)
-        await shop.emptied()
-        assert len(rows(context)) == 50
-
-    shop.run(work)
+def test_a_file_that_grows_is_taken_when_it_is_whole(tmp_path: Path) -> None:
+    folder, path = Folder(tmp_path), tmp_path / "1.csv"
+    for text, changed_s in (("id\n", 1), ("id\n1\n", 1), ("id\n2\n", 2)):  # only the size changes, then only the time
+        path.write_text(text)
+        os.utime(path, (changed_s, changed_s))
+        assert folder.scan() == []
+    (whole,) = folder.scan()
+    assert (whole.name, whole.size) == ("1.csv", 5)
+    path.write_text("id\n2\n3\n")
+    assert folder.open(whole) is None
 
 
 def test_the_oldest_file_is_first_where_that_is_asked_for(tmp_path: Path) -> None:

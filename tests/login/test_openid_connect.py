@@ -76,6 +76,7 @@ def ask(browser: httpx.Client, token: str) -> httpx.Response:
         ({"sub": None}, "Missing claim: 'sub'"),
         ({"sub": ""}, "Invalid claim: 'sub'"),
         ({"iat": None}, "Missing claim: 'iat'"),
+        ({"exp": None}, "Missing claim: 'exp'"),
         ({"exp": 1}, "expired"),
         ({"nonce": "another"}, "'nonce'"),
         ({"aud": "other"}, "'aud'"),
@@ -181,6 +182,7 @@ def test_each_tab_finishes_its_own_login_once(provider: FakeProvider, browser: h
         ({}, {"cnf": {"jkt": "a key"}}, 401),
         ({}, {"aud": {"a": 1}}, 401),
         ({}, {"exp": "never"}, 401),
+        ({}, {"exp": None}, 401),
     ],
 )
 def test_only_access_tokens_open_the_api(

@@ -187,6 +187,17 @@ def test_a_rewrite_is_a_step_of_the_plan_and_changes_no_answer(
     assert_same(only, plain, document)
 
 
+@pytest.mark.parametrize("name", ["totals-from-cells", "join-after-grouping"])
+def test_grouped_rows_join_a_table_that_only_the_order_needs(shop: Database, name: Any) -> None:
+    buyer = {"column": "customer", "order": {"by": "customers.since"}}
+    dimensions = {"Buyer": {"levels": {"buyer": buyer}}, "Brand": ["products.brand"]}
+    sales = CubeDefinition.of("sales", base="sales", dimensions=dimensions, measures={"sold": {"sum": "units"}})
+    document = {"measures": ["sold"], "levels": ["buyer", "brand"], "totals": "grand"}
+    rewritten = Cube.of(sales, shop, rewrites=Rewrites({name: "always"}, "never"))
+    assert explain(rewritten, **document)["rewrites"] == [name]
+    assert_same(rewritten, Cube.of(sales, shop, rewrites=NEVER), document)
+
+
 def draw_query(draw: random.Random) -> dict[str, Any]:
     def pick(members: list[Any], most: int = 3) -> Any:
         some = draw.sample(members, draw.randint(1, most))

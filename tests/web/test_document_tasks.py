@@ -201,6 +201,19 @@ def test_a_webhook_gets_each_version_and_is_tried_again(nodes: DocumentCluster) 
         until(lambda: a.http.get(f"{SHOP}/tasks/billing").json()["documents"] == 6, "it is recorded")
 
 
+def test_each_request_to_a_webhook_has_all_its_attempts(nodes: DocumentCluster) -> None:
+    nodes.create("Shop", "a")
+    a = nodes["a"]
+    with receiving() as receiver:
+        receiver.answers = lambda ids: 500 if len(receiver.requests) % 2 else 200
+        for number in range(2):
+            write(a, f"orders/{number}", {"Total": number})
+        put_task(a, "billing", {"webhook": {"url": receiver.url, "size": 1, "attempts": 2}})
+        listing = f"{SHOP}/tasks/billing/undelivered"
+        until(lambda: len(receiver.accepted + a.http.get(listing).json()) == 2, "both orders are dealt with")
+        assert receiver.accepted == ["orders/0", "orders/1"]
+
+
 def test_a_refused_document_is_set_aside_and_can_be_sent_again(nodes: DocumentCluster) -> None:
     """The others arrive."""
     nodes.create("Shop", "a")
