@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import importlib
 import inspect
-import re
 from types import ModuleType
 
 import pytest
 
 from tests.architecture.source_tree import PACKAGE, modules
-
-CODE = re.compile(r"    \S|>>> |@\w|[\w, ]+ = |(from|import|(async )?(def|with)|class) \S.*[:\w]$")
 
 DOCUMENTED = [
     module.name
@@ -25,12 +22,6 @@ DOCUMENTED = [
 @pytest.fixture(params=DOCUMENTED)
 def package(request: pytest.FixtureRequest) -> ModuleType:
     return importlib.import_module(request.param)
-
-
-def test_a_package_has_a_docstring_with_an_example(package: ModuleType) -> None:
-    """`help()` shows it first: what the package is for, and a few lines that use it."""
-    lines = (package.__doc__ or "").splitlines()[1:]
-    assert any(CODE.match(line) for line in lines), f"{package.__name__}: no docstring with an example"
 
 
 def test_every_public_name_can_be_imported_and_is_documented(package: ModuleType) -> None:

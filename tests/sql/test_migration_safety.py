@@ -414,3 +414,16 @@ def test_the_lock_holds_to_the_end_and_no_longer_behind_pgbouncer(pooled: Projec
     assert len(pooled.call("upgrade")) == 2
     pooled.call("check", models=things(sa.Column("a", sa.Integer, index=True, server_default="1")))
     assert pg.sql("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'") == [(0,)]
+
+
+def test_each_database_gets_only_the_checks_and_indexes_that_are_meant_for_it(lite: Project, pg: Project) -> None:
+    models = things(
+        sa.Column("a", sa.Boolean(create_constraint=True, name="a_is_boolean")),
+        sa.Index("by_a", "a").ddl_if(dialect="postgresql"),
+    )
+    lite.follow(models)
+    pg.call("upgrade")
+    pg.call("check", models=models)
+    for project, names in ((lite, ["a_is_boolean"]), (pg, ["by_a"])):
+        found = sa.inspect(project.engine)
+        assert [each["name"] for each in found.get_indexes("things") + found.get_check_constraints("things")] == names
