@@ -15,6 +15,7 @@ endif
 BIN := $(ENV)/bin
 USUAL := not acceptance and not soak and not installed
 PROCESSES := (browser or processes)
+BRIEF := --brief --quiet -rfE -o console_output_style=classic
 # Their tables are too small for the rewrites of the planner, so `make acceptance` runs them again with all of these.
 ORACLES := oracle or measure_pairs or calendars or trees or readable_part or test_versions or split_equals_whole
 # Otherwise, every process that a test or the demo starts would compile the source again.
@@ -32,7 +33,7 @@ JAVASCRIPT := .make/javascript/.tools-$(shell cksum < tests/javascript/package-l
 NOT_FOR_PEERS := faker markdown-it-py mdurl polyfactory rich rich-click
 
 .DEFAULT_GOAL := help
-.PHONY: help demo run test test-slow test-processes test-installed check check-javascript acceptance soak peers bench docs lock release clean
+.PHONY: help demo run test test-slow test-processes test-durability test-installed coverage check check-javascript acceptance soak peers bench docs lock release clean
 
 help: ## show this list
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' Makefile | awk -F '\t' '{ printf "  make %-16s %s\n", $$1, $$2 }'
@@ -44,7 +45,7 @@ run: $(READY) ## start one node of the sample application
 	@exec $(BIN)/af run sample_app.main:app $(ARGS)
 
 test: $(READY) ## run the default suite; with ARGS, also the selected tests of test-slow and test-processes
-	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and not slow and not $(PROCESSES))" -n $(if $(ARGS),2,3) --dist loadfile $(ARGS)
+	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and not slow and not $(PROCESSES))" --dist loadfile $(if $(ARGS),-n 2 $(ARGS),-n 3 $(BRIEF))
 
 test-slow: $(READY) ## run the tests that take seconds each, such as comparisons on generated data
 	@$(BIN)/python -m pytest -m "$(USUAL) and slow and not $(PROCESSES)" -n 3 --dist loadfile $(ARGS)
@@ -52,8 +53,16 @@ test-slow: $(READY) ## run the tests that take seconds each, such as comparisons
 test-processes: $(READY) ## run the tests that need a browser, or nodes in processes of their own
 	@$(BIN)/python -m pytest -m "$(USUAL) and $(PROCESSES)" -n 3 --dist loadfile $(ARGS)
 
+test-durability: $(READY) ## kill real nodes and restore their disks, and look for what they had acknowledged
+	@$(BIN)/python -m pytest -m durability -n 2 $(ARGS)
+
 test-installed: $(READY) .make/uv/bin/uv ## test each starter alone, installed from wheels; needs a package index
 	@$(BIN)/python -m pytest -m "installed and not acceptance" tests/starters $(ARGS)
+
+coverage: $(READY) ## run the tests of test, test-slow and test-processes, and show the branches that none takes
+	@$(BIN)/coverage erase
+	@$(BIN)/coverage run -m pytest -m "$(USUAL)" -n 2 --dist loadfile $(BRIEF) $(ARGS); failed=$$?; \
+	$(BIN)/coverage combine --quiet && $(BIN)/coverage html && exit $$failed
 
 check: $(READY) check-javascript ## check style, types, import layers and import budgets
 	@$(BIN)/ruff check .
@@ -74,7 +83,7 @@ acceptance: $(READY) .make/spark ## run every scenario on real processes (more t
 	exit $$failed
 
 soak: $(READY) ## run the property tests and the soak tests on seeds by the thousand
-	@$(BIN)/python -m pytest -m "soak or hypothesis" --hypothesis-profile soak $(ARGS)
+	@$(BIN)/python -m pytest -m "soak or hypothesis" --hypothesis-profile soak -n auto $(ARGS)
 
 peers: $(PEERS) ## install the engines that some tests and the benchmarks need
 

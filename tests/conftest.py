@@ -26,6 +26,7 @@ from hypothesis.internal.conjecture import providers
 
 from app_framework.security import properties as security
 from app_framework.security.password import Cost
+from tests.brief_report import BriefReport
 from tests.open_connections import OpenConnections
 
 if TYPE_CHECKING:
@@ -68,6 +69,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--impatient-seconds", type=float, default=30.0, help=text)
     text = "the mode of the planner's rewrites in cubes that set none; most pay only for large tables"
     parser.addoption("--rewrites", choices=("auto", "always", "never"), default="auto", help=text)
+    parser.addoption("--brief", action="store_true", help="print little but the result")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -79,6 +81,8 @@ def pytest_configure(config: pytest.Config) -> None:
         signal.signal(signal.SIGINT, signal.default_int_handler)
     config.pluginmanager.register(OpenConnections(config))
     config.pluginmanager.register(DocstringExamples())
+    if config.getoption("--brief"):
+        config.pluginmanager.register(BriefReport())
     if config.getoption("--hypothesis-profile") != "soak":
         # Hypothesis reads the constants of all our modules, which takes seconds, and draws from them. Without them, a
         # change of a constant does not change the examples of other tests.

@@ -67,6 +67,7 @@ def test_another_node_goes_on_with_the_backups_of_a_killed_one(nodes: Cluster, t
     assert get(alive, "Restored/users/2", here=False) == {"Name": "Grace"}
 
 
+@pytest.mark.durability
 def test_an_unfinished_backup_is_ignored_and_a_whole_one_survives_every_deletion(
     nodes: Cluster, tmp_path: Path
 ) -> None:

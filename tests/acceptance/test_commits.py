@@ -49,7 +49,7 @@ def commit_until_killed(url: str, first: int) -> list[tuple[int, int]]:
 
 
 @pytest.mark.acceptance
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", [pytest.param(0, marks=pytest.mark.durability), 1, 2])
 def test_no_acknowledged_commit_is_lost_and_none_is_there_by_half(seed: int, tmp_path: Path) -> None:
     """Four deaths of one database each; a version never comes back, and those that are kept can still be asked."""
     chance = random.Random(seed)

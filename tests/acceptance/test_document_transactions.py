@@ -20,6 +20,7 @@ CLIENTS = 6
 ROUNDS = 60
 
 
+@pytest.mark.durability
 def test_every_number_has_one_winner_while_nodes_die(tmp_path: Path) -> None:
     """Six clients compete for each next number of a counter, and for the document of that number."""
     chance, won, lock = random.Random(11), list[tuple[int, int]](), threading.Lock()

@@ -500,6 +500,7 @@ def test_databases_go_on_after_the_recovery_of_the_cluster(tmp_path: Path) -> No
 
 
 @acceptance
+@pytest.mark.durability
 def test_nothing_acknowledged_is_lost_in_a_minute_of_kills_and_pauses(tmp_path: Path) -> None:
     """RA21, with three writers."""
     chance = random.Random(7)

@@ -27,7 +27,7 @@ def wait_until_empty(folder: Path) -> None:
 
 
 @pytest.mark.acceptance
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", [pytest.param(0, marks=pytest.mark.durability), 1, 2])
 def test_every_file_is_committed_once_over_kills(seed: int, tmp_path: Path) -> None:
     chance = random.Random(seed)
     (tmp_path / "application.yml").write_text(MODEL)

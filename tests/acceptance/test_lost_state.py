@@ -132,6 +132,7 @@ def test_without_a_majority_a_backup_fails_at_once_and_one_database_is_rescued(t
 
 
 @pytest.mark.parametrize("third", ["returns later", "keeps running", "starts with them"])
+@pytest.mark.durability
 def test_decisions_that_two_earlier_disks_lack_come_back_from_the_third(third: str, tmp_path: Path) -> None:
     with cluster(tmp_path) as nodes:
         a, b, c = start_trio(nodes)

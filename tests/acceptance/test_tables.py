@@ -105,6 +105,7 @@ def is_stable(node: ClusterNode) -> bool:
     return bool(node.get("/tables/entries/partitions").json().get("state") == "stable")
 
 
+@pytest.mark.durability
 def test_histories_are_linearizable_while_nodes_die_and_stand_still(nodes: Cluster) -> None:
     """SA4, QA6: every read returns the last acknowledged write, whichever node is asked."""
     clients = [TableClient(f"c{number}", list(nodes.alive)) for number in range(CLIENTS)]
@@ -145,6 +146,7 @@ def test_histories_are_linearizable_while_nodes_die_and_stand_still(nodes: Clust
         assert explained(history), key
 
 
+@pytest.mark.durability
 def test_every_entry_is_readable_soon_after_the_death_of_a_node(nodes: Cluster) -> None:
     """QA4, SA3, Q11: and no existing key is reported as missing."""
     a, victim, c = nodes.alive
@@ -211,6 +213,7 @@ def test_keys_without_a_copy_are_unavailable_until_their_node_is_back(nodes: Clu
         assert first.get(path).json()["value"] == number
 
 
+@pytest.mark.durability
 def test_counters_are_exact_although_a_node_is_killed(nodes: Cluster) -> None:
     """QA6: the client repeats what was unclear, and it counts once."""
     counted: list[int] = []
@@ -356,6 +359,7 @@ def test_a_project_tests_its_table_on_one_node_and_on_two(tmp_path: Path) -> Non
     assert "2 passed" in done.stdout, done.stdout + done.stderr
 
 
+@pytest.mark.durability
 def test_both_sides_of_a_split_accept_changes_of_an_available_table(nodes: Cluster) -> None:
     """SA6, SA7, QA10: a consistent table refuses on the side without a majority."""
     mine, *theirs = nodes.alive

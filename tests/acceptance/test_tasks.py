@@ -76,6 +76,7 @@ def restart(nodes: Cluster, *names: str) -> None:
         nodes[name].ready()
 
 
+@pytest.mark.durability
 def test_external_replication_continues_when_its_node_or_its_destination_is_killed(tmp_path: Path) -> None:
     """Nothing is lost, and every version is stored once."""
     with cluster(tmp_path / "here") as nodes, cluster(tmp_path / "there") as there:
@@ -125,6 +126,7 @@ def test_external_replication_continues_when_its_node_or_its_destination_is_kill
         until(lambda: far.get("/databases/Copy/docs/orders/last").is_success, "it continues", nodes.describe)
 
 
+@pytest.mark.durability
 def test_a_webhook_pauses_without_a_majority_and_gets_everything_later(tmp_path: Path) -> None:
     """A version comes twice only if its node was killed before it had recorded the answer."""
     with cluster(tmp_path) as nodes, receiving() as receiver:

@@ -7,13 +7,13 @@ import json
 import re
 import socket
 import time
+import warnings
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import httpx
-import oidc_provider_mock
 import pytest
 from joserfc import jwt
 from joserfc.jwk import KeySet, RSAKey
@@ -42,6 +42,8 @@ def runner(folder: Path, issuer: str) -> ContextRunner:
 
 @pytest.fixture(scope="module")
 def issuer() -> Iterator[str]:
+    with warnings.catch_warnings(record=True):  # Authlib overrides all filters to show its deprecations
+        import oidc_provider_mock
     with oidc_provider_mock.run_server_in_thread() as server:
         url = f"http://localhost:{server.server_port}"
         for name, groups in {"carl": ["sales"], "zoe": []}.items():

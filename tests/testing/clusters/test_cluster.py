@@ -133,7 +133,7 @@ def test_messenger_documents_cubes_and_logins_work(distribution: DistributionTes
     assert [each.name for each in tmp_path.iterdir()] == ["application.yml"]
 
 
-def test_real_threads_and_sockets_are_reported_by_name(distribution: DistributionTestHelper) -> None:
+def test_real_threads_and_sockets_are_reported_by_name() -> None:
     stop = threading.Event()
 
     @bean
@@ -144,15 +144,15 @@ def test_real_threads_and_sockets_are_reported_by_name(distribution: Distributio
         stop.set()
         thread.join()
 
-    with socket.create_server(("127.0.0.1", 0)) as server:
+    with socket.create_server(("127.0.0.1", 0)) as server, DistributionTestHelper() as distribution:
         (a,) = distribution.cluster(Application("poller", sources=[poller]), nodes=1)
         a.run(lambda: socket.create_connection(server.getsockname()).close())
         port = server.getsockname()[1]
-    thread, connection = distribution.unsimulated
+        (thread, connection), report = distribution.unsimulated, distribution.report()
     assert thread.startswith("thread 'price-poller'")
     assert "test_cluster.py" in thread
     assert connection.startswith(f"socket to 127.0.0.1:{port}")
-    assert f"the seed may not replay: {thread}; {connection}." in distribution.report()
+    assert f"the seed may not replay: {thread}; {connection}." in report
 
 
 def test_a_node_that_does_not_start_explains_why(distribution: DistributionTestHelper) -> None:
