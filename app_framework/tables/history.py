@@ -24,6 +24,13 @@ class Restart(NamedTuple):
 
     after: int  # the number of the last change that the owner's disk had
     is_older: bool  # whether that disk is known to be an older copy
+    id: int = 0  # a random number, because several restarts can have the same place
+
+
+def restarts_after(known: int, restarts: Sequence[Restart]) -> Sequence[Restart]:
+    """Return the restarts after the last one that a follower knows. It has made its own changes since that one."""
+    ids = [each.id for each in restarts]
+    return restarts[ids.index(known) + 1 :] if known and known in ids else restarts
 
 
 def fate_after(same: int, epochs: Epochs, restarts: Iterable[Restart], acknowledged: int) -> Fate:
@@ -35,7 +42,7 @@ def fate_after(same: int, epochs: Epochs, restarts: Iterable[Restart], acknowled
     Args:
         same: the last number up to which both logs are the same.
         epochs: the epochs of the owner.
-        restarts: the restarts in its log.
+        restarts: the restarts in its log that the follower does not know.
         acknowledged: the number up to which the follower knows that its changes were acknowledged.
     """
     fork = min((start for _, start in epochs if start >= same), default=same)

@@ -186,7 +186,7 @@ class TableNodes:
         self._has_heard_all = not missing and not self.starting_s
         if missing != self.missing:
             self.missing = missing
-            _logger.warning("%s", self.waiting_reason or "keyed tables: all nodes are back")
+            _logger.warning("%s", self.waiting_reason or "keyed tables: this node no longer waits for others")
 
     @property
     def waiting_reason(self) -> str:

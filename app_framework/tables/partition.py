@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple, Protocol
 
-from app_framework.tables.history import Epochs, Restart, fate_after
+from app_framework.tables.history import Epochs, Restart, fate_after, restarts_after
 
 LEASE_S = 1.0
 """An owner answers reads only while every active replica has confirmed it within this time."""
@@ -200,7 +200,7 @@ class PartitionState:
         No number is given out twice, and feeds begin again, because they may know changes that are lost.
         """
         end, epochs = self.end + LOST_NUMBERS, [*self.epochs, (record.epoch, self.end)]
-        restarts = (*self.restarts, Restart(self.end, is_older=True))
+        restarts = (*self.restarts, Restart(self.end, is_older=True, id=secrets.randbits(40)))
         return PartitionState(record, record.epoch, end, epochs, None, is_whole=True, forgotten=end, restarts=restarts)
 
     def has_changed_since(self, saved: PartitionState | None) -> bool:
@@ -434,7 +434,8 @@ class PartitionReplica:
         """The logs that it has merged."""
         self._awaited: set[str] = set()
         """The nodes that may have what the older copy of this owner lacks. It waits for them while all are starting."""
-        if self.is_owner and state.record and state.epochs and (state.epochs[-1][1], True) in state.restarts:
+        restored_at = {each.after for each in state.restarts if each.is_older}
+        if self.is_owner and state.record and state.epochs and state.epochs[-1][1] in restored_at:
             self._awaited = {*state.record.nodes} - {me[0]}
             self.serves_after_s += starting_s if self._awaited else 0.0
 
@@ -514,8 +515,9 @@ class PartitionReplica:
             self.met.add(self.me)
         used = [each for each in state.epochs if each[1] < state.end]  # the others have no changes
         state.epochs = [*used, (state.epoch, state.end)][-EPOCHS_MAX:]
-        if not self.is_current and state.epoch > 1 and (restart := Restart(state.end, False)) not in state.restarts:
-            state.restarts = (*state.restarts, restart)[-EPOCHS_MAX:]
+        if not self.is_current and state.epoch > 1:
+            earlier = (each for each in state.restarts if each.after != state.end or each.is_older)
+            state.restarts = (*earlier, Restart(state.end, is_older=False, id=secrets.randbits(40)))[-EPOCHS_MAX:]
         self.is_current = True
         if state.epoch > 1:  # the previous owner may answer reads until the lease that this replica gave it has ended
             self.serves_after_s = max(self.serves_after_s, self._received_s + LEASE_S)
@@ -747,6 +749,7 @@ class PartitionReplica:
             self.is_leaving,
             not self._waiting and not self.is_leaving,  # whether it can rest
             max(self._acknowledged, state.forgotten),
+            state.restarts[-1].id if state.restarts else 0,
         )
         top = max(end, self.rows.top()) if self._back_to is None else end  # a copy may have newer rows than `end`
         position = (state.epochs, end, top, state.copying, state.is_whole, knows, self._repair)
@@ -878,7 +881,8 @@ class PartitionReplica:
         if same < top:
             self.rests_until_s = -math.inf
             acknowledged = top if len(knows) > 3 and knows[3] else knows[6] if other in self._can_save else 0
-            fate = fate_after(same, state.epochs, state.restarts, acknowledged)
+            restarts = restarts_after(knows[7] if other in self._can_save else 0, state.restarts)
+            fate = fate_after(same, state.epochs, restarts, acknowledged)
             if any(_common_end(epochs, top, *log) == top for each, log in self._merged.items() if each != other):
                 fate = "drop"  # another follower has brought the same changes
             if self.me not in self.met or (fate == "merge" and is_whole):
