@@ -116,6 +116,44 @@ def test_a_running_node_keeps_what_two_restored_ones_lack(distribution: Distribu
 
 
 @pytest.mark.slow
+def test_a_running_node_saves_a_decision_that_restored_ones_have_made_differently(
+    distribution: DistributionTestHelper,
+) -> None:
+    a, b, c = start(distribution, copies=3, documents={"databases": {"Shop": {"replication-factor": 3}}})
+    names = [f"/databases/Shop/compare-exchange/names/n{number}" for number in range(20)]
+    earlier = {node: distribution.snapshot(node) for node in (a, b)}
+    write(a, [f"{name}?index=0" for name in names[-1:]], "first claim")
+    distribution.advance(1)
+    distribution.split([c])
+    for node, snapshot in earlier.items():
+        distribution.restore(node, snapshot)
+    distribution.start()
+    distribution.advance(25)
+    write(a, [f"{name}?index=0" for name in names], "second claim")
+    distribution.heal()
+    distribution.advance(10)
+
+    assert read(c, names[-1:]) == ["second claim"]
+    (path,) = re.findall(r"/\S+/decisions.jsonl", c.client.get("/actuator/health/cluster").text)
+    assert Path(path).read_text().count("first claim") == 1
+
+
+@pytest.mark.slow
+def test_an_earlier_restart_turns_no_failover_into_an_alarm(distribution: DistributionTestHelper) -> None:
+    nodes = start(distribution, copies=3)
+    distribution.stop()
+    distribution.start()
+    assert read(nodes[0], KEYS) == [404] * len(KEYS)
+    for node in nodes:
+        distribution.split([node], silent=True)
+        assert not node.client.put(KEYS[0], json={"value": "never acknowledged"}).is_success
+        distribution.advance(8)
+        distribution.heal()
+        distribution.advance(5)
+        assert "conflicts" not in node.client.get("/actuator/health").text
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ends", "one_way", "copies"), [((1, 2), False, 2), ((1, 2), True, 1), ((0, 1), True, 3), ((1, 0), False, 2)]
 )

@@ -15,6 +15,7 @@ import logging
 import secrets
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from app_framework.cluster.backends.interface import ClusterBackend, QuorumStore
@@ -35,6 +36,7 @@ NEWEST_COMPARED = 4
 """The number of newest entries that are compared, too. Nodes of earlier versions do not record their starts."""
 COMPARE_EVERY_S = 3.0
 RETRY_S = 0.1
+UNREACHABLE = (FrameworkError, UserError, OSError)
 
 
 class VoterComparison:
@@ -68,12 +70,15 @@ class VoterComparison:
         if not self.done.is_set():
             await _repeat(lambda: record_start(self._store, self._start))
         while True:
-            await _repeat(self._compare)
+            try:
+                await self._compare(self._known())
+            except UNREACHABLE:
+                # Once the store answers again, the copy follows it, and another history would replace the own one.
+                await _repeat(partial(self._compare, self._known()))
             self.done.set()
             await asyncio.sleep(COMPARE_EVERY_S)
 
-    async def _compare(self) -> None:
-        known = self._known()
+    async def _compare(self, known: Snapshot | None) -> None:
         since = await find_fork(self._store, known, after=self._restored) if known is not None else None
         if known is None or since is None:
             return
@@ -135,11 +140,11 @@ async def find_fork(store: ConsensusStore, known: Snapshot, *, after: int = 0) -
     Args:
         store: the store.
         known: the copy, which was taken before the call.
-        after: the revision up to which differences are settled already.
+        after: the revision up to which differences are settled already, unless the store has lost that, too.
     """
     mine = {entry.key: entry for entry in known.entries}
     newest = heapq.nlargest(NEWEST_COMPARED, mine, key=lambda key: mine[key].revision)
-    keys = [*dict.fromkeys([VOTER_STARTS, KEY, *newest])]
+    keys = [*dict.fromkeys([VOTER_STARTS, *[RESTORED] * bool(after), KEY, *newest])]
 
     def differences(found: Sequence[Entry | None]) -> list[int]:
         starts = _starts(found[0])
@@ -155,7 +160,8 @@ async def find_fork(store: ConsensusStore, known: Snapshot, *, after: int = 0) -
             if id_ not in starts and revision > oldest
         ]
         undone = [mine[each.key].revision for each in found if each is not None and _is_undone(each, mine)]
-        return [revision for revision in (*unseen, *forgotten, *undone) if revision > after]
+        settled = min(after, int(found[1].value)) if after and found[1] is not None else 0
+        return [revision for revision in (*unseen, *forgotten, *undone) if revision > settled]
 
     # A former leader may give outdated answers. Only a difference is worth the writes that confirm them.
     if not differences([await store.get(key) for key in keys]):
@@ -192,6 +198,6 @@ async def _repeat(work: Callable[[], Awaitable[None]]) -> None:
     while True:
         try:
             return await work()
-        except (FrameworkError, UserError, OSError) as error:
+        except UNREACHABLE as error:
             _logger.debug("the decisions are compared later: %s", error)
             await asyncio.sleep(RETRY_S)

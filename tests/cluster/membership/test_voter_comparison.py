@@ -10,7 +10,7 @@ import pytest
 
 from app_framework.cluster.membership.conflicts import explain_conflicts
 from app_framework.cluster.membership.lost_decisions import STARTS_KEPT
-from app_framework.cluster.membership.voter_comparison import find_fork, record_start
+from app_framework.cluster.membership.voter_comparison import RESTORED, find_fork, record_start
 from app_framework.cluster.store.records import change_record
 from app_framework.cluster.store.snapshot import Snapshot
 from app_framework.cluster.store.sqlite import LocalConsensusStore
@@ -52,6 +52,24 @@ def test_only_a_copy_of_another_history_differs(seed: int) -> None:
         await work(returned, chance, chance.randrange(200))  # it may have overwritten everything since
         assert await find_fork(returned, copies[-1]) == copies[-5].revision
         assert await find_fork(returned, copies[-5]) is None
+        await store.close()
+        await returned.close()
+
+    asyncio.run(main())
+
+
+def test_a_store_that_goes_back_again_has_lost_what_was_restored() -> None:
+    async def main() -> None:
+        chance, store = random.Random(0), LocalConsensusStore(None)
+        await work(store, chance, 10)
+        snapshot = copy_of(store)
+        await work(store, chance, 10)
+        settled = store.last_revision
+        await put(store, {RESTORED: str(settled)})
+        returned = earlier(snapshot)
+        await record_start(returned, "again")
+        await work(returned, chance, 30)
+        assert await find_fork(returned, copy_of(store), after=settled) == snapshot.revision
         await store.close()
         await returned.close()
 
