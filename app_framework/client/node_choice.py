@@ -24,17 +24,17 @@ PROBE_AFTER_S, PROBE_AFTER_MAX_S = 1.0, 30.0
 MEASURE_EVERY_S = 60.0
 """The time after which the speed of each node is measured again."""
 
-_NOT_DONE = frozenset({"UNAVAILABLE", "SERVICE_UNAVAILABLE", "WRONG_NODE", "NOT_LEADER", "UNSTABLE"})
+_NOT_DONE = frozenset({"UNAVAILABLE", "SERVICE_UNAVAILABLE", "WRONG_NODE", "NOT_LEADER", "UNSTABLE", "NO_QUORUM"})
 """Codes that mean that a node has not executed the request, and that another one may do it.
 
-NO_QUORUM and TIMEOUT are missing: they concern the cluster, not the node.
+A node without a majority may be cut off from one. TIMEOUT is missing, because the request may have been executed.
 """
 
 
 def is_for_another_node(status: int, code: object) -> bool:
     """Return whether another node may answer a request to which a node gave this status and code.
 
-    >>> is_for_another_node(503, "NOT_LEADER"), is_for_another_node(503, "NO_QUORUM"), is_for_another_node(404, None)
+    >>> is_for_another_node(503, "NOT_LEADER"), is_for_another_node(504, "TIMEOUT"), is_for_another_node(404, None)
     (True, False, False)
     """
     return status in (421, 502, 503, 504) and (code is None or code in _NOT_DONE)

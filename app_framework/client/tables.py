@@ -270,7 +270,6 @@ class KeyedTable:
         end_s = time.monotonic() + self._client.timeout_s
         first = self._owner(str(operations[0].get("key"))) if operations else ""
         unclear: ProblemError | None = None
-        without_majority: set[str] = set()
         while True:
             try:
                 found: list[dict[str, Any]] = self._client.post_json(
@@ -280,13 +279,6 @@ class KeyedTable:
                     each | {name: each[name] and _decoded(each[name]) for name in ("entry", "before")} for each in found
                 ]
             except ProblemError as error:
-                if error.code == "NO_QUORUM" and time.monotonic() <= end_s:  # the others may have one
-                    urls = self._client._failover.urls
-                    without_majority |= {first or urls[0]}
-                    if first := next(
-                        (url for url in urls if url not in without_majority and not self._client.avoids(url)), ""
-                    ):
-                        continue
                 if unclear is not None and error.status == 503:
                     raise unclear from error  # the earlier attempt may still count
                 # The owner did not answer in time, and another one is chosen now.

@@ -79,7 +79,7 @@ def test_a_request_that_may_have_been_executed_is_repeated_only_if_that_changes_
         (says(500, "INTERNAL"), [A], [A]),
         (says(503, "SERVICE_UNAVAILABLE"), [A, B], [A, B]),
         (says(503, "UNSTABLE"), [A, B], [A, B]),
-        (says(503, "NO_QUORUM"), [A], [A]),
+        (says(503, "NO_QUORUM"), [A, B], [A, B]),
         (says(504, "TIMEOUT"), [A], [A]),
         (says(503), [A, B], [A]),
         (says(502), [A, B], [A]),

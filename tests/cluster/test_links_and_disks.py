@@ -211,5 +211,7 @@ def test_the_client_leaves_a_node_that_is_cut_off(distribution: DistributionTest
             client.tables["prices"].put(f"k{number}", 1)
     with connect(given.url) as client:
         client.tables["locks"].put("door", 1)
+    with connect(given.url) as client:
+        client.post_json("/databases", {"name": "Shop", "replicationFactor": 1})
     distribution.advance(15)
     assert probes(given) == [503, 503, 200]
