@@ -11,8 +11,10 @@ from docs.generate import PAGES
 from tests.docs.page import ROOT
 
 BY_HAND = (
+    "data-folder.md",
     "distribution-test-helper.md",
     "file-formats.md",
+    "glossary.md",
     "measures.md",
     "rewrites.md",
     "simulated-clusters.md",

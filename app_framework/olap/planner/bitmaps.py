@@ -1,6 +1,6 @@
 """Exact distinct counts with bitmaps: one bit per value between the smallest and the largest, instead of a hash table.
 
-DuckDB sets bits several times as fast as it collects values (decision 0046). It needs the range of the values and
+DuckDB sets bits several times as fast as it collects values. It needs the range of the values and
 refuses a value outside it. If the range has become too narrow, the statement fails instead of returning a wrong answer,
 and is repeated without bitmaps.
 """
