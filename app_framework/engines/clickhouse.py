@@ -16,6 +16,7 @@ import pyarrow as pa
 from clickhouse_connect.driver.exceptions import ClickHouseError, OperationalError
 from sqlglot import exp
 
+from app_framework._internal.time_zones import is_offset
 from app_framework.database.errors import EngineError, QueryTimeoutError
 from app_framework.engines.clickhouse_sql import TRANSLATOR
 from app_framework.engines.clickhouse_values import split_values
@@ -100,7 +101,7 @@ class ClickHouse(CellEngine):
         """Return the rows of a query, whose calendar is that of a time zone."""
         limits: dict[str, object] = {
             "max_execution_time": max(1, math.ceil(timeout_s)),
-            "session_timezone": time_zone,
+            "session_timezone": f"Fixed/UTC{time_zone}:00" if is_offset(time_zone) else time_zone,
         }
         if self.settings.rows_read_max:
             limits["max_rows_to_read"] = self.settings.rows_read_max

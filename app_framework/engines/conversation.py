@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from sqlglot import exp
 
+from app_framework._internal.time_zones import read_duckdb_zone
 from app_framework.database.model.quoting import quote
 from app_framework.engines.errors import EngineUnavailableError, UntranslatableError
 from app_framework.engines.lacking_levels import LackingLevel, replace_parts
@@ -62,7 +63,7 @@ class Conversation:
         self._model = model
         self._cursor = cursor
         self._until_s = time.monotonic() + timeout_s
-        self._zone = str(cursor.rows("SELECT current_setting('TimeZone')")[0][0])
+        self._zone = read_duckdb_zone(str(cursor.rows("SELECT current_setting('TimeZone')")[0][0]))
         self._trees: dict[str, SentTable] = {}
 
     def answer(self, sql: str, values: Sequence[object]) -> pa.Table:

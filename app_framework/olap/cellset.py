@@ -7,10 +7,10 @@ import io
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, tzinfo
 from typing import Literal
-from zoneinfo import ZoneInfo
 
+from app_framework._internal.time_zones import load_zone
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.rows import Row
 from app_framework.olap.model.expressions import Format, read_format
@@ -221,12 +221,12 @@ def in_time_zones(rows: list[Row], types: Sequence[str]) -> list[Row]:
     rows = with_utc(rows, [*zones])
     for at, zone in zones.items():
         if zone != "UTC":
-            shown = ZoneInfo(zone)
+            shown = load_zone(zone)
             rows = [(*row[:at], shown_in(shown, row[at]), *row[at + 1 :]) for row in rows]
     return rows
 
 
-def shown_in(zone: ZoneInfo, value: object) -> object:
+def shown_in(zone: tzinfo, value: object) -> object:
     """Return a time in a time zone. In the first and last hours of the calendar, Python may have it only in UTC."""
     if not isinstance(value, datetime):
         return value

@@ -15,9 +15,10 @@ from functools import cache
 from types import MappingProxyType
 from typing import Any, Literal, TypeVar, cast, get_args
 from uuid import UUID
-from zoneinfo import ZoneInfo, available_timezones
+from zoneinfo import available_timezones
 
 from app_framework._internal.format import seconds_of
+from app_framework._internal.time_zones import is_offset, load_zone
 from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import near_matches
@@ -224,7 +225,7 @@ def _time_zones() -> frozenset[str]:
 
 def is_time_zone(name: str) -> bool:
     """Return whether a time zone exists."""
-    return name in _time_zones()
+    return is_offset(name) or name in _time_zones()
 
 
 def _written(filters: Mapping[str, Filter]) -> dict[str, object]:
@@ -556,7 +557,7 @@ def in_time_zone(value: object, kind: DataType, zone: str) -> object:
     if not zone or kind.family != "zoned":
         return value
     moment = _timestamp(value)
-    return value if moment is None else moment.replace(tzinfo=ZoneInfo(zone))
+    return value if moment is None else moment.replace(tzinfo=load_zone(zone))
 
 
 def member_fits(kind: DataType, member: object) -> bool:

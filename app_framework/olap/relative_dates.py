@@ -12,12 +12,12 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import copy
 from dataclasses import dataclass, replace
-from datetime import date, datetime
+from datetime import date, datetime, tzinfo
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, cast
-from zoneinfo import ZoneInfo
 
 from app_framework._internal.recent import RecentValues
+from app_framework._internal.time_zones import load_zone
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap.calendars.placeholders import LAST_DAY, is_placeholder
 from app_framework.olap.date_levels import DateLevels, DayLevels
@@ -79,7 +79,7 @@ class RelativeDates:
 
     def today(self, query: CubeQuery) -> date:
         """Return the present day in the time zone of a query."""
-        return self._clock.now().astimezone(ZoneInfo(query.time_zone or "UTC")).date()
+        return self._clock.now().astimezone(load_zone(query.time_zone or "UTC")).date()
 
     async def pin(self, query: CubeQuery) -> CubeQuery:
         """Return the query with a date in each of its relative periods.
@@ -224,7 +224,7 @@ class RelativeDates:
     def _keep(
         self, key: str, levels: DayLevels, probe: CubeQuery, cells: CellSet
     ) -> tuple[Mapping[str, int], date | None]:
-        zone = ZoneInfo(probe.time_zone or "UTC")
+        zone = load_zone(probe.time_zone or "UTC")
         days = []
         for row in cells.rows:
             members = row[-1 - len(levels.levels) : -1]
@@ -415,5 +415,5 @@ def _valid_period(body: object) -> RelativePeriod | None:
     return None
 
 
-def _in_zone(member: object, zone: ZoneInfo) -> object:
+def _in_zone(member: object, zone: tzinfo) -> object:
     return member.astimezone(zone) if isinstance(member, datetime) and member.tzinfo else member

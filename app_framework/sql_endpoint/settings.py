@@ -13,6 +13,7 @@ import zoneinfo
 from collections.abc import Callable, Iterator, Mapping
 from types import MappingProxyType
 
+from app_framework._internal.time_zones import is_offset
 from app_framework.errors import did_you_mean, near_matches
 from app_framework.sql_endpoint.errors import INVALID_VALUE, READ_ONLY, TOO_LARGE, UNKNOWN_SETTING, SqlError
 
@@ -246,11 +247,13 @@ def _milliseconds(name: str, value: str) -> float:
     return float(found[1]) * _UNITS_MS[found[2]]
 
 
-_ZONES_OF_OFFSETS = {
-    "-4:30": "Asia/Kabul", "-5:30": "Asia/Kolkata", "-5:45": "Asia/Kathmandu", "-6:30": "Indian/Cocos",
-    "-9:30": "Australia/Darwin", "+9:30": "Pacific/Marquesas",
-}  # fmt: skip
-"""Zones that have kept an offset with minutes for decades. As in POSIX, the offsets count westward."""
+def name_zone(setting: str) -> str:
+    """Return the zone of the setting `timezone` as queries name it.
+
+    >>> name_zone("<-03:30>+03:30"), name_zone("Europe/Vienna")
+    ('-03:30', 'Europe/Vienna')
+    """
+    return setting.removeprefix("<").partition(">")[0]
 
 
 def _time_zone(name: str, value: str) -> str:
@@ -259,8 +262,10 @@ def _time_zone(name: str, value: str) -> str:
         value = _etc("-" if found[1] != "-" else "+", found[2])
     elif found := re.fullmatch(r"(?:GMT|UTC)([+-])0?(\d{1,2})(?::?00)?", value, re.IGNORECASE):
         value = _etc(found[1], found[2])
-    elif found := re.fullmatch(r"(?:GMT|UTC)?([+-])0?(\d{1,2}:\d\d)", value, re.IGNORECASE):
-        value = _ZONES_OF_OFFSETS.get(found[1] + found[2], value)
+    elif found := re.fullmatch(r"(?:GMT|UTC|<[^>]+>)?([+-])(\d{1,2}:\d\d)", value, re.IGNORECASE):
+        sign, size = found[1], found[2].zfill(5)  # as in POSIX, the offset counts westward
+        if is_offset(east := f"{'-' if sign == '+' else '+'}{size}"):
+            return f"<{east}>{sign}{size}"  # as PostgreSQL shows it
     try:
         return zoneinfo.ZoneInfo("UTC" if value.upper() == "UTC" else value).key
     except (ValueError, OSError, zoneinfo.ZoneInfoNotFoundError):

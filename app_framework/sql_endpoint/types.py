@@ -8,6 +8,8 @@ from types import MappingProxyType
 
 import pyarrow as pa
 
+from app_framework._internal.time_zones import read_duckdb_zone
+
 
 @dataclass(frozen=True, slots=True)
 class PostgresType:
@@ -145,3 +147,10 @@ def arrow_type(oid: int) -> pa.DataType | None:
         kind = _ARROW.get(element)
         return None if kind is None else pa.list_(kind)
     return _ARROW.get(BY_OID[oid]) if oid in BY_OID else None
+
+
+def rename_zone(kind: pa.DataType) -> pa.DataType:
+    """Return a type that DuckDB has given to Arrow, with the name that Arrow has for its time zone."""
+    if pa.types.is_list(kind):
+        return pa.list_(kind.value_field.with_type(rename_zone(kind.value_type)))
+    return pa.timestamp(kind.unit, read_duckdb_zone(kind.tz)) if pa.types.is_timestamp(kind) and kind.tz else kind

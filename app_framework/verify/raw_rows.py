@@ -10,6 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, cast
 
+from app_framework._internal.time_zones import write_duckdb_zone
 from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.database.errors import EngineError
 from app_framework.database.expressions.parser import ExpressionParser
@@ -127,7 +128,7 @@ class RawRows:
         """Make `rows` again, with the local times of a time zone."""
         if not keep_calendars:
             self.calendars.forget()
-        sql = self._rows_sql.replace(LOCAL.format("UTC"), LOCAL.format(time_zone))
+        sql = self._rows_sql.replace(LOCAL.format("UTC"), LOCAL.format(write_duckdb_zone(time_zone)))
         self._cursor.execute(f"CREATE OR REPLACE TEMP TABLE {ROWS} AS {sql}")
 
     def fill(

@@ -128,6 +128,8 @@ class Twins:
             {"levels": ["account_3"], "all-members": ["account_3"], "where": {"town": "Zurich"}},
             {"levels": ["band"], "where": {"Account": "Expenses"}},
             {"where": {"placed": {"from": "2024-01-01T00:00:00"}}, "time-zone": "America/New_York"},
+            {"levels": ["date"], "where": {"placed": {"from": "2024-01-01T00:00:00"}}, "time-zone": "-03:30"},
+            {"levels": ["placed"], "time-zone": "+05:45"},
             {"where": {"placed": ["2024-01-01T00:00:00", "2024-10-27T00:00:00"]}},
         ):
             expected, found = self.ask({"measures": ["result", "customers"], **question})

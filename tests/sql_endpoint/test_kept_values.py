@@ -80,8 +80,20 @@ def test_a_date_of_jdbc_is_compared_with_times(address: str, level: str, day: st
         assert connection.execute(f"SELECT count(*) FROM sales WHERE {level} >= %s", [day]).fetchall() == [(count,)]
 
 
-@pytest.mark.parametrize(("zone", "days"), [("GMT-05:30", [(1, 2), (31, 1)])])
-def test_a_time_zone_is_an_offset_with_minutes(address: str, zone: str, days: object) -> None:
+@pytest.mark.parametrize(
+    ("zone", "days", "last"),
+    [
+        ("GMT-05:30", [(1, 2), (31, 1)], "2026-01-01 08:30:00+05:30"),
+        ("GMT+03:30", [(31, 3)], "2025-12-31 23:30:00-03:30"),
+        ("<+12:45>-12:45", [(1, 3)], "2026-01-01 15:45:00+12:45"),
+    ],
+)
+def test_a_time_zone_is_an_offset_with_minutes(address: str, zone: str, days: object, last: str) -> None:
+    """JDBC reverses the sign of its JVM's zone, because PostgreSQL counts westward."""
     with connect(address, options=f"-c TimeZone={zone}") as connection:
         sql = "SELECT extract(day FROM paid), count(*) FROM sales GROUP BY 1 ORDER BY 1"
         assert connection.execute(sql).fetchall() == days
+        for grouping in ("", "GROUP BY paid"):
+            found = connection.execute(f"SELECT paid, paid::text FROM sales WHERE paid = '{last[:19]}' {grouping}")
+            assert found.pgresult is not None
+            assert [found.pgresult.get_value(0, column) for column in range(2)] == [last.encode()] * 2

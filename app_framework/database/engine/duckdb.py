@@ -22,6 +22,7 @@ import duckdb
 from app_framework._internal.disk import size_of, with_free_space
 from app_framework._internal.machine import data_memory_bytes, processors
 from app_framework._internal.recent import RecentValues
+from app_framework._internal.time_zones import write_duckdb_zone
 from app_framework.database.bounds.tokens import EXPRESSION_PARTS, BoundExceededError, check_tokens
 from app_framework.database.errors import (
     DatabaseError,
@@ -294,7 +295,7 @@ class Cursor:
         if not name:
             yield
             return
-        self.execute(f"SET TimeZone = {literal(name)}")
+        self.execute(f"SET TimeZone = {literal(write_duckdb_zone(name))}")
         yield
         # After an error, the cursor is not used again.
         self.execute("SET TimeZone = 'UTC'")

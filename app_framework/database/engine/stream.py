@@ -9,6 +9,7 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.daemon_threads import DaemonTimer
+from app_framework._internal.time_zones import write_duckdb_zone
 from app_framework.database.errors import DatabaseError, EngineError, QueryTimeoutError
 from app_framework.database.model.quoting import literal
 from app_framework.database.model.rows import ArrowBatch, ArrowStream, Row
@@ -72,7 +73,7 @@ class RowStream:
     def use_time_zone(self, name: str) -> None:
         """Use a time zone instead of UTC for calendars of times with a zone. An empty name changes nothing."""
         if name:
-            self.query(f"SET TimeZone = {literal(name)}")
+            self.query(f"SET TimeZone = {literal(write_duckdb_zone(name))}")
 
     def use_group_arrays(self, bits: int) -> None:
         """Keep groups in an array if their keys have at most so many bits. 0 changes nothing."""

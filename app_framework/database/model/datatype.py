@@ -218,7 +218,7 @@ _DECIMAL = re.compile(r"(?:DECIMAL|NUMERIC|DEC)(?:\((?P<width>\d+)(?:,(?P<scale>
 _MEMBER = re.compile(r"'(?:[^']|'')*'")
 _ENUM = re.compile(rf"\s*ENUM\s*\(\s*{_MEMBER.pattern}(?:\s*,\s*{_MEMBER.pattern})*\s*\)\s*", re.IGNORECASE)
 
-_ZONED = re.compile(r"timestamp\[([A-Za-z][\w+/-]*)\]")
+_ZONED = re.compile(r"timestamp\[([A-Za-z][\w+/-]*|[+-]\d\d:\d\d)\]")
 
 _KNOWN: dict[str, DataType] = {
     kind.sql: kind

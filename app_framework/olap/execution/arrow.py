@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import IO, TYPE_CHECKING, cast
-from zoneinfo import ZoneInfo
 
+from app_framework._internal.time_zones import load_zone
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.rows import ArrowBatch, ArrowStream, ArrowTable, Row
 from app_framework.olap.cellset import CellColumn, CellSet, shown_in, value_text
@@ -75,7 +75,7 @@ def _python_values(column: pa.ChunkedArray) -> list[object]:
     zone = column.type.tz if pa.types.is_timestamp(column.type) else None
     if zone in (None, "UTC"):
         return cast("list[object]", column.to_pylist())
-    shown = ZoneInfo(zone)
+    shown = load_zone(zone)
     return [shown_in(shown, value) for value in column.cast(pa.timestamp("us", "UTC")).to_pylist()]
 
 

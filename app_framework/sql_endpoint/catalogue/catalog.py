@@ -11,13 +11,16 @@ import duckdb
 import pyarrow as pa
 
 from app_framework._internal.daemon_threads import DaemonThread
+from app_framework._internal.time_zones import write_duckdb_zone
 from app_framework.sql_endpoint.catalogue import catalog_tables
 from app_framework.sql_endpoint.catalogue.binding import check_bound
 from app_framework.sql_endpoint.errors import INVALID_VALUE, SqlError
 from app_framework.sql_endpoint.limits.statements import StatementLimits
 from app_framework.sql_endpoint.limits.threads import StatementThreads
+from app_framework.sql_endpoint.settings import name_zone
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, limited_nesting
 from app_framework.sql_endpoint.tables import CubeTable
+from app_framework.sql_endpoint.types import rename_zone
 from app_framework.sql_endpoint.typing.expressions import StatementParameters
 from app_framework.sql_endpoint.typing.queries import TypedStatement, type_statement
 from app_framework.sql_endpoint.typing.result_types import ColumnOids, sent_type
@@ -167,7 +170,7 @@ class CatalogCursor:
             return
         all_settings = {**catalog_tables.SETTINGS, **settings}
         try:
-            self.connection.execute("SET TimeZone = ?", [all_settings["timezone"]])
+            self.connection.execute("SET TimeZone = ?", [write_duckdb_zone(name_zone(all_settings["timezone"]))])
         except duckdb.Error:
             raise SqlError(f"There is no time zone {all_settings['timezone']!r}.", INVALID_VALUE) from None
         self.connection.execute(
@@ -207,7 +210,7 @@ class CatalogCursor:
         found = self._arrow_types.get(kind)
         if found is None:
             value = self.connection.sql(f"SELECT CAST(NULL AS {kind}) AS value")
-            found = value.to_arrow_table().schema.types[0]
+            found = rename_zone(value.to_arrow_table().schema.types[0])
             if len(self._arrow_types) < _MAX_TYPES:
                 self._arrow_types[kind] = found
         return found

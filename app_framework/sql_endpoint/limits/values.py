@@ -13,6 +13,7 @@ from app_framework.sql_endpoint.limits.statements import bound_errors
 from app_framework.sql_endpoint.relations import SCHEMAS
 from app_framework.sql_endpoint.syntax import syntax_tree as tree
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, arguments_of, limited_nesting
+from app_framework.sql_endpoint.types import rename_zone
 from app_framework.sql_endpoint.typing.dialect import sql_of
 
 REFUSAL = "A limit is exceeded: "
@@ -91,7 +92,11 @@ def read_rows(connection: duckdb.DuckDBPyConnection, sql: str, bytes_max: int, r
             if rows_max is not None and count > rows_max:
                 text = f"A subquery in a condition on a cube returns more than {rows_max:,} rows."
                 raise SqlError(text, TOO_LARGE, "Use a join instead.")
-        return pa.Table.from_batches(batches, reader.schema)
+        rows = pa.Table.from_batches(batches, reader.schema)
+    for place, kind in enumerate(rows.schema.types):
+        if (renamed := rename_zone(kind)) != kind:
+            rows = rows.set_column(place, rows.field(place).with_type(renamed), rows.column(place).cast(renamed))
+    return rows
 
 
 def _batches(reader: pa.RecordBatchReader) -> Iterator[pa.RecordBatch]:

@@ -36,7 +36,7 @@ from app_framework.sql_endpoint.protocol.rows import TEXT_FORMAT, row_messages
 from app_framework.sql_endpoint.protocol.session import CommandAnswer, ParsedCommand, Portal, SessionLimits, SqlSession
 from app_framework.sql_endpoint.protocol.session_commands import SESSION_COMMANDS
 from app_framework.sql_endpoint.protocol.startup import CancelRequest, Startup, read_startup
-from app_framework.sql_endpoint.settings import REPORTED, ConnectionSettings
+from app_framework.sql_endpoint.settings import REPORTED, ConnectionSettings, name_zone
 from app_framework.sql_endpoint.statement import StatementReader
 from app_framework.sql_endpoint.syntax.script import SqlText
 
@@ -416,7 +416,7 @@ class SqlConnection:
         """Send the next rows of a portal, and return the message for their end."""
         if portal.cursor is None:
             return messages.command_complete(portal.tag)
-        zone = self._session.settings["timezone"]
+        zone = name_zone(self._session.settings["timezone"])
         rows = portal.cursor.next(rows_max if rows_max > 0 else None)
         if portal.command.copy is not None:
             self._stream.send(messages.copy_response(rows.num_columns, portal.command.copy.code))

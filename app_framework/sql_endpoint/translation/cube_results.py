@@ -36,6 +36,7 @@ from app_framework.sql_endpoint.errors import (
     SqlError,
 )
 from app_framework.sql_endpoint.limits.values import REFUSAL, read_rows
+from app_framework.sql_endpoint.settings import name_zone
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, all_of, column, limited_nesting
 from app_framework.sql_endpoint.translation.constants import Constants, select_of
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
@@ -117,7 +118,7 @@ class CubeResults:
         self._manager = manager
         self._access = access
         self._cursor = cursor
-        self._zone = settings.get("timezone", "UTC")
+        self._zone = name_zone(settings.get("timezone", "UTC"))
         self._shared: dict[str, Any] = {} if self._zone == "UTC" else {"time_zone": self._zone}
         self._known: list[str] = []
         self.asked: list[ExecutedQuery] = []  # the queries of the last answer

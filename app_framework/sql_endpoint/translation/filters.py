@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any
-from zoneinfo import ZoneInfo
 
+from app_framework._internal.time_zones import load_zone
 from app_framework.database.model.datatype import DataType
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, arguments_of, name_of, text_of, uncast
 from app_framework.sql_endpoint.translation.constants import Constants, reads_columns
@@ -151,7 +151,7 @@ class FilterReader:
         if value is None or isinstance(value, str):
             return value
         if isinstance(value, datetime) and value.tzinfo is not None and family in ("date", "timestamp"):
-            value = value.astimezone(ZoneInfo(self._zone)).replace(tzinfo=None)
+            value = value.astimezone(load_zone(self._zone)).replace(tzinfo=None)
         if family == "date" and isinstance(value, datetime) and value.time() == time():
             return value.date()
         if isinstance(value, Decimal) and family in ("integer", "decimal"):
