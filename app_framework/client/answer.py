@@ -114,11 +114,12 @@ class Rows(Sequence[Row]):
         self.versions: Mapping[str, int] = dict(document.get("versions") or {})
         self.partial = bool(document.get("partial"))
         self.missing: Sequence[Mapping[str, Any]] = tuple(document.get("missing") or ())
+        self._notices: Sequence[str] = tuple(document.get("notices") or ())
 
     @property
     def note(self) -> str:
         """The sentences that say which data the answer lacks. The text is empty if it lacks nothing."""
-        return missing_text(self.missing) if self.partial else ""
+        return " ".join([missing_text(self.missing), *self._notices] if self.partial else self._notices)
 
     @classmethod
     def of_json(cls, text: bytes) -> Self:

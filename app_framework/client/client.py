@@ -367,12 +367,12 @@ class Client:
         return f"Node {first}{cluster}" + (f", with {', '.join(others)}" if others else "")
 
     def _query(self, path: str, query: object, accept: str | None, timeout_s: float) -> tuple[bytes, str]:
-        """Return the answer to a query, and why it is partial if its format cannot say so."""
+        """Return the answer to a query, and which data it lacks if its format cannot say so."""
         headers = {"Accept": accept} if accept is not None else {}
         # A query changes nothing, so another node may get it again.
         answer = self._request("POST", path, _content(query), replaces=True, headers=headers, timeout_s=timeout_s)
-        missing = answer.headers.get("x-missing")
-        return answer.content, missing_text(json.loads(missing)) if missing else ""
+        missing, notices = (json.loads(answer.headers.get(name, "[]")) for name in ("x-missing", "x-notices"))
+        return answer.content, " ".join([missing_text(missing), *notices] if missing else notices)
 
     def _request(
         self,

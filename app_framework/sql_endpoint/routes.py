@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import json
+from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 from typing import Any
 
@@ -10,6 +11,7 @@ import pyarrow as pa
 from fastapi import APIRouter
 from starlette.requests import Request
 from starlette.responses import Response
+from typing_extensions import override
 
 from app_framework.olap import Manager, RowSet
 from app_framework.olap.execution.arrow import ArrowRows
@@ -70,6 +72,7 @@ def sql_router(catalog: Callable[[], SqlCatalog]) -> APIRouter:
         "NOT_ACCEPTABLE",
         takes=BODY,
         formats={ARROW: BINARY, CSV: TEXT, XLSX: BINARY},
+        headers={"X-Notices": "`notices` as JSON, if there are any."},
     )
     async def answer_statement(request: Request, manager: Autowired[Manager]) -> Response:
         """Answer a `SELECT` over cubes. Cubes are tables, and their levels and measures are columns."""
@@ -81,12 +84,25 @@ def sql_router(catalog: Callable[[], SqlCatalog]) -> APIRouter:
             rows = await while_connected(request, _answered(statements, asked))
         finally:
             statements.close()
-        return await rows_response(rows, media_type, "answer")
+        response = await rows_response(rows, media_type, "answer")
+        if rows.notices:
+            response.headers["X-Notices"] = json.dumps(rows.notices)
+        return response
 
     return router
 
 
-async def _answered(statements: CubeStatements, asked: Mapping[str, Any]) -> RowSet:
+class _Answer(RowSet):
+    """The rows of a statement with its notices."""
+
+    notices: Sequence[str] = ()
+
+    @override
+    def head(self) -> dict[str, object]:
+        return super().head() | ({"notices": self.notices} if self.notices else {})
+
+
+async def _answered(statements: CubeStatements, asked: Mapping[str, Any]) -> _Answer:
     settings = {"timezone": asked.get("time-zone", "UTC")} | ({"measures": "lenient"} if asked.get("lenient") else {})
     settings |= {"partial_answers": "on"} if asked.get("partial") else {}
     values = asked.get("parameters", ())
@@ -94,7 +110,7 @@ async def _answered(statements: CubeStatements, asked: Mapping[str, Any]) -> Row
     given = [arrow_type(NUMERIC.oid) if isinstance(each, float | Decimal) else None for each in values]
     statement = await statements.read(asked["sql"], given if any(given) else (), settings)
     rows = _row_set(await statement.run(values))
-    rows.missing = statement.missing
+    rows.missing, rows.notices = statement.missing, statement.notices
     return rows
 
 
@@ -111,10 +127,10 @@ def _checked(document: object) -> Mapping[str, Any]:
     return document
 
 
-def _row_set(table: pa.Table) -> RowSet:
+def _row_set(table: pa.Table) -> _Answer:
     columns = [RowSetColumn(field.name, type_name(field.type)) for field in table.schema]
     rows = ArrowRows(columns, table.num_rows, {}, table)
-    return RowSet("", columns, count=table.num_rows, versions={}, stream=rows, statement=CubeStatement("", (), False))
+    return _Answer("", columns, count=table.num_rows, versions={}, stream=rows, statement=CubeStatement("", (), False))
 
 
 def type_name(kind: pa.DataType) -> str:

@@ -28,8 +28,8 @@ class CheckedStatement(Protocol):
         """The marks of the partial answers behind the last rows."""
 
     @property
-    def null_measures(self) -> Sequence[str]:
-        """The measures that the last rows show as null, because single rows have no value for them."""
+    def notices(self) -> Sequence[str]:
+        """Sentences that keep a reader from misreading the last rows."""
 
     async def run(self, arguments: Sequence[object] = ()) -> pa.Table:
         """Return the rows for some values of the parameters. Cancelling the task stops the work."""

@@ -66,7 +66,7 @@ class DuckDBStatement:
             raise
 
     @property
-    def null_measures(self) -> tuple[()]:
+    def notices(self) -> tuple[()]:
         return ()
 
     @property

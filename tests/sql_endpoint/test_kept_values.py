@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import json
+from collections.abc import Iterator, Mapping
 from decimal import Decimal
 
+import httpx
 import psycopg
 import pytest
 
+from app_framework.client import Client
 from app_framework.testing import ContextRunner
 from tests.sql_endpoint.differential.servers import AUTO, Connection
 
+NOTICE = "These measures are null in single rows: mean. Use MEASURE(…) with GROUP BY."
 ROWS = """store,price,units,sold,paid
 1,1.5,2,2025-12-31 23:00:00,2025-12-31T18:29:00Z
 2,4.0,,2026-01-01 00:30:00,2025-12-31T18:30:00Z
@@ -39,12 +43,17 @@ security:
 
 
 @pytest.fixture(scope="module")
-def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+def addresses(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mapping[str, str]]:
     folder = tmp_path_factory.mktemp("sales")
     (folder / "sales.csv").write_text(ROWS)
     (folder / "application.yml").write_text(MODEL)
     with ContextRunner(AUTO).directory(folder).run() as node:
-        yield node.addresses["postgresql"]
+        yield node.addresses
+
+
+@pytest.fixture
+def address(addresses: Mapping[str, str]) -> str:
+    return addresses["postgresql"]
 
 
 def connect(address: str, user: str = "ana", options: str = "") -> Connection:
@@ -57,7 +66,17 @@ def test_single_rows_have_their_sums_and_counts(address: str) -> None:
         connection.add_notice_handler(lambda notice: notices.append(notice.message_primary))
         rows = connection.execute("SELECT * FROM sales ORDER BY store").fetchall()
     assert [row[-4:] for row in rows] == [(Decimal(3), 1, 1, None), (None, 1, 0, None), (Decimal(10), 1, 1, None)]
-    assert notices == ["These measures are null in single rows: mean. Use MEASURE(…) with GROUP BY."]
+    assert notices == [NOTICE]
+
+
+def test_the_notice_also_arrives_over_http(addresses: Mapping[str, str]) -> None:
+    url, token = addresses["http"], "the-long-token-of-the-user-ana"
+    with Client(url, token=token) as client:
+        assert client.sql("SELECT * FROM sales").note == NOTICE
+        assert client.sql("SELECT store, revenue FROM sales").note == ""
+    headers = {"Authorization": f"Bearer {token}", "Accept": "text/csv"}
+    answer = httpx.post(f"{url}/sql", json={"sql": "SELECT * FROM sales"}, headers=headers, timeout=60, trust_env=False)
+    assert json.loads(answer.headers["X-Notices"]) == [NOTICE]
 
 
 def test_a_sum_does_not_reveal_a_hidden_column(address: str) -> None:

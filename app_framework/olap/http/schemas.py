@@ -179,6 +179,7 @@ class RowSet(TypedDict):
     count: Annotated[int, about("Number of rows that the cell counts, without the limit.")]
     partial: NotRequired[bool]
     missing: NotRequired[Annotated[list[MissingNode], about("Of a partial answer.")]]
+    notices: NotRequired[Annotated[list[str], about("Of SQL: which measures are null in single rows.")]]
     versions: dict[str, int]
     rows: list[list[Scalar | list[float | None]]]
 

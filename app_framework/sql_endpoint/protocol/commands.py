@@ -89,8 +89,7 @@ async def _query(session: SqlSession, text: SqlText | None, parameters: Sequence
         rows = await present.run(arguments)
         if present.missing:
             session.warnings.append(describe_marks(present.missing))
-        if names := ", ".join(present.null_measures):
-            session.warnings.append(f"These measures are null in single rows: {names}. Use MEASURE(…) with GROUP BY.")
+        session.warnings.extend(present.notices)
         return CommandAnswer("SELECT", rows)
 
     return ParsedCommand(run, columns, _oids(statement, parameters))

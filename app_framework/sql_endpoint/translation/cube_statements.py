@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from itertools import zip_longest
+from textwrap import shorten
 
 import pyarrow as pa
 
@@ -48,6 +49,8 @@ PADDING = ("lpad", "rpad", "replace", "regexp_replace")
 
 LENIENT = "lenient"
 """The value of the setting `measures` with which `sum` returns any measure as it is."""
+NAMES_CHARS_MAX = 400
+"""The length of the names in a notice, which has to fit into a header of HTTP."""
 
 
 class CubeStatements:
@@ -210,9 +213,12 @@ class CubeStatement:
         return self._results.missing
 
     @property
-    def null_measures(self) -> Sequence[str]:
-        """The measures that the last rows show as null, because single rows have no value for them."""
-        return sorted(self._results.null_measures)
+    def notices(self) -> Sequence[str]:
+        """Sentences that keep a reader from misreading the last rows."""
+        if not self._results.null_measures:
+            return []
+        names = shorten(", ".join(sorted(self._results.null_measures)), NAMES_CHARS_MAX, placeholder=" …")
+        return [f"These measures are null in single rows: {names}. Use MEASURE(…) with GROUP BY."]
 
     async def describe(self, given: Sequence[pa.DataType | None]) -> None:
         """Find the types of the parameters and columns, from the types that the client gives to parameters."""
