@@ -26,6 +26,7 @@ from app_framework.engines.translation import (
     is_day_enough,
     named,
     of_several,
+    shown_in_utc,
 )
 
 INTEGERS = {"TINYINT", "SMALLINT", "INT", "BIGINT", "UTINYINT", "USMALLINT", "UINT", "UBIGINT", "INT128", "UINT128"}
@@ -275,11 +276,13 @@ def _average(node: exp.Avg) -> exp.Expr:
 
 
 def _included(node: exp.In) -> exp.Expr:
-    """Return whether a list has a value. This is unknown for further values if the list has a null."""
-    values = [each for each in node.expressions if not isinstance(each, exp.Null)]
+    """Return whether a list has a value. ClickHouse ignores nulls in it, so whatever may be null is compared alone."""
+    values = [each for each in node.expressions if not each.find(exp.Null, exp.Nullif, exp.Column)]
     if len(values) == len(node.expressions):
         return node
-    return exp.paren(exp.Or(this=exp.In(this=node.this, expressions=values), expression=exp.null()))
+    others = [each for each in node.expressions if each.find(exp.Null, exp.Nullif, exp.Column)]
+    tests = [floats.compare(node.this.eq(each)) for each in others]
+    return exp.paren(exp.or_(*tests, *([exp.In(this=node.this, expressions=values)] if values else [])))
 
 
 def _quotient(node: exp.Div) -> exp.Expr:
@@ -392,6 +395,7 @@ RULES: Mapping[type[exp.Expr], Any] = {
 }
 FUNCTIONS: Mapping[str, Any] = {
     KEY: _key,
+    "timezone": shown_in_utc(lambda moment: call("toString", call("toDateTime64", moment, 6, call("timeZone")), "UTC")),
     "isoyear": lambda node: call("toISOYear", *node.expressions),
     "row": lambda node: call("tuple", *map(floats.sort_key, node.expressions)),
 }

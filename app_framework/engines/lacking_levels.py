@@ -83,6 +83,8 @@ def _check_part(node: exp.Expr) -> None:
     """Refuse what engines compute alike for most values only. For a level, the node can do it."""
     if isinstance(node, exp.Cast) and not isinstance(node.this, exp.Null):
         _check_cast(node)
+    elif isinstance(node, exp.Anonymous) and node.name.lower() == "timezone":
+        raise UntranslatableError("timezone")
     elif isinstance(node, exp.Add | exp.Sub | exp.Mul | exp.Coalesce | exp.Case):
         values = [
             (each.args["true"] if isinstance(each, exp.If) else each).unnest() for each in node.iter_expressions()

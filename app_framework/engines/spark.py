@@ -32,6 +32,7 @@ from app_framework.engines.translation import (
     filtered,
     has_type,
     named,
+    shown_in_utc,
 )
 
 if TYPE_CHECKING:
@@ -152,6 +153,12 @@ def _key(node: exp.Anonymous) -> exp.Expr:
     return call("to_json", call("array", *(exp.cast(each, "TEXT") for each in values)))
 
 
+def _in_utc(moment: exp.Expr) -> exp.Expr:
+    """Return a moment as a time without a zone. Spark's conversions pass through the local time, which may repeat."""
+    epoch = call("make_timestamp_ntz", 1970, 1, 1, 0, 0, 0)
+    return call("timestampadd", exp.var("MICROSECOND"), call("unix_micros", moment), epoch)
+
+
 def _kind(value: object) -> str:
     """Return the type of a value that is bound as text. The client would read a time in the zone of this process."""
     if isinstance(value, list | tuple):
@@ -199,6 +206,7 @@ RULES: Mapping[type[exp.Expr], Any] = {
 }
 FUNCTIONS: Mapping[str, Any] = {
     KEY: _key,
+    "timezone": shown_in_utc(_in_utc),
     "isoyear": lambda node: call("date_part", "YEAROFWEEK", *node.expressions),
     "row": lambda node: call("struct", *node.expressions),
 }

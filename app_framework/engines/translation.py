@@ -225,6 +225,18 @@ def discrete_quantile(pick: Callable[[exp.Expr, str], exp.Expr]) -> Rule:
     return rule
 
 
+def shown_in_utc(convert: Rule) -> Rule:
+    """Return the rule for ``timezone('UTC', moment)`` as a column of an answer, which the node casts to its type."""
+
+    def rule(node: exp.Anonymous) -> exp.Expr:
+        column = node.parent if isinstance(node.parent, exp.Alias) else node
+        if column.parent is not node.root() or node.expressions[0] != exp.convert("UTC") or not node.find(exp.Column):
+            raise UntranslatableError("timezone")
+        return convert(node.expressions[1])
+
+    return rule
+
+
 def of_several(build: Callable[[exp.Expr], exp.Expr], value: exp.Expr) -> exp.Expr:
     """Return an aggregation of a value that `build` makes of several ones, each of which a FILTER has to reach."""
     found = build(value)

@@ -41,6 +41,8 @@ EXPRESSIONS = [
     "day + 1; day - DATE '2024-01-01'", "placed + interval '1 day'; placed::time",
     "paid > '2024-01-01 00:30+01'; paid > placed; day < paid; placed < '2024-03-10 02:45'",
     "qty = ANY(ARRAY[1, 2]); qty IN (1, 2.5); price IN (0, 1.5); price > discount",
+    "qty NOT IN (1, NULL); city IN (NULL); 2 IN (qty, 3); city NOT IN (country, 'Graz'); discount IN (0, NULL)",
+    "paid AT TIME ZONE 'UTC'",
     "coalesce(price, qty); coalesce(discount, price); CASE WHEN online THEN qty ELSE 0.5 END",
     "left(city, -1); city || qty; online::int; city < 'a'; qty::text; 'a\\b' || city",
 ]  # fmt: skip
@@ -83,6 +85,7 @@ class Twins:
 
     def check_expressions(self) -> None:
         texts = [f"SELECT {each}, MEASURE(customers) FROM sales GROUP BY {each}" for each in EXPRESSIONS]
+        texts.append("SELECT paid, placed, day, units FROM sales")
         assert not self._compare(
             Statement(sql(text.replace(";", ",")), "America/New_York") for text in texts
         ).differences
