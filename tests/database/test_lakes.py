@@ -205,8 +205,9 @@ def test_its_parquet_files_load_until_rows_are_deleted(
     lake.delete(1)
     with pytest.raises(ModelError, match=f"Use `{lake.kind}: "):
         load_files()
-    with pytest.raises(ModelError, match=f"Use `{lake.kind}: "):
-        load(parquet=lake.path)
+    for folder in (lake.path, next(lake.path.rglob("city=Graz"))):
+        with pytest.raises(ModelError, match=f"Use `{lake.kind}: "):
+            load(parquet=folder)
     assert load(**{lake.kind: lake.path}, where="city > 'A' AND id < 6") == [0, 4, 5]
 
 

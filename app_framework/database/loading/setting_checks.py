@@ -53,9 +53,12 @@ def check_files(table: Table) -> list[ModelProblem]:
 def missing_file(table: Table, source: Source, error: MissingFileError) -> ModelProblem:
     """Return the problem for a file that does not exist."""
     path = (*table.path, "source", source.format)
-    folder = Folder.at(error.name)
-    if kind := folder.find_format():
-        return ModelProblem(path, "SOURCE_MISSING", f"{folder} is a table of {kind.title()}. Use `{kind}: {folder}`.")
+    named = Folder.at(error.name)
+    above = named.path.parents if Path(error.name).is_dir() else ()
+    for folder in (named, *map(Folder, above)):
+        if kind := folder.find_format():
+            text = f"{folder} is a table of {kind.title()}. Use `{kind}: {folder}`."
+            return ModelProblem(path, "SOURCE_MISSING", text)
     return ModelProblem(path, "SOURCE_MISSING", str(error), error.near, word=Path(error.name).name)
 
 
