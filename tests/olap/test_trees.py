@@ -273,6 +273,14 @@ def part_of(name: str, **more: Any) -> Any:
     return CubeRules([CubeRule("books", frozenset("*"), {name: {"user": "accounts"}}, **more)]).part("books", user)
 
 
+@pytest.mark.parametrize("claim", ["60", "60.0"])
+def test_a_number_in_a_claim_selects_a_node(same_books: CubeTester, claim: str) -> None:
+    """Claims of tokens arrive as texts."""
+    user = Principal.of("ana", ["reader"], attributes={"accounts": [claim, "40.5", "7777", "1e+30"]})
+    part: Any = CubeRules([CubeRule("books", frozenset("*"), {"Number": {"user": "accounts"}})]).part("books", user)
+    assert same_books.cube.readable(part).query_sync(CubeQuery(["booked"])).rows == [(545,)]
+
+
 def test_a_manager_sees_everything_below_her_node_and_no_other_names(books: CubeTester) -> None:
     hers = books.cube.readable(part_of("Number"))
     assert hers.query_sync(CubeQuery(["booked", "result"], LEVELS[:2])).rows == [("Profit", "Expenses", 545, 485)]
