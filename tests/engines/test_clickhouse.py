@@ -27,8 +27,8 @@ from tests.examples import sample
 if TYPE_CHECKING:
     from clickhouse_connect.driver.client import Client
 
-clickhouse_connect = pytest.importorskip("clickhouse_connect")
-pytest.importorskip("chdb")
+clickhouse_connect = pytest.importorskip("clickhouse_connect", reason="needs clickhouse-connect: make peers")
+pytest.importorskip("chdb", reason="needs chdb: make peers")
 OperationalError = clickhouse_connect.driver.exceptions.OperationalError
 
 ADDRESS = "chdb://memory"

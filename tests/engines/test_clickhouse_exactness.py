@@ -23,7 +23,7 @@ from tests.examples import sample
 if TYPE_CHECKING:
     from clickhouse_connect.driver.client import Client
 
-clickhouse_connect = pytest.importorskip("clickhouse_connect")
+clickhouse_connect = pytest.importorskip("clickhouse_connect", reason="needs clickhouse-connect: make peers")
 
 
 @pytest.fixture(scope="module")

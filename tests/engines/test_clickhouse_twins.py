@@ -14,8 +14,8 @@ from app_framework.engines.errors import EngineUnavailableError
 from tests.engines.twins import ENGINE_ZONE, Twins, start_twins
 from tests.examples import sample
 
-clickhouse_connect = pytest.importorskip("clickhouse_connect")
-pytest.importorskip("chdb")
+clickhouse_connect = pytest.importorskip("clickhouse_connect", reason="needs clickhouse-connect: make peers")
+pytest.importorskip("chdb", reason="needs chdb: make peers")
 pytestmark = pytest.mark.slow
 ADDRESS = "chdb://memory"
 

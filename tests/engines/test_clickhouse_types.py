@@ -22,8 +22,8 @@ from app_framework.olap.model.aggregation import AGGREGATIONS
 from app_framework.testing import ContextRunner
 from app_framework.verify.conditions import in_json
 
-clickhouse_connect = pytest.importorskip("clickhouse_connect")
-pytest.importorskip("chdb")
+clickhouse_connect = pytest.importorskip("clickhouse_connect", reason="needs clickhouse-connect: make peers")
+pytest.importorskip("chdb", reason="needs chdb: make peers")
 
 ADDRESS = "chdb://memory"
 ROWS = 100

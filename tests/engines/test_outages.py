@@ -20,8 +20,8 @@ from app_framework.testing import ContextRunner
 from tests.acceptance.trouble import free_port
 from tests.engines.sample import runner
 
-clickhouse_connect = pytest.importorskip("clickhouse_connect")
-pytest.importorskip("chdb")
+clickhouse_connect = pytest.importorskip("clickhouse_connect", reason="needs clickhouse-connect: make peers")
+pytest.importorskip("chdb", reason="needs chdb: make peers")
 
 PASSWORD = "s3cret-of-the-reader"
 

@@ -171,8 +171,8 @@ def split_by_shop(spelling: Spelling, engines: EnginePool) -> Iterator[Any]:
 
 @pytest.mark.parametrize("name", sample(0, [name for name in TABLES_FIRST if "days.y" in SPELLINGS[name].levels]))
 def test_an_engine_has_the_numbers_of_one_cube(cubes: Cubes, name: str, tmp_path: Path) -> None:
-    clickhouse_connect = pytest.importorskip("clickhouse_connect")
-    pytest.importorskip("chdb")
+    clickhouse_connect = pytest.importorskip("clickhouse_connect", reason="needs clickhouse-connect: make peers")
+    pytest.importorskip("chdb", reason="needs chdb: make peers")
     model, address = SPELLINGS[name].write_model(), "chdb://memory"
     tables = {
         each: {"source": {"engine": f"warehouse/{each}"}, "key": model["keys"].get(each, [])} for each in model["rows"]
