@@ -11,7 +11,6 @@ import pyarrow as pa
 from fastapi import APIRouter
 from starlette.requests import Request
 from starlette.responses import Response
-from typing_extensions import override
 
 from app_framework.olap import Manager, RowSet
 from app_framework.olap.execution.arrow import ArrowRows
@@ -97,8 +96,8 @@ class _Answer(RowSet):
 
     notices: Sequence[str] = ()
 
-    @override
     def head(self) -> dict[str, object]:
+        """Return the JSON document without its rows."""
         return super().head() | ({"notices": self.notices} if self.notices else {})
 
 
