@@ -2,16 +2,9 @@
 
 from __future__ import annotations
 
-import os
-import socket
-import subprocess
-import sys
-import time
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
 from pathlib import Path
 from random import Random
-from urllib.parse import quote
 
 import pytest
 
@@ -21,70 +14,40 @@ from app_framework.engines.comparison import are_equal, compare
 from app_framework.engines.engine import CellEngine
 from app_framework.engines.spark import Spark
 from app_framework.engines.translation import EngineQuery
-from app_framework.olap import Drillthrough, Manager
+from app_framework.olap import CubeQuery, Drillthrough, Manager
 from app_framework.verify.questions import CALCULATION, QuestionGenerator
-from tests.acceptance.trouble import free_port
 from tests.engines.sample import TABLES, asked, file, in_engine, on_node, runner, topics
+from tests.engines.spark_server import MISSING, SPARK, START_S, TOKEN, find_client, open_session, start_spark
 from tests.engines.twins import ENGINE_ZONE, Twins, start_twins
 
-SPARK = Path(__file__).parents[2] / ".make/spark"
 pytestmark = [
     pytest.mark.acceptance,
     pytest.mark.filterwarnings("ignore:PySpark does not yet fully support:FutureWarning"),
-    pytest.mark.skipif(not SPARK.exists(), reason="needs Spark: make .make/spark"),
+    pytest.mark.skipif(not SPARK.exists(), reason=MISSING),
 ]
-sys.path.append(str(SPARK))  # after the libraries of the project
+find_client()
 
-START_S = 600
-TOKEN = "to=ken;of the server"
 QUESTIONS = 300
 """The number of drawn questions, of which the first of each kind is asked, because Spark takes seconds for each."""
 ENOUGH_TIME = "10m"
+WORK = """
+database: {tables: {work: {source: {engine: warehouse/work}}}}
+schemas:
+  Work:
+    base: work
+    cubes: {work: {dimensions: {Executor: [folder]}, measures: {total: {sum: id}, kinds: {count_distinct: kind}}}}
+"""
 
 
 @pytest.fixture(scope="module")
 def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The Connect server of a cluster with the tables of the sample."""
-    from pyspark.sql import SparkSession
-
-    home, folder = SPARK / "pyspark", tmp_path_factory.mktemp("spark")
-    master, connect = free_port(), free_port()
-    here = {"SPARK_HOME": str(home), "SPARK_LOCAL_IP": "127.0.0.1", "SPARK_DAEMON_MEMORY": "512m", "TZ": ENGINE_ZONE}
-    with ExitStack() as started, (folder / "log").open("w") as log:
-
-        def start(program: str, *arguments: str) -> None:
-            command = [str(home / "bin" / program), *arguments]
-            process = subprocess.Popen(command, cwd=folder, env={**os.environ, **here}, stdout=log, stderr=log)
-            started.callback(process.wait, 60)
-            started.callback(process.terminate)
-
-        package, on = "org.apache.spark.deploy", ("--host", "127.0.0.1", "--webui-port", "0")
-        start("spark-class", f"{package}.master.Master", *on, "--port", str(master))
-        wait_for(master)
-        url = f"spark://127.0.0.1:{master}"
-        for number in range(2):
-            limits = ("--cores", "1", "--memory", "1g", "--work-dir", str(folder / f"worker{number}"))
-            start("spark-class", f"{package}.worker.Worker", *on, *limits, url)
-        settings = {
-            "spark.driver.host": "127.0.0.1",
-            "spark.connect.grpc.binding.address": "127.0.0.1",
-            "spark.connect.grpc.binding.port": connect,
-            "spark.connect.authenticate.token": TOKEN,
-            "spark.executor.memory": "768m",
-            "spark.sql.shuffle.partitions": 2,
-            "spark.sql.warehouse.dir": folder / "tables",
-            "spark.ui.enabled": "false",
-        }
-        listed = [part for name, value in settings.items() for part in ("--conf", f"{name}={value}")]
-        server = "org.apache.spark.sql.connect.service.SparkConnectServer"
-        start("spark-submit", "--class", server, "--master", url, *listed)
-        wait_for(connect)
-        session = SparkSession.builder.remote(f"sc://localhost:{connect}/;token={quote(TOKEN)}").create()
-        for name in TABLES:
-            rows = "SELECT * FROM parquet.`{}` WHERE {}".format(*file(name))
-            session.sql(f"CREATE TABLE {name} USING parquet AS {rows}").collect()
-        session.stop()
-        yield f"spark://localhost:{connect}"  # elsewhere a token needs TLS
+    with start_spark(tmp_path_factory.mktemp("spark"), workers=2, time_zone=ENGINE_ZONE) as started:
+        with open_session(started) as session:
+            for name in TABLES:
+                rows = "SELECT * FROM parquet.`{}` WHERE {}".format(*file(name))
+                session.sql(f"CREATE TABLE {name} USING parquet AS {rows}").collect()
+        yield started
 
 
 @pytest.fixture(scope="module")
@@ -106,27 +69,14 @@ def duckdb() -> Iterator[ApplicationContext]:
 @pytest.fixture(scope="module")
 def twins(address: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Twins]:
     """Cubes with trees and times on a node, and over Spark."""
-    from pyspark.sql import SparkSession
+    with open_session(address) as session:
+        session.sql("CREATE DATABASE twins").collect()
 
-    session = SparkSession.builder.remote(f"{address.replace('spark:', 'sc:')}/;token={quote(TOKEN)}").create()
-    session.sql("CREATE DATABASE twins").collect()
+        def create(name: str, file: Path) -> None:
+            session.sql(f"CREATE TABLE twins.{name} USING parquet LOCATION '{file}'").collect()
 
-    def create(name: str, file: Path) -> None:
-        session.sql(f"CREATE TABLE twins.{name} USING parquet LOCATION '{file}'").collect()
-
-    with start_twins(tmp_path_factory.mktemp("twins"), {"url": address, "password": TOKEN}, create) as started:
-        yield started
-    session.stop()
-
-
-def wait_for(port: int) -> None:
-    """Wait until a server of this test accepts connections."""
-    until_s = time.monotonic() + START_S
-    while True:
-        with suppress(OSError), socket.create_connection(("127.0.0.1", port), 1):
-            return
-        assert time.monotonic() < until_s, "Spark did not start"
-        time.sleep(0.2)
+        with start_twins(tmp_path_factory.mktemp("twins"), {"url": address, "password": TOKEN}, create) as started:
+            yield started
 
 
 def test_expressions_are_computed_like_in_duckdb(spark: ApplicationContext) -> None:
@@ -192,8 +142,16 @@ def test_generated_questions_are_equal_in_three_time_zones(twins: Twins) -> None
     twins.check_questions(0, 10)
 
 
-def test_two_executors_do_the_work(spark: ApplicationContext) -> None:
-    """Each executor is a process in the folder of its worker."""
-    sql = "SELECT DISTINCT reflect('java.lang.System', 'getProperty', 'user.dir') AS folder FROM range(0, 64, 1, 64)"
-    folders = spark[CellEngine].run(EngineQuery(sql, {}), START_S, "UTC").column("folder").to_pylist()
-    assert {Path(each).parts[-3] for each in folders} == {"worker0", "worker1"}
+def test_two_executors_compute_the_cells_of_a_cube(address: str) -> None:
+    """Each fact names the folder of the process that reads it, which is below the folder of its worker."""
+    folder = "reflect('java.lang.System', 'getProperty', 'user.dir') AS folder"
+    with open_session(address) as session:
+        session.sql(f"CREATE VIEW work AS SELECT id, id % 7 AS kind, {folder} FROM range(0, 6400, 1, 64)").collect()
+    question = {"measures": ["total", "kinds"], "levels": ["folder"], "totals": "all", "timeout": ENOUGH_TIME}
+    settings = {"engines.warehouse.url": address, "engines.warehouse.password": TOKEN}
+    with runner.yaml(WORK).properties(settings).run() as context:
+        rows = context[Manager].query_sync("work", CubeQuery.parse(question)).rows
+    parts = {Path(row[0]).parts[-3] if isinstance(row[0], str) else "all": row[1:] for row in rows}
+    assert parts.keys() == {"all", "worker0", "worker1"}
+    assert parts["all"] == (sum(range(6400)), 7)
+    assert parts["worker0"][0] + parts["worker1"][0] == parts["all"][0]
