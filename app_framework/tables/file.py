@@ -158,6 +158,7 @@ class TableFile:
         try:
             self._writer.execute("BEGIN IMMEDIATE")
             yield
+            self.log.flush()
             self._writer.execute("COMMIT")
         except BaseException as error:
             if self._writer.in_transaction:

@@ -49,19 +49,21 @@ class ForwardingEngine(TableEngine):
     async def run(self, record: TableRecord, request: TableRequest, timeout_s: float | None = None) -> Any:
         """Run operations on the first node that accepts them, and look for another one until the time is over."""
         loop, table, number = asyncio.get_running_loop(), record.name, request.number
-        end_s, node = loop.time() + (TIMEOUT_S if timeout_s is None else max(timeout_s, RETRY_S)), self.nodes.name
+        began_s, node = loop.time(), self.nodes.name
+        end_s = began_s + (TIMEOUT_S if timeout_s is None else max(timeout_s, RETRY_S))
         kinds = {each["do"] for each in request.operations}
         # With an id, the owner knows whether it has done the request.
         can_repeat = bool(request.id) or kinds.issubset(self.repeatable)
         is_unclear = is_repeated = False
-        refuses_s = loop.time() + HEARTBEAT_S
+        refuses_s = began_s + HEARTBEAT_S
         while (began_s := loop.time()) < end_s:
             left_s = max(end_s - began_s, 2 * RETRY_S)  # with less time, the outcome might remain unclear
             newest = self.registry.record(table)
             if newest is not record and newest.settings != record.settings:
                 break  # it was deleted, and created again with other partitions
             order, links = self.order_of(newest, number), self.nodes.links()
-            if timeout_s is None and (refusal := self.refusal(newest, number)) is not None:
+            has_faults = links.broken or links.majority
+            if has_faults and timeout_s is None and (refusal := self.refusal(newest, number)) is not None:
                 if not links.majority or began_s >= refuses_s:
                     raise UnclearOutcomeError(table, number) if is_unclear else refusal
                 await asyncio.sleep(RETRY_S)

@@ -416,7 +416,8 @@ class KeyedTables(WaitingStorage):
         for operation in operations:
             if "value" in operation and (record.settings.columns or len(operation["value"]) > ENTRY_BYTES_MAX // 4):
                 self.check_value(record, operation)
-        await self._clock.settled()
+        if not self._clock.is_settled:
+            await self._clock.settled()
         return await self._engine_of(record).run(record, TableRequest(table, number, operations, request_id), timeout_s)
 
     async def read_copy(self, table: str, key: str) -> Any:

@@ -20,8 +20,10 @@ CREATE TABLE IF NOT EXISTS recent_changes(           -- the newest changes, whic
 """
 RECENT_MAX = 5_000
 CLEAN_AFTER = 10_000
-"""The number of changes after which outdated rows of the log are removed."""
+"""The number of replaced rows after which their outdated changes are removed from the log."""
 ROWS_AT_ONCE = 1_000
+FLUSHED_AT_ONCE = 16
+"""The number of changes in one statement. More would save little, and each smaller number is a statement to prepare."""
 _CURRENT = """FROM log l CROSS JOIN rows r ON r.partition = l.partition AND r.key = l.key AND r.sequence = l.sequence
 WHERE l.partition=? AND l.sequence>?"""
 
@@ -39,10 +41,14 @@ class ChangeLog:
         self._recent_max = recent_max
         self._recent: defaultdict[int, list[tuple[int, str]]] = defaultdict(list)
         self._recent_count = 0
+        self._unwritten: list[int | str] = []
+        """Partition, number and key of each change that waits for `flush`."""
+        self._last_row_id = 0
+        """The id of the newest row before the recent changes. Only a new key gets a larger one."""
         self._sorted: dict[int, int] = {}
         """The largest number of each partition in the sorted part."""
         self._last: dict[int, int] = {}
-        self._changes = 0
+        self._replaced = 0
         self._cleaned: tuple[int, int] | None = None
         self.read_again()
 
@@ -51,18 +57,31 @@ class ChangeLog:
         self._recent.clear()
         self._sorted.clear()
         self._last.clear()
+        self._unwritten.clear()
+        self._last_row_id = self._read_last_row_id()
         changes = self._connection.execute("SELECT partition, sequence, key FROM recent_changes ORDER BY id").fetchall()
         for partition, sequence, key in changes:
             self._recent[partition].append((sequence, key))
         self._recent_count = len(changes)
 
+    def _read_last_row_id(self) -> int:
+        return self._connection.execute("SELECT max(rowid) FROM rows").fetchone()[0] or 0
+
     def add(self, partition: int, sequence: int, key: str) -> None:
-        """Add a change."""
-        self._connection.execute("INSERT INTO recent_changes VALUES(NULL, ?, ?, ?)", (partition, sequence, key))
+        """Add a change. The file has it after `flush`."""
+        self._unwritten += partition, sequence, key
         self._recent[partition].append((sequence, key))
         self._recent_count += 1
         if sequence > self.last(partition):
             self._last[partition] = sequence
+
+    def flush(self) -> None:
+        """Write the added changes. Call it before the transaction is committed."""
+        unwritten, self._unwritten = self._unwritten, []
+        for first in range(0, len(unwritten), 3 * FLUSHED_AT_ONCE):
+            values = unwritten[first : first + 3 * FLUSHED_AT_ONCE]
+            places = ",".join(["(NULL,?,?,?)"] * (len(values) // 3))
+            self._connection.execute(f"INSERT INTO recent_changes VALUES{places}", values)
 
     def last(self, partition: int) -> int:
         """Return the largest number in the log, also of outdated changes; 0 without any."""
@@ -118,6 +137,7 @@ class ChangeLog:
 
     def clear(self, partition: int) -> None:
         """Remove all changes of a partition."""
+        self.flush()
         for table in ("log", "recent_changes"):
             self._connection.execute(f"DELETE FROM {table} WHERE partition=?", (partition,))  # noqa: S608 (constants)
         self.read_again()
@@ -130,17 +150,19 @@ class ChangeLog:
     def tidy(self) -> None:
         """Sort recent changes into the log if there are many, and remove some outdated ones. Call it often."""
         if self._recent_count > self._recent_max:
+            self.flush()
             self._connection.execute(
                 "INSERT OR REPLACE INTO log SELECT partition, sequence, key FROM recent_changes "
-                "WHERE id IN (SELECT max(id) FROM recent_changes GROUP BY partition, sequence) "
-                "ORDER BY partition, sequence"
+                "ORDER BY partition, sequence, id"  # of two changes with one number, the later one stays
             )
             self._connection.execute("DELETE FROM recent_changes")
-            self._changes += self._recent_count
+            # Cleaning reads the whole log, so a table that only grows must not pay for it.
+            before, self._last_row_id = self._last_row_id, self._read_last_row_id()
+            self._replaced += max(0, self._recent_count - max(0, self._last_row_id - before))
             self._recent.clear()
             self._recent_count = 0
             self._sorted.clear()
-        if self._cleaned is None and self._changes < CLEAN_AFTER * self._recent_max // RECENT_MAX:
+        if self._cleaned is None and self._replaced < CLEAN_AFTER * self._recent_max // RECENT_MAX:
             return
         began = self._cleaned or (-1, 0)
         last = self._connection.execute(
@@ -155,4 +177,4 @@ class ChangeLog:
             "AND sequence<(SELECT max(sequence) FROM log l WHERE l.partition=log.partition)",
             (*began, *(last or (2**62, 0))),
         )
-        self._cleaned, self._changes = last, 0
+        self._cleaned, self._replaced = last, 0

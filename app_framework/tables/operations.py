@@ -219,13 +219,14 @@ def prepared(operation: Mapping[str, Any]) -> dict[str, Any]:
         raise InvalidOperationError(f"there is no operation {do!r}; there are {', '.join(OPERATIONS)}")
     if do == "add" and (not isinstance(value, int) or isinstance(value, bool)):
         raise InvalidOperationError(f"{value!r} cannot be added to entry {key!r}, because it is not an integer")
-    text_of(key)
+    if not (isinstance(key, str) and key.isascii()):
+        text_of(key)
     found = {"do": do, "key": key}
     for name in ("value", "expected"):
         if name in operation:
             found[name] = text_of(operation[name])
     for name in OPTIONS:
-        if operation.get(name) is not None:
+        if name in operation and operation[name] is not None:
             found[name] = operation[name]
     return found
 
@@ -396,16 +397,18 @@ def matching(rows: Sequence[Row], prefix: str, tag: str, now_ms: int) -> list[tu
 def shown(result: Any) -> Any:
     """Return a result with parsed entries: ``{"value", "expires", "tags"}``, and ``encoding`` for bytes."""
     if isinstance(result, list):
-        return [shown(each) for each in result]
-    return {name: _shown(each) if name in ("entry", "before") else each for name, each in result.items()}
+        return [{**each, "entry": _shown(each["entry"]), "before": _shown(each["before"])} for each in result]
+    return {**result, "entry": _shown(result["entry"])}
 
 
 def _shown(text: str | None) -> dict[str, Any] | None:
     if text is None:
         return None
-    entry = EntryRow(text)
-    found = {"value": entry.value, "expires": entry.expires_ms, "tags": list(entry.tags)}
-    return found | ({"encoding": entry.encoding} if entry.encoding else {})
+    fields = _parse(text)
+    found = {"value": fields["value"], "expires": fields.get("expires"), "tags": fields.get("tags", [])}
+    if encoding := fields.get("encoding"):
+        found["encoding"] = encoding
+    return found
 
 
 def _existing(operation: Mapping[str, Any], entry: EntryRow | None) -> EntryRow:

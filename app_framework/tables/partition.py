@@ -465,7 +465,9 @@ class PartitionReplica:
         """Return until when this owner may answer reads without asking anybody."""
         if not self.is_owner:
             return 0.0
-        return min((self._confirmed_s.get(other, -10.0) + LEASE_S for other in self._others), default=float("inf"))
+        if not self._others:
+            return math.inf
+        return min(self._confirmed_s.get(other, -10.0) + LEASE_S for other in self._others)
 
     # -- events --------------------------------------------------------------------------------------------------------
 

@@ -115,15 +115,16 @@ class StoredPartitions:
 
     def handle(self, events: Sequence[Event], now_s: float) -> list[tuple[int, Effect]]:
         """Handle events, in one transaction if they may change the file, and return their effects."""
+        numbers = {number for number, _, _ in events}
         if self.only_confirm(events):
             effects = self._effects(events, now_s)
         else:
             with self.file.transaction():
                 effects = self._effects(events, now_s)
                 self.file.tidy()
-                for number in {number for number, _, _ in events}:
+                for number in numbers:
                     self.file.save(number, self.partitions[number].state)
-        for number in {number for number, _, _ in events}:
+        for number in numbers:
             replica = self.partitions[number]
             if replica.is_owner:
                 serving = Serving(replica.serves_after_s, replica.lease_until_s(), replica.committed())

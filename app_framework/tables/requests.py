@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.packing import Packing
@@ -13,8 +12,7 @@ from app_framework.messaging.packing import Packing
 MESSAGES = Packing(ticket=b"ticket ")
 
 
-@dataclass(frozen=True, slots=True)
-class TableRequest:
+class TableRequest(NamedTuple):
     """Prepared operations on one partition, for the node that runs them."""
 
     table: str  # the name of the table

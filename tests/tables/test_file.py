@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import shutil
 import sqlite3
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -65,6 +66,47 @@ def test_the_end_of_a_partition_is_that_of_its_last_change_after_a_start(tmp_pat
             assert file.states()[0].end == number
             assert [row.sequence for row in file.rows(0).after(0, -1)] == list(range(max(1, number - 6), number + 1))
     file.close()
+
+
+@pytest.mark.parametrize("recent_max", [5, 5_000])
+def test_the_log_has_exactly_the_committed_changes_after_a_start(tmp_path: Path, recent_max: int) -> None:
+    chance, path, end = random.Random(recent_max), tmp_path / "entries.db", 0
+    committed: list[dict[str, Row]] = [{}, {}, {}]
+    for _ in range(20):
+        with closing(TableFile(path, is_durable=False, recent_max=recent_max)) as file:
+            for number, rows in enumerate(committed):
+                expected = sorted(rows.values(), key=lambda row: row.sequence)
+                assert file.rows(number).after(0, -1) == expected
+                assert file.log.last(number) == (expected[-1].sequence if expected else 0)
+            for _ in range(3):
+                changed = [dict(rows) for rows in committed]
+                with suppress(InterruptedError), file.transaction():
+                    for _ in range(chance.choice([1, 2, 16, 17, 50])):
+                        number, end = chance.randrange(3), end + 1
+                        row = Row(f"k{chance.randrange(40)}", end, "{}")
+                        file.rows(number).put([row])
+                        changed[number][row.key] = row
+                        if chance.random() < 0.02:
+                            file.rows(number).clear()
+                            changed[number].clear()
+                    file.tidy()
+                    if chance.random() < 0.3:
+                        raise InterruptedError
+                    committed = changed
+
+
+def test_the_log_is_cleaned_after_updates_but_not_after_new_entries(tmp_path: Path) -> None:
+    with closing(TableFile(tmp_path / "entries.db", is_durable=False, recent_max=5)) as file:
+        for first, is_cleaning in ((1, False), (2_001, True)):
+            with file.transaction():
+                file.rows(0).put(Row(f"k{each}", first + each, "{}") for each in range(2_000))
+                file.tidy()
+            assert file.is_untidy == is_cleaning
+        while file.is_untidy:
+            with file.transaction():
+                file.tidy()
+        with file.snapshot() as connection:
+            assert connection.execute("SELECT count(*) FROM log").fetchone() == (2_000,)
 
 
 def test_a_node_with_an_older_copy_of_its_file_copies_the_entries_again(tmp_path: Path) -> None:
