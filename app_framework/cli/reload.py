@@ -4,7 +4,8 @@ Three processes work together. The *reloader* watches the files. The *applicatio
 the libraries that the application uses, but none of the watched files. After a change, the successor reads code and
 configuration while the application still serves. Only if that succeeds does it replace the application.
 
-Reloader and process talk by lines of JSON over a socket. When it closes, the process ends.
+Reloader and process talk by lines of JSON over a socket. When it closes, the process ends. The reloader owns the
+listening sockets, and passes them over the same connection.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import contextlib
 import importlib
 import json
 import os
+import queue
 import select
 import signal
 import site
@@ -23,16 +25,16 @@ import sysconfig
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import CancelledError
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
-from urllib.parse import urlsplit
 
+from app_framework._internal import listening
 from app_framework.cli.output import say
+from app_framework.cli.reload_ports import OpenPorts
 from app_framework.cli.source_files import SourceFiles
 
 if TYPE_CHECKING:
-    from http.server import ThreadingHTTPServer
-
     from app_framework.boot import ApplicationContext
 
 INTERVAL_S = 0.1
@@ -63,6 +65,14 @@ class ReloadedProcess:
         """Send a message, unless the process has ended."""
         with contextlib.suppress(OSError):
             self._socket.sendall(json.dumps(message).encode() + b"\n")
+
+    def send_listener(self, listener: socket.socket | None) -> None:
+        """Answer a request for a listening socket, unless the process has ended."""
+        with contextlib.suppress(OSError):
+            if listener is None:
+                self._socket.sendall(b"\n")
+            else:
+                socket.send_fds(self._socket, [b"\n"], [listener.fileno()])
 
     def messages(self) -> list[dict[str, Any]]:
         """Return the messages that have arrived. An empty one means that the process has ended."""
@@ -111,7 +121,7 @@ class Reloader:
         self._is_reading = False  # the successor reads code and configuration
         self._address = ""
         self._failure = ""
-        self._error_page: ThreadingHTTPServer | None = None
+        self._ports = OpenPorts()
         self._stop = False
 
     def run(self) -> int:
@@ -162,19 +172,23 @@ class Reloader:
             case "prepared":
                 self._files.use(message["files"], message["ignored"])
                 self._replace(process)
+            case "binding":
+                process.send_listener(self._ports.lend(message["address"], message["port"], message["section"]))
             case "ready":
+                self._ports.close_unused()
                 self._address = message["http"] or ""
                 if self._successor is None:  # else a file has changed since the start, and one reads it already
                     self._successor = ReloadedProcess(self._arguments)
                     self._successor.send(do="import", modules=message["modules"])
             case "failed":
-                self._failure = message["text"]
+                if process is self._application:
+                    self._failure = message["text"]
             case _ if process is self._application:
                 self._application = None
                 if process.end() == 0:
                     return 0
                 say("The application has exited. It will restart after the next change.")
-                self._show_failure()
+                self._ports.show_failure(self._failure, is_encrypted=self._address.startswith("https:"))
             case _ if process is self._successor:
                 was_reading, self._successor, self._is_reading = self._is_reading, None, False
                 process.end()
@@ -191,45 +205,13 @@ class Reloader:
         if self._application is not None:
             self._application.stop()
             self._stopped = [self._application]  # Python takes a while to end
-        self._hide_failure()
+        self._failure = ""
+        self._ports.take_back()
         self._application, self._successor, self._is_reading = successor, None, False
         successor.send(do="start")
 
-    def _show_failure(self) -> None:
-        """Answer requests to the application's address with the reason why it does not run."""
-        address = urlsplit(self._address)
-        if not self._failure or address.port is None:
-            return
-        from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-
-        body = self._failure.encode()
-
-        class ErrorPage(BaseHTTPRequestHandler):
-            def _answer(self) -> None:
-                self.send_response(503)
-                self.send_header("Content-Type", "text/plain; charset=utf-8")
-                self.send_header("Content-Length", str(len(body)))
-                self.send_header("Refresh", "1")  # a browser shows the application as soon as it runs again
-                self.end_headers()
-                self.wfile.write(body)
-
-            do_GET = do_POST = do_PUT = do_PATCH = do_DELETE = do_OPTIONS = _answer  # noqa: N815
-
-            def log_message(self, *_: object) -> None:
-                """Write no line for each request."""
-
-        with contextlib.suppress(OSError):  # the port may be in use
-            self._error_page = ThreadingHTTPServer(("127.0.0.1", address.port), ErrorPage)
-            threading.Thread(target=self._error_page.serve_forever, args=(0.05,), daemon=True).start()
-
-    def _hide_failure(self) -> None:
-        self._failure = ""
-        if self._error_page is not None:
-            self._error_page.shutdown()
-            self._error_page.server_close()
-            self._error_page = None
-
     def _end(self, code: int) -> int:
+        self._ports.close()
         if self._successor is not None:
             self._successor.process.kill()
             self._stopped.append(self._successor)
@@ -238,7 +220,6 @@ class Reloader:
             code = self._application.end()
         for process in self._stopped:
             process.end()
-        self._hide_failure()
         return code
 
     def _shown(self, changed: list[str]) -> str:
@@ -248,9 +229,12 @@ class Reloader:
 
 
 class ReloaderLink:
-    """The application's end of the connection to its reloader."""
+    """The application's end of the connection to its reloader, which is the `SocketOwner` of this process."""
 
     def __init__(self, descriptor: int) -> None:
+        self.is_restart = False
+        self.before_stop: set[Callable[[], object]] = set()
+        self._lent = queue.SimpleQueue[list[int] | None]()  # the descriptors of each answer; None after the last one
         self._socket = socket.socket(fileno=descriptor)
         self._lines = self._socket.makefile("r")
         os.set_inheritable(descriptor, False)
@@ -261,7 +245,8 @@ class ReloaderLink:
             for name in command["modules"]:
                 with contextlib.suppress(Exception):  # the application will report it, if it matters
                     importlib.import_module(name)
-        if command["is_restart"]:  # nobody has read a migration that was just generated, so the start leaves it
+        self.is_restart = command["is_restart"]
+        if self.is_restart:  # nobody has read a migration that was just generated, so the start leaves it
             os.environ["AF_RELOADED"] = "1"
 
     def before_start(self, context: ApplicationContext) -> None:
@@ -275,8 +260,21 @@ class ReloaderLink:
         ignored = str(environment.directory / environment.bind(AppProperties).data_dir)
         self._send(state="prepared", files=files, ignored=[ignored])
         self._receive()
+        listening.owner = self
         context.events.listen(Ready, lambda _: self._report_ready(context))
         threading.Thread(target=self._follow, args=(context.request_stop,), name="reloader", daemon=True).start()
+
+    def borrow(self, address: str, port: int, section: str) -> socket.socket | None:
+        """Return the reloader's socket for a section of the configuration, or None if it cannot listen there."""
+        self._send(state="binding", address=address, port=port, section=section)
+        descriptors = self._lent.get()
+        if descriptors is None:  # replaced during the start: the waiting connections are left to the successor
+            self._lent.put(None)
+            return socket.create_server(("127.0.0.1", 0))
+        if not descriptors:
+            return None
+        os.set_inheritable(descriptors[0], False)
+        return socket.socket(fileno=descriptors[0])
 
     def report(self, failure: str) -> None:
         """Print why the application does not start, and report it to the reloader."""
@@ -294,9 +292,14 @@ class ReloaderLink:
         self._send(state="ready", http=context.addresses.get("http"), modules=modules)
 
     def _follow(self, stop: Callable[[], None]) -> None:
-        """Stop the application when the reloader closes the connection, or has ended."""
+        """Receive sockets, and stop the application when the reloader closes the connection, or has ended."""
         with contextlib.suppress(OSError):
-            self._lines.read()
+            while (answer := socket.recv_fds(self._socket, 1, 1))[0]:
+                self._lent.put(answer[1])
+        self._lent.put(None)
+        for prepare in tuple(self.before_stop):
+            with contextlib.suppress(RuntimeError, CancelledError):  # a signal has ended the event loop meanwhile
+                prepare()
         stop()
 
     def _send(self, **message: object) -> None:

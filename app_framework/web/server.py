@@ -19,8 +19,10 @@ from itertools import takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
+from app_framework._internal import listening
+from app_framework._internal.listening import ALL_ADDRESSES
 from app_framework._internal.loopback import is_loopback
-from app_framework.boot import AddressBound, Events, Lifecycle
+from app_framework.boot import AddressBound, Events, Lifecycle, Ready
 from app_framework.security.tls import RenewedCertificate, TlsFiles
 from app_framework.web.application.paths import on_management_port
 from app_framework.web.errors import AddressUnavailableError, PortInUseError
@@ -33,8 +35,6 @@ if TYPE_CHECKING:
 _logger = logging.getLogger(__name__)
 
 LOOPBACK = "127.0.0.1"
-ALL_ADDRESSES = "::"
-"""Every address of this machine, of IPv6 and IPv4."""
 MANAGEMENT_SECTION = "management.server"
 PHASE = 1000
 CANCEL_WAIT_S = 1.0
@@ -42,6 +42,8 @@ CANCEL_WAIT_S = 1.0
 NOTICE_WAIT_S = 1.0
 """Seconds in which the handler of a closed WebSocket has to notice that. One that only waits for what it will send
 never notices, and is cancelled then."""
+READY_WAIT_S = 2.0
+"""Seconds that requests wait after a reload until the application is ready. Its start may call its own routes."""
 
 
 class WebServer(Lifecycle):
@@ -124,9 +126,16 @@ class WebServer(Lifecycle):
                 app = on_management_port(app, listeners[1].getsockname()[1])
             if ALL_ADDRESSES in (self._address, *(self._management or ())):
                 app = _with_plain_addresses(app)
+            owner = listening.owner
+            if owner is not None and owner.is_restart:
+                app = _hold_until_ready(app, self._events)
             heads = HeadLimits(self._header_bytes_max, self._header_timeout_s)
-            self._server = owned(app, keep_alive_s=self._keep_alive_s, heads=heads, tls=tls, nodes=nodes)
+            self._server = owned(
+                app, keep_alive_s=self._keep_alive_s, heads=heads, tls=tls, nodes=nodes, has_successor=owner is not None
+            )
             self._serving = asyncio.create_task(self._server.serve(listeners), name="web-server")
+            if owner is not None:
+                owner.before_stop.add(self._hand_over)
             await _wait_for_first(self._server.listening.wait, self._serving)
         except BaseException:
             if self._serving is not None and not self._serving.done():
@@ -150,6 +159,8 @@ class WebServer(Lifecycle):
             return
         # uvicorn closes its listening sockets only after it has begun to serve.
         await _wait_for_first(self._server.listening.wait, self._serving)
+        if listening.owner is not None:
+            await self._server.hand_over()
         self._server.end()
         self._open_requests.close()
         noticed_s = min(NOTICE_WAIT_S, self._drain_s)
@@ -167,6 +178,12 @@ class WebServer(Lifecycle):
         self._server.force_exit = True  # uvicorn then waits for nothing else
         await self._serving
         self._server = self._serving = self.url = self.management_url = None
+
+    def _hand_over(self) -> None:
+        """Leave new connections to the successor while all components still work, and health checks still pass."""
+        server, serving = self._server, self._serving
+        if server is not None and serving is not None and not server.should_exit:
+            asyncio.run_coroutine_threadsafe(server.hand_over(), serving.get_loop()).result()
 
     def __repr__(self) -> str:
         return f"<WebServer {self.url or 'not listening'}>"
@@ -237,16 +254,13 @@ def bind(address: str, port: int, section: str = "server") -> socket.socket:
         PortInUseError: if the port is used. The error names the process, if this user may see it.
         AddressUnavailableError: if the address is not one of this machine, or the port is reserved.
     """
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
-        listener = socket.create_server((address, port), family=family, dualstack_ipv6=address == ALL_ADDRESSES)
+        return listening.listen(address, port, section)
     except OSError as error:
         if error.errno != errno.EADDRINUSE:
             raise AddressUnavailableError(address, port, os.strerror(error.errno or 0), section) from error
         pid, process = owner_of_port(port)
         raise PortInUseError(address, port, pid, process, section) from None
-    # asyncio turns off Nagle's algorithm (delays of 40 ms) only if the socket has the protocol TCP.
-    return socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP, fileno=listener.detach())
 
 
 def _bind_management(address: str, port: int, taken: int) -> socket.socket:
@@ -291,6 +305,19 @@ def safe_address(
         LOOPBACK,
     )
     return LOOPBACK
+
+
+def _hold_until_ready(app: ASGIApp, events: Events) -> ASGIApp:
+    """Return an application whose requests wait for the end of the start, at most `READY_WAIT_S`."""
+    ready = asyncio.Event()
+    events.listen(Ready, lambda _: ready.set())
+    asyncio.get_running_loop().call_later(READY_WAIT_S, ready.set)
+
+    async def answer(scope: Scope, receive: Receive, send: Send) -> None:
+        await ready.wait()
+        await app(scope, receive, send)
+
+    return answer
 
 
 def _with_plain_addresses(app: ASGIApp) -> ASGIApp:

@@ -40,16 +40,24 @@ TLS_END_S = 0.5
 TOGETHER_BYTES_MAX = 64 * 1024
 """The longest body that is copied behind its head."""
 
+HANDOVER_S = 1.0
+"""Seconds that a new connection has for its request before a reload. Browsers open some that they never use."""
+
 
 class OwnedUvicorn(uvicorn.Server):
     """A uvicorn server that the caller starts, stops and awaits.
+
+    Args:
+        config: the settings of uvicorn.
+        recent: the connections that `hand_over` waits for.
 
     Attributes:
         listening: set when the server accepts connections.
     """
 
-    def __init__(self, config: uvicorn.Config) -> None:
+    def __init__(self, config: uvicorn.Config, recent: set[SingleRequest]) -> None:
         super().__init__(config)
+        self._recent = recent
         self.listening = asyncio.Event()
         self._ending = asyncio.Event()
         # uvicorn would handle SIGTERM and raise it again at its end, so that no finalizer would run.
@@ -66,6 +74,18 @@ class OwnedUvicorn(uvicorn.Server):
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._ending.wait(), 1)
 
+    async def hand_over(self) -> None:
+        """Accept no more connections, and wait for the requests of those just accepted, which `end` would drop."""
+        loop = asyncio.get_running_loop()
+        for server in self.servers if self.started else ():
+            for listener in server.sockets:
+                loop.remove_reader(listener)
+        until_s = loop.time() + HANDOVER_S
+        while loop.time() < until_s:
+            await asyncio.sleep(0.005)  # also the first time: an accepted socket gets its protocol in a later step
+            if not self._recent and PlainOrEncrypted not in map(type, self.server_state.connections):
+                return
+
     def end(self) -> None:
         """Let requests finish, then close all connections."""
         self.should_exit = True
@@ -79,6 +99,7 @@ def owned(
     heads: HeadLimits,
     tls: ssl.SSLContext | None = None,
     nodes: ssl.SSLContext | None = None,
+    has_successor: bool = False,
 ) -> OwnedUvicorn:
     """Return a server for an application.
 
@@ -88,8 +109,12 @@ def owned(
         heads: the limits of request heads.
         tls: the certificate; None for HTTP without encryption.
         nodes: the certificate for other nodes, whose connections are encrypted on the same port; None if they are not.
+        has_successor: whether another process will take over the listening sockets.
     """
     http: Callable[..., asyncio.Protocol] = functools.partial(BoundedHeads, limits=heads)
+    recent: set[SingleRequest] = set()
+    if has_successor:
+        http = functools.partial(SingleRequest, limits=heads, recent=recent)
     if nodes is not None:
         http = functools.partial(PlainOrEncrypted, http, nodes, heads.timeout_s)
     config = uvicorn.Config(
@@ -105,7 +130,7 @@ def owned(
     )
     config.load()
     config.ssl = tls
-    return OwnedUvicorn(config)
+    return OwnedUvicorn(config, recent)
 
 
 def _websocket_protocol(*args: Any, **options: Any) -> asyncio.Protocol:
@@ -226,6 +251,31 @@ class BoundedHeads(HttpToolsProtocol):
         head += [name + b": " + value + b"\r\n" for name, value in response.raw_headers]
         self.transport.write(b"".join([*head, b"\r\n", bytes(response.body)]))
         self.loop.call_later(LINGER_S, self.transport.close)
+
+
+class SingleRequest(BoundedHeads):
+    """A connection without keep-alive. A restart would close an idle one, possibly just as its client sends a request.
+
+    Args:
+        recent: contains this connection while it is open, at most for `HANDOVER_S`.
+    """
+
+    def __init__(self, *args: Any, recent: set[SingleRequest], **more: Any) -> None:
+        super().__init__(*args, **more)
+        self._recent = recent
+        recent.add(self)  # before the handshake of TLS, during which uvicorn does not know the connection
+        self.loop.call_later(HANDOVER_S, recent.discard, self)
+
+    def on_headers_complete(self) -> None:
+        """Pass the request to the application, whose answer gets ``Connection: close``."""
+        super().on_headers_complete()
+        if self.cycle is not None:  # a WebSocket has none
+            self.cycle.keep_alive = False
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Clean up after a connection."""
+        self._recent.discard(self)
+        super().connection_lost(exc)
 
 
 class PlainOrEncrypted(asyncio.Protocol):

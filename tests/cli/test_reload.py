@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import contextlib
+import http.client
 import json
 import os
 import signal
+import socket
 import subprocess
 import sys
+import threading
 import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -19,6 +23,7 @@ from typing import Any
 import pytest
 
 from app_framework.cli import reload
+from app_framework.cli.reload_ports import OpenPorts
 from app_framework.cli.source_files import SourceFiles
 from tests.cli.test_run import DEADLINE_S
 
@@ -44,14 +49,13 @@ app = Application(sources=[router, Stock])
 class Reloading:
     """`af run --reload` in a folder, in a process group of its own, as in a terminal."""
 
-    def __init__(self, folder: Path, environ: dict[str, str], *arguments: str) -> None:
+    def __init__(self, folder: Path, environ: dict[str, str], *arguments: str, any_port: bool = True) -> None:
         self.folder = folder
         self.log = folder / "log.txt"
         command = [sys.executable, "-m", "app_framework", "run", *arguments, "--reload", "--ready-file", "ready.json"]
+        command += ["--server.port=0"] if any_port else []
         with self.log.open("w") as log:
-            self.process = subprocess.Popen(
-                [*command, "--server.port=0"], cwd=folder, env=environ, stderr=log, start_new_session=True
-            )
+            self.process = subprocess.Popen(command, cwd=folder, env=environ, stderr=log, start_new_session=True)
 
     def edit(self, file: str, old: str, new: str) -> None:
         path = self.folder / file
@@ -99,8 +103,8 @@ def _read(url: str) -> str:
 def reloading(folder: Path, environ: Callable[..., dict[str, str]]) -> Iterator[Callable[..., Reloading]]:
     started: list[Reloading] = []
 
-    def start(*arguments: str, starters: tuple[str, ...] = ("web",)) -> Reloading:
-        started.append(Reloading(folder, environ(*starters), *arguments))
+    def start(*arguments: str, starters: tuple[str, ...] = ("web",), any_port: bool = True) -> Reloading:
+        started.append(Reloading(folder, environ(*starters), *arguments, any_port=any_port))
         return started[-1]
 
     yield start
@@ -131,6 +135,116 @@ def test_a_change_of_code_replaces_the_application(folder: Path, reloading: Call
     run.edit("main.py", "1 / 0", "1")
     run.answers("/version", "3")
     run.interrupt()
+
+
+SLOW_PARTS = """
+import asyncio, sys
+from fastapi import Request
+from app_framework.boot import Lifecycle
+
+@router.post("/echo")
+async def echo(request: Request) -> str:
+    return (await request.body()).decode()
+
+@component
+class Slow(Lifecycle):
+    phase = 5000  # the server listens meanwhile, but the application is not ready
+
+    async def start(self) -> None:
+        await asyncio.sleep(0.1)
+
+    async def stop(self) -> None:
+        print("slow part stops", file=sys.stderr, flush=True)
+        await asyncio.sleep(0.1)
+
+app = Application(sources=[router, Slow])
+"""
+
+
+@pytest.mark.processes
+def test_no_request_fails_during_restarts(folder: Path, reloading: Callable[..., Reloading]) -> None:
+    (folder / "main.py").write_text(MAIN + SLOW_PARTS)
+    run = reloading("main:app")
+    url, done = run.answers("/version", "1"), threading.Event()
+
+    def connect() -> contextlib.closing[http.client.HTTPConnection]:
+        return contextlib.closing(http.client.HTTPConnection(url.removeprefix("http://"), timeout=DEADLINE_S))
+
+    def ask(path: str, pause_s: float) -> set[int]:
+        """This client keeps its connection if it may, and never repeats a request."""
+        statuses = set()
+        with connect() as client:
+            while not done.is_set():
+                if client.sock is None:
+                    client.connect()
+                done.wait(pause_s)
+                client.request("GET", path)
+                with client.getresponse() as answer:
+                    answer.read()
+                    statuses.add(answer.status)
+        return statuses
+
+    with ThreadPoolExecutor() as threads, connect() as upload:
+        clients = [threads.submit(ask, "/version", 0.3), threads.submit(ask, "/actuator/health/readiness", 0.005)]
+        try:
+            upload.request("POST", "/echo", b"ab", {"Content-Length": "4"})
+            run.edit("main.py", "return 1", "return 2")
+            run.says("slow part stops")
+            upload.send(b"cd")
+            assert upload.getresponse().read() == b'"abcd"'
+            run.answers("/version", "2", url)
+            run.edit("main.py", "return 2", "return (")
+            run.says("The previous version keeps running")
+            run.edit("main.py", "int:\n    return (", "int:\n    return 7")
+            run.answers("/version", "7", url)
+        finally:
+            done.set()
+        assert [each.result() for each in clients] == [{200}, {200}]
+    run.interrupt()
+
+
+@pytest.mark.processes
+def test_the_old_port_explains_a_failed_move_and_closes_after_a_successful_one(
+    folder: Path, reloading: Callable[..., Reloading]
+) -> None:
+    (folder / "application.yml").write_text("server: {port: 0}\n")
+    run = reloading(any_port=False)
+    old = run.answers("/actuator/health", "UP")
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        port = other.getsockname()[1]
+        run.edit("application.yml", "0", str(port))
+        run.answers("/", "the port is in use", old)
+    run.edit("application.yml", "}", " }")
+    run.answers("/actuator/health", "UP", f"http://127.0.0.1:{port}")
+    with pytest.raises((ConnectionError, urllib.error.URLError)):
+        _read(old)
+    run.interrupt()
+
+
+def test_a_port_can_move_to_another_section_or_address() -> None:
+    with contextlib.closing(OpenPorts()) as ports:
+        first = ports.lend("127.0.0.1", 0, "server")
+        assert first is not None
+        number = first.getsockname()[1]
+        assert ports.lend("127.0.0.1", number, "sql-endpoint") is None
+        ports.take_back()
+        assert ports.lend("127.0.0.1", number, "sql-endpoint") is first
+        ports.take_back()
+        assert ports.lend("localhost", number, "sql-endpoint") not in (None, first)
+
+
+def test_no_client_hangs_while_no_application_runs() -> None:
+    with contextlib.closing(OpenPorts()) as ports:
+        web, sql = (ports.lend("127.0.0.1", 0, section) for section in ("server", "sql-endpoint"))
+        assert web is not None
+        assert sql is not None
+        with contextlib.closing(http.client.HTTPConnection(*web.getsockname(), timeout=DEADLINE_S)) as client:
+            client.connect()
+            ports.show_failure("", is_encrypted=False)
+            client.request("POST", "/", bytes(10_000_000))
+            with client.getresponse() as answer:
+                assert (answer.status, b"is not running" in answer.read()) == (503, True)
+        assert sql.fileno() == -1
 
 
 @pytest.mark.processes
