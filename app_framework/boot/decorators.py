@@ -500,8 +500,9 @@ def _marks(cls: type) -> tuple[tuple[str, object], ...]:
 
     Only class dictionaries are read, because reading the attributes of an instance would call its properties.
     """
-    members = {name: value for base in reversed(cls.__mro__) for name, value in vars(base).items()}
-    marked = sorted(name for name, value in members.items() if marks_of(value))
+    members = {name: value for base in reversed(cls.__mro__[:-1]) for name, value in vars(base).items()}
+    # Asking the placeholder of a model's validator for any attribute makes pydantic build it.
+    marked = sorted(name for name, value in members.items() if not name.startswith("__pydantic_") and marks_of(value))
     return tuple((name, each) for name in marked for each in effective_marks(members[name]))
 
 

@@ -67,13 +67,18 @@ class AccessRule:
     groups: frozenset[str] = frozenset()
     has_role: bool = True
     owner: Literal["application", "node"] | None = None
-    _matches: re.Pattern[str] = field(init=False, repr=False, compare=False)
+    _matches: re.Pattern[str] | None = field(default=None, init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         if not is_path(self.path):
             raise ValueError(f"{self.path!r} is not a path: {PATH_FORM}")
+
+    def _compile(self) -> re.Pattern[str]:
+        """Compile the path on first use. A node without logins uses few of its rules."""
         steps = [_STEPS.get(step) or f"/{re.escape(step)}" for step in self.path.split("/") if step]
-        object.__setattr__(self, "_matches", re.compile("".join([*steps, r"/?\Z"]), re.DOTALL))
+        pattern = re.compile("".join([*steps, r"/?\Z"]), re.DOTALL)
+        object.__setattr__(self, "_matches", pattern)
+        return pattern
 
     @property
     def first_step(self) -> str | None:
@@ -84,7 +89,7 @@ class AccessRule:
     def leads(self, method: str, path: str) -> bool:
         """Return whether the rule applies to a request. A HEAD request counts as GET."""
         ours = not self.methods or method in self.methods or (method == "HEAD" and "GET" in self.methods)
-        return ours and self._matches.match(path) is not None
+        return ours and (self._matches or self._compile()).match(path) is not None
 
     def is_within(self, *steps: str) -> bool:
         """Return whether the rule applies to anything at or below a path.
