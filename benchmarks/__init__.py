@@ -2,8 +2,12 @@
 
     make bench                                # everything, in less than 30 minutes; writes benchmarks/results.md
     make bench ARGS="--only start,routes"     # some benchmarks; only prints the results
+    make bench ARGS="--only start --update"   # also replaces their rows in benchmarks/results.md
+    make bench ARGS="--only start --accept"   # also records their ratios, even if they are worse
     make bench ARGS="--only cluster --quick"  # one section, with fewer rounds, trials and rows
     make bench ARGS="--only suite --rows 600000"
+
+A run fails on a wrong answer, or on a regression against the records of the results page (`records.py`).
 
 Start reading at `sections.py`, which lists all benchmarks. `comparison.py` measures ours and a reference in turns, and
 `trials.py` judges figures that have no reference. Generated data is kept in `.make/bench`. The other engines and

@@ -1,4 +1,4 @@
-"""`python -m benchmarks`: measure, print, and write `results.md`. The exit code is 1 if a target is missed."""
+"""`python -m benchmarks`: measure, print, and write `results.md`. It fails on a wrong answer or a regression."""
 
 from __future__ import annotations
 
@@ -12,16 +12,19 @@ import time
 import traceback
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
 from benchmarks.comparison import measure
 from benchmarks.facts import ROWS, Ground
-from benchmarks.machine import machine_facts
-from benchmarks.report import Results, list_failures, render_page, render_tables
+from benchmarks.machine import machine_facts, name_processors
+from benchmarks.records import ATTEMPTS
+from benchmarks.report import Page
 from benchmarks.sections import ON_REQUEST, SECTIONS, Comparison, Experiment
 from benchmarks.trials import Tell
+from benchmarks.verdict import Judge, Measurement
 
 RESULTS = Path(__file__).with_name("results.md")
 ROUNDS = 9
@@ -38,44 +41,77 @@ def main(arguments: Sequence[str], *, timeout_s: int | None = None) -> int:
     options = _parse_options(arguments)
     machine, started = machine_facts(), time.monotonic()
     tell = partial(_print_progress, started)
-    found: list[Results] = []
+    page, sections = _open_page(options, machine), (*SECTIONS, ON_REQUEST)
+    judge = Judge(page, is_elsewhere=page.recorded_on != name_processors(machine), accept=options.accept)
+    benchmarks = {name: each for section in sections for name, each in section.benchmarks.items()}
+
+    def run(name: str, benchmark: Comparison | Experiment) -> None:
+        begun = time.monotonic()
+        try:
+            with _limit_time(timeout_s):
+                measurement = _measure(benchmark, ground, options, tell)
+        except Exception as error:
+            tell(f"{name} failed:\n{traceback.format_exc()}")
+            measurement = Measurement(errors=[repr(error)])
+        judge.enter(name, measurement)
+        tell(f"{name} took {time.monotonic() - begun:.0f} s")
+        print("", *(measurement.errors or page.render_tables([name])), "", sep="\n", flush=True)
+
     with Ground(options.rows) as ground:
-        for section in (*SECTIONS, ON_REQUEST):
-            found.append(results := Results(section))
-            for name in filter(options.only.__contains__, section.benchmarks):
-                tell(f"{name} ({options.only.index(name) + 1} of {len(options.only)})")
-                begun = time.monotonic()
-                planned = section.benchmarks[name]
-                benchmark = _shorten(planned) if begun - started > LATE_AFTER_S else planned
-                try:
-                    with _limit_time(timeout_s):
-                        _run(benchmark, ground, options, results, tell)
-                except Exception:
-                    tell(f"{name} failed:\n{traceback.format_exc()}")
-                    results.failed.append(name)
-                tell(f"{name} took {time.monotonic() - begun:.0f} s")
-            for text in render_tables(results):
-                print(f"\n{text}\n", flush=True)
-        print(*list_failures(found))
-        is_whole = options.only == _list_defaults() and not options.quick
-        if (output := options.output or (RESULTS if is_whole else None)) is not None:
-            text = render_page(found, machine, rows=options.rows, elapsed_s=time.monotonic() - started)
-            output.write_text(text, encoding="utf-8")
-    return 0 if all(results.is_passed for results in found) else 1
+        for number, name in enumerate(options.only, start=1):
+            tell(f"{name} ({number} of {len(options.only)})")
+            run(name, _shorten(benchmarks[name]) if time.monotonic() - started > LATE_AFTER_S else benchmarks[name])
+        for attempt in range(2, ATTEMPTS + 1):  # at the end, when whatever kept the machine busy may be over
+            for name in filter(judge.regressions.get, options.only):
+                tell(f"{name} is slower than its record (measurement {attempt} of {ATTEMPTS})")
+                run(name, benchmarks[name])
+        if options.is_whole or not options.update or not page.origin:
+            when = f"on {datetime.now(UTC):%Y-%m-%d}, in {(time.monotonic() - started) / 60:.0f} minutes"
+            page.origin = f"`make bench` wrote this page {when}. Fact tables have {options.rows:,} rows."
+            page.machine = machine
+        if not options.update:
+            page.rows, page.headlines = {name: page.rows[name] for name in options.only}, {}
+        page.headlines |= judge.headlines
+        if output := options.output or (RESULTS if options.update else None):
+            output.write_text(page.render(sections, fact_rows=options.rows), encoding="utf-8")
+    print(*_summarize(judge, options), sep="\n")
+    return 1 if judge.list_failures() else 0
+
+
+def _open_page(options: argparse.Namespace, machine: Sequence[str]) -> Page:
+    """Return the page with the records that apply to this run."""
+    here = name_processors(machine)
+    if not options.is_comparable or not RESULTS.exists():
+        return Page(recorded_on=here)
+    page = Page.parse(RESULTS.read_text(encoding="utf-8"))
+    there = page.recorded_on if options.accept else name_processors(page.machine)
+    if options.update and not options.is_whole and there != here:
+        raise SystemExit(f"{RESULTS.name} is from another machine, with {there}. Run all benchmarks to replace it.")
+    return replace(page, recorded_on=here) if options.accept else page
+
+
+def _summarize(judge: Judge, options: argparse.Namespace) -> Iterator[str]:
+    for name, labels in judge.unmatched.items():
+        yield from (f"{name} no longer has a row for this record: {label}" for label in labels)
+    if not options.is_comparable:
+        yield "The ratios were not compared with the records, which need the full size and enough rounds."
+    yield from judge.list_failures() or ["Passed."]
+    if regressed := ",".join(filter(judge.regressions.get, options.only)):
+        yield f'If that is intended: make bench ARGS="--only {regressed} --accept"'
 
 
 def _shorten(benchmark: Comparison | Experiment) -> Comparison | Experiment:
     return replace(benchmark, trials=1) if isinstance(benchmark, Experiment) else replace(benchmark, seconds=0)
 
 
-def _run(
-    benchmark: Comparison | Experiment, ground: Ground, options: argparse.Namespace, results: Results, tell: Tell
-) -> None:
+def _measure(
+    benchmark: Comparison | Experiment, ground: Ground, options: argparse.Namespace, tell: Tell
+) -> Measurement:
     if isinstance(benchmark, Experiment):
-        results.figures += benchmark.run(ground, options.trials or benchmark.trials, tell)
-        return
+        figures = benchmark.run(ground, options.trials or benchmark.trials, tell)
+        return Measurement([*figures], [f"{each.title}: {sum(each.values):g}" for each in figures if each.is_wrong])
     failed: dict[str, str] = {}
-    results.lines += measure(
+    lines = measure(
         [partial(benchmark.open, ground)],
         rounds=options.rounds or ROUNDS,
         rounds_min=options.rounds or ROUNDS_MIN,
@@ -83,9 +119,7 @@ def _run(
         tell=tell,
         failed=failed,
     )
-    for name, reason in failed.items():
-        tell(f"{name} failed: {reason}")
-    results.failed += failed
+    return Measurement([*lines], [f"{name}, {reason}" for name, reason in failed.items()])
 
 
 @contextlib.contextmanager
@@ -125,10 +159,19 @@ def _parse_options(arguments: Sequence[str]) -> argparse.Namespace:
         "--quick", action="store_true", help=f"{QUICK_ROUNDS} rounds, {QUICK_TRIALS} trial and {QUICK_ROWS:,} rows"
     )
     parser.add_argument("--output", type=Path, help="the file for the page; a whole run writes benchmarks/results.md")
+    parser.add_argument("--update", action="store_true", help="replace the rows of these benchmarks in results.md")
+    parser.add_argument(
+        "--accept", action="store_true", help="as --update, and record the ratios even if they are worse"
+    )
     options = parser.parse_args(arguments)
     if options.quick:
         options.rounds, options.trials = options.rounds or QUICK_ROUNDS, options.trials or QUICK_TRIALS
     options.rows = options.rows or (QUICK_ROWS if options.quick else ROWS)
+    options.is_whole = options.only == _list_defaults()
+    options.is_comparable = options.rows == ROWS and (options.rounds or ROUNDS) >= ROUNDS_MIN
+    if (options.update or options.accept) and not options.is_comparable:
+        parser.error(f"--update and --accept need {ROWS:,} rows and at least {ROUNDS_MIN} rounds")
+    options.update |= options.accept or (options.is_whole and options.is_comparable)
     return options
 
 

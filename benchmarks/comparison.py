@@ -27,13 +27,11 @@ class Target:
     Args:
         limit: the largest ratio, or the most milliseconds.
         of: which of the two it is.
-        binding: a budget that is only watched is not.
         every: whether it is about every reference, not about the first one only.
     """
 
     limit: float
     of: Literal["ratio", "ms"] = "ratio"
-    binding: bool = True
     every: bool = False
 
     def judge(self, middle: float, best: float) -> Verdict:
@@ -47,8 +45,7 @@ class Target:
         return "missed" if best > self.limit else "unclear"
 
     def __str__(self) -> str:
-        text = f"≤ {self.limit:g} ms" if self.of == "ms" else f"≤ {ratio_text(self.limit)}"
-        return text if self.binding else f"({text})"
+        return f"≤ {self.limit:g} ms" if self.of == "ms" else f"≤ {ratio_text(self.limit)}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -77,7 +77,7 @@ def documents() -> Iterator[Sequence[Case]]:
                         folder / "bare.db", WRITES, DOCUMENT, WRITERS
                     )
                 },
-                Target(1.43, binding=False),
+                Target(1.43),
             ),
             Case(
                 "documents-copy",

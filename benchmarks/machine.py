@@ -7,7 +7,7 @@ import os
 import platform
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from importlib.metadata import distributions, version
 from pathlib import Path
 
@@ -40,6 +40,15 @@ def machine_facts() -> list[str]:
         f"{platform.python_implementation()} {platform.python_version()}",
         ", ".join(f"{name} {version(name)}" for name in LIBRARIES if any(distributions(name=name))),
     ]
+
+
+def name_processors(facts: Sequence[str]) -> str:
+    """Return the part of the facts of a machine that decides whether its ratios compare with those of another one.
+
+    >>> name_processors(["2 cores (AMD EPYC), 24 GiB, Linux x86_64", "CPython 3.11.7"])
+    '2 cores (AMD EPYC)'
+    """
+    return facts[0].partition(", ")[0]
 
 
 def _processor() -> str:

@@ -49,12 +49,13 @@ def python(*arguments: str) -> list[str]:
 
 
 @contextlib.contextmanager
-def served(command: Sequence[str], path: str) -> Iterator[Served]:
+def served(command: Sequence[str], path: str, folder: Path = ROOT) -> Iterator[Served]:
     """Start a server, wait until it answers, and end it.
 
     Args:
         command: the command line; ``{port}`` in it becomes a free port.
         path: what is asked until the answer is 200.
+        folder: its working folder.
 
     Raises:
         RuntimeError: it ended or did not answer in time; with what it said.
@@ -62,7 +63,7 @@ def served(command: Sequence[str], path: str) -> Iterator[Served]:
     port = free_port()
     with tempfile.TemporaryFile() as said:
         started = time.perf_counter()
-        process = _start([each.format(port=port) for each in command], said)
+        process = _start([each.format(port=port) for each in command], said, folder)
         try:
             _wait_for_answer(process, port, path, said)
             yield Served(port, (time.perf_counter() - started) * 1000, process.pid)
@@ -96,7 +97,8 @@ def run_ms(command: Sequence[str]) -> float:
         subprocess.CalledProcessError: it failed.
     """
     started = time.perf_counter()
-    subprocess.run(command, check=True, cwd=ROOT, env=environment(), stdout=subprocess.DEVNULL, timeout=START_TIMEOUT_S)
+    # Without a pipe, a wait with a timeout looks for the end only every 50 ms.
+    subprocess.run(command, check=True, cwd=ROOT, env=environment(), stdout=subprocess.PIPE, timeout=START_TIMEOUT_S)
     return (time.perf_counter() - started) * 1000
 
 
@@ -107,11 +109,11 @@ def free_port() -> int:
         return port
 
 
-def _start(command: Sequence[str], said: IO[bytes]) -> subprocess.Popen[bytes]:
+def _start(command: Sequence[str], said: IO[bytes], folder: Path = ROOT) -> subprocess.Popen[bytes]:
     """Start a process in a session of its own, so that ending it ends its children too."""
     return subprocess.Popen(
         command,
-        cwd=ROOT,
+        cwd=folder,
         env=environment(),
         stdin=subprocess.DEVNULL,
         stdout=said,

@@ -1,105 +1,141 @@
-"""The results page: headline figures, the method, and the tables of each section."""
+"""The results page: headline figures, the method, and the tables of each section. It also keeps the records."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from statistics import median
 
 from benchmarks.comparison import Line, Samples, ratio_text
+from benchmarks.records import ATTEMPTS, IMPROVEMENT, TOLERANCE, TOLERANCE_ELSEWHERE
 from benchmarks.sections import HEADLINES, Section
 from benchmarks.trials import Figure
 
-HEADS = ("benchmark", "ours, ms", "reference", "reference, ms", "ratio", "rounds", "target", "status")
-FIGURE_HEADS = ("experiment", "median", "highest", "samples", "target", "status")
+Row = dict[str, str]
+"""The cells of a row by the heads of their columns."""
+
+FAILED, REGRESSED = "failed", "regressed"
+RECORDED_ON = "The records are from "
+HEADS = ("benchmark", "ours, ms", "reference", "reference, ms", "ratio", "rounds", "target", "status", "record", "name")
+FIGURE_HEADS = ("experiment", "median", "highest", "samples", "target", "status", "record", "name")
 HEADLINE_HEADS = ("benchmark", "result", "compared with", "target", "status")
 
-METHOD = """\
+METHOD = f"""\
 **Benchmarks** are measured in rounds. Each round runs our side and its references back to back, in random order. Before
 queries are timed against another engine or against SQL, their answers are compared. Times are the median of the
 rounds, with the best round in parentheses. A ratio is our time divided by that of the reference, so less than 1 means
 that we are faster: the median of the rounds, and in parentheses our best time divided by its best time. A target is
-*met* if the median meets it, *unclear* if only the best does, and *missed* otherwise. Missing a target in parentheses
-does not fail the run.
+*met* if the median meets it, *unclear* if only the best does, and *missed* otherwise.
 
 **Experiments** are repeated as a whole. A target is *missed* if the median exceeds it, and *unclear* if only some
-samples do. Figures that a busy machine distorts, such as ratios of times, are judged like benchmarks. A single lost
-write or wrong answer is a miss, and so is a single sample above a limit that says "at most"."""
+samples do. Figures that a busy machine distorts, such as ratios of times, are judged like benchmarks. A single sample
+above a limit that says "at most" is a miss.
+
+**A run fails** on a wrong answer, a lost write, an error or a regression, but not on a missed target. A ratio has
+*regressed* if its median and its best both exceed {TOLERANCE} times its *record* in {ATTEMPTS} separate measurements,
+or {TOLERANCE_ELSEWHERE} times with other processors. A record falls when both beat it by a factor of {IMPROVEMENT},
+and rises only with `--accept`. Absolute times depend on the machine, and have no record.
+`make bench ARGS="--only NAME --update"` measures the rows of one name again."""
 
 
 @dataclass(slots=True)
-class Results:
-    """The measurements of one section."""
+class Page:
+    """The contents of the results page."""
 
-    section: Section
-    lines: list[Line] = field(default_factory=list)
-    figures: list[Figure] = field(default_factory=list)
-    failed: list[str] = field(default_factory=list)
-    """The names of the benchmarks and cases that could not be measured."""
+    origin: str = ""
+    """The paragraph about the run that wrote it."""
+    machine: Sequence[str] = ()
+    recorded_on: str = ""
+    """The processors on which the records were set."""
+    headlines: dict[str, Row] = field(default_factory=dict)
+    """By their titles."""
+    rows: dict[str, list[Row]] = field(default_factory=dict)
+    """By the names of their benchmarks."""
 
-    @property
-    def is_passed(self) -> bool:
-        """Whether everything was measured, and no binding target is missed."""
-        binding = [line.verdict for line in self.lines if line.target is not None and line.target.binding]
-        return not self.failed and "missed" not in (*binding, *(figure.verdict for figure in self.figures))
+    @classmethod
+    def parse(cls, text: str) -> Page:
+        """Read what `render` has written.
 
+        Raises:
+            ValueError: if a row does not fit its table.
+        """
+        _title, origin, *blocks = text.split("\n\n")
+        page = cls(origin)
+        for block in blocks:
+            if block.startswith("- ") and RECORDED_ON in block:
+                *page.machine, last = (line.removeprefix("- ") for line in block.splitlines())
+                page.recorded_on = last.removeprefix(RECORDED_ON)
+            elif block.startswith("|"):
+                page._read_table(block)
+        return page
 
-def render_page(found: Sequence[Results], machine: Sequence[str], *, rows: int, elapsed_s: float) -> str:
-    """Return the results of a run as Markdown."""
-    headlines = list(_select_headlines(found))
-    run = f"on {datetime.now(UTC):%Y-%m-%d}, from one run of {elapsed_s / 60:.0f} minutes"
-    parts = [
-        "# Benchmarks",
-        f"`make bench` wrote this page {run}. Fact tables have {rows:,} rows.",
-        *([_aligned([HEADLINE_HEADS, *headlines])] if headlines else []),
-        *list_failures(found),
-        "## Machine and method",
-        "\n".join(f"- {fact}" for fact in machine),
-        METHOD,
-    ]
-    for results in found:
-        if tables := render_tables(results):
-            parts += [f"## {results.section.title}", *tables, results.section.method.format(rows=f"{rows:,}")]
-    return "\n\n".join(parts) + "\n"
+    def _read_table(self, text: str) -> None:
+        heads, _rule, *body = (re.split(r" *(?<!\\)\| *", line)[1:-1] for line in text.splitlines())
+        name = ""
+        for cells in body:
+            if len(cells) != len(heads):
+                raise ValueError(f"the row {cells} of the results page does not have the columns {heads}")
+            row = dict(zip(heads, cells, strict=True))
+            if tuple(heads) == HEADLINE_HEADS:
+                self.headlines[row["benchmark"]] = row
+            else:
+                name = row.pop("name") or name
+                self.rows.setdefault(name, []).append(row)
 
+    def render(self, sections: Sequence[Section], *, fact_rows: int) -> str:
+        """Return the page as Markdown."""
+        headlines = [self.headlines[title] for title in HEADLINES.values() if title in self.headlines]
+        parts = ["# Benchmarks", self.origin, *([render_table(HEADLINE_HEADS, headlines)] if headlines else [])]
+        names = [name for section in sections for name in section.benchmarks if name in self.rows]
+        for status, text in ((FAILED, "Not measured, because it failed"), (REGRESSED, "Regressed")):
+            if found := [name for name in names if any(row["status"] == status for row in self.rows[name])]:
+                parts.append(f"**{text}: {', '.join(found)}.**")
+        facts = "\n".join(f"- {fact}" for fact in (*self.machine, RECORDED_ON + self.recorded_on))
+        parts += ["## Machine and method", facts, METHOD]
+        for section in sections:
+            if tables := self.render_tables(section.benchmarks):
+                parts += [f"## {section.title}", *tables, section.method.format(rows=f"{fact_rows:,}")]
+        return "\n\n".join(parts) + "\n"
 
-def _select_headlines(found: Sequence[Results]) -> Iterator[tuple[str, ...]]:
-    """Yield a row for each headline figure that was measured; a case counts with its first reference."""
-    lines = {line.case.name: line for results in found for line in reversed(results.lines)}
-    figures = {figure.name: figure for results in found for figure in results.figures}
-    for name, title in HEADLINES.items():
-        if (line := lines.get(name)) is not None:
-            own = f"{_number(line.ours.median)} ms"
-            result = own if line.ratio is None else f"{ratio_text(line.ratio)} times the time ({own})"
-            yield title, result, line.reference, str(line.target or ""), line.verdict
-        elif (figure := figures.get(name)) is not None:
-            _, middle, *_, target, verdict = _figure_row(figure)
-            yield title, middle, "", target, verdict
-
-
-def list_failures(found: Sequence[Results]) -> list[str]:
-    """Return the paragraph that names the benchmarks that failed, if any did."""
-    names = [name for results in found for name in results.failed]
-    return [f"**Not measured, because it failed: {', '.join(names)}.**"] if names else []
-
-
-def render_tables(results: Results) -> list[str]:
-    """Return those tables of a section that have rows."""
-    return [
-        *([table(results.lines)] if results.lines else []),
-        *([figures_table(results.figures)] if results.figures else []),
-    ]
-
-
-def table(lines: Sequence[Line]) -> str:
-    """Return the lines as a Markdown table, aligned also for those who read it as text."""
-    return _aligned([HEADS, *(_row(line, first=_is_first(lines, at)) for at, line in enumerate(lines))])
+    def render_tables(self, names: Iterable[str]) -> list[str]:
+        """Return the table of the comparisons among some benchmarks, and that of the experiments, if they have rows."""
+        named = [row | {"name": "" if at else name} for name in names for at, row in enumerate(self.rows.get(name, ()))]
+        tables = {heads: [row for row in named if heads[0] in row] for heads in (HEADS, FIGURE_HEADS)}
+        return [render_table(heads, rows) for heads, rows in tables.items() if rows]
 
 
-def figures_table(figures: Sequence[Figure]) -> str:
-    """Return the figures of trials as a Markdown table."""
-    return _aligned([FIGURE_HEADS, *map(_figure_row, figures)])
+def select_headlines(results: Sequence[Line | Figure]) -> dict[str, Row]:
+    """Return a row for each headline figure among some results; a case counts with its first reference."""
+    found: dict[str, Row] = {}
+    for each in results:
+        if isinstance(each, Line):
+            own = f"{_number(each.ours.median)} ms"
+            result = own if each.ratio is None else f"{ratio_text(each.ratio)} times the time ({own})"
+            name, cells = each.case.name, (result, each.reference, str(each.target or ""), each.verdict)
+        else:
+            _, middle, *_, target, _ = _figure_row(each)
+            name, cells = each.name, (middle, "", target, each.verdict)
+        if title := HEADLINES.get(name):
+            found.setdefault(title, dict(zip(HEADLINE_HEADS, (title, *cells), strict=True)))
+    return found
+
+
+def format_rows(results: Sequence[Line | Figure]) -> list[Row]:
+    """Return a row for each result, still without its record and name."""
+    rows, case = [], None
+    for each in results:
+        if isinstance(each, Line):
+            rows.append(dict(zip(HEADS, _row(each, first=each.case is not case), strict=False)))
+            case = each.case
+        else:
+            rows.append(dict(zip(FIGURE_HEADS, _figure_row(each), strict=False)))
+    return rows
+
+
+def render_table(heads: Sequence[str], rows: Sequence[Row]) -> str:
+    """Return a Markdown table, aligned also for those who read it as text."""
+    return _aligned([heads, *([row.get(head, "") for head in heads] for row in rows)])
 
 
 def _aligned(rows: Sequence[Sequence[str]]) -> str:
@@ -134,10 +170,6 @@ def _figure_row(figure: Figure) -> tuple[str, ...]:
         figure.bound.told(figure.unit) if figure.bound else "",
         figure.verdict,
     )
-
-
-def _is_first(lines: Sequence[Line], at: int) -> bool:
-    return at == 0 or lines[at - 1].case is not lines[at].case
 
 
 def _times(samples: Samples) -> str:

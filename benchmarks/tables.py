@@ -199,7 +199,7 @@ def tables() -> Iterator[Sequence[Case]]:
                         folder / "bare.db", WRITES, TEXT, WRITERS
                     )
                 },
-                Target(1 / 0.7, binding=False),
+                Target(1 / 0.7),
             ),
             Case(
                 "tables-writers",

@@ -20,7 +20,7 @@ from benchmarks.peers import open_peer
 from benchmarks.processes import served
 from benchmarks.questions import SUITE
 from benchmarks.readers import BUCKETS, CHANNELS, Load, Seen
-from benchmarks.report import table
+from benchmarks.report import HEADS, format_rows, render_table
 from benchmarks.sections import SECTIONS, Comparison, Section
 from benchmarks.suite import engine_suite
 from benchmarks.totals import subtotals_and_distinct
@@ -83,7 +83,7 @@ def test_a_peer_that_is_not_installed_says_so(ground: Ground, monkeypatch: pytes
     lines = measure([partial(engine_suite, ground)], rounds=1, time_limit_s=60, tell=QUIET)
     suite = [line for line in lines if line.case.name == "suite"]
     assert [(line.reference, line.verdict) for line in suite] == [("", ""), ("Nobody", "")]
-    assert "not measured: it is not installed" in table(lines)
+    assert "not measured: it is not installed" in render_table(HEADS, format_rows(lines))
 
 
 def test_a_target_about_every_reference_judges_each() -> None:
@@ -126,7 +126,7 @@ def test_what_cannot_be_opened_is_named_and_the_run_has_failed(
 
 def test_small_ratios_have_digits_that_count() -> None:
     line = Line(Case("c", "C", lambda: 0.0, target=Target(0.002)), Samples([1.0]), "r", Samples([400.0]), Target(0.002))
-    assert "| 0.0025 (0.0025) | 1 | ≤ 0.002 | missed |" in squeeze(table([line]))
+    assert "| 0.0025 (0.0025) | 1 | ≤ 0.002 | missed |" in squeeze(render_table(HEADS, format_rows([line])))
 
 
 def test_a_connection_that_was_idle_for_long_is_opened_anew(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -15,7 +15,7 @@ from benchmarks.__main__ import main
 from benchmarks.comparison import OURS, Case, Line, Samples, Target, measure
 from benchmarks.configuration import large_yaml
 from benchmarks.processes import python, served
-from benchmarks.report import Results, render_page
+from benchmarks.report import Page, format_rows, select_headlines
 from benchmarks.sections import HEADLINES, ON_REQUEST, SECTIONS, Comparison, Section
 from benchmarks.trials import Bound, Figure
 
@@ -76,16 +76,13 @@ def test_a_ratio_compares_within_rounds() -> None:
 
 
 def test_the_page_is_a_table_with_its_rules() -> None:
-    lines = [line([12.0, 14.0, 13.0], [10.0, 10.0, 10.0], Target(1.1, binding=False))]
-    section = Section("some", "Some cases", "On {rows} rows.", {})
-    text = render_page([Results(section, lines), Results(SECTIONS[0])], ["2 cores"], rows=6_000, elapsed_s=600)
-    assert "| A case | 13.0 (12.0) | the reference | 10.0 (10.0) | 1.30 (1.20) | 3 | (≤ 1.10) | missed |" in squeeze(
-        text
-    )
+    lines = [line([12.0, 14.0, 13.0], [10.0, 10.0, 10.0], Target(1.1))]
+    section = Section("some", "Some cases", "On {rows} rows.", {"routes": SECTIONS[0].benchmarks["routes"]})
+    text = Page("", ["2 cores"], rows={"routes": format_rows(lines)}).render([section, SECTIONS[1]], fact_rows=6_000)
+    assert "| A case | 13.0 (12.0) | the reference | 10.0 (10.0) | 1.30 (1.20) | 3 | ≤ 1.10 | missed |" in squeeze(text)
     assert "- 2 cores" in text
-    assert "from one run of 10 minutes" in text
     assert text.endswith("On 6,000 rows.\n")
-    assert SECTIONS[0].title not in text
+    assert SECTIONS[1].title not in text
 
 
 def test_the_page_begins_with_the_headline_figures() -> None:
@@ -93,7 +90,7 @@ def test_the_page_begins_with_the_headline_figures() -> None:
     case, ours = Case("routes", "A route", lambda: 0.0), Samples([1.0])
     lines = [Line(case, ours, "FastAPI", Samples([2.0]), Target(1)), Line(case, ours, "Other", Samples([4.0]))]
     figures = [Figure("A failover", [2.5], "s", Bound(10), "node-death"), Figure("Another", [1.0])]
-    text = render_page([Results(SECTIONS[0], lines, figures)], [], rows=1, elapsed_s=1)
+    text = Page(headlines=select_headlines([*lines, *figures])).render([], fact_rows=1)
     assert squeeze(text).partition("\n## ")[0].strip().splitlines()[-2:] == [
         f"| {HEADLINES['routes']} | 0.50 times the time (1.00 ms) | FastAPI | ≤ 1.00 | met |",
         f"| {HEADLINES['node-death']} | 2.500 s | | ≤ 10 s | met |",

@@ -16,7 +16,7 @@ from benchmarks import __main__ as program
 from benchmarks.cluster import NONE_LOST
 from benchmarks.cluster_nodes import ClusterNode, Sight, Trio, Watcher, Writers, is_working
 from benchmarks.processes import ROOT
-from benchmarks.report import figures_table
+from benchmarks.report import FIGURE_HEADS, format_rows, render_table
 from benchmarks.sections import Experiment, Section
 from benchmarks.trials import Bound, Figure, Tell
 from tests.benchmarks.test_harness import squeeze
@@ -50,7 +50,8 @@ def test_a_figure_without_a_bound_is_only_known() -> None:
 
 
 def test_the_table_tells_the_worst_trial_beside_the_median() -> None:
-    text = figures_table([Figure("A stop", [0.1, 0.2, 0.9], "s", Bound(0.5)), Figure("… known", [3], "%")])
+    figures = [Figure("A stop", [0.1, 0.2, 0.9], "s", Bound(0.5)), Figure("… known", [3], "%")]
+    text = render_table(FIGURE_HEADS, format_rows(figures))
     assert "| A stop | 0.200 s | 0.900 s | 3 | ≤ 0.5 s | unclear |" in squeeze(text)
     assert "| … known | 3.00 % | 3.00 % | 1 | | |" in squeeze(text)
 
@@ -101,7 +102,7 @@ def test_a_section_that_fails_costs_neither_the_others_nor_the_truth(
     assert "no leader in sight" in capsys.readouterr().err
 
 
-def test_a_run_that_is_late_repeats_less(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_run_that_is_late_repeats_less(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Unless the number of trials is given."""
     asked: list[int] = []
 
@@ -110,7 +111,7 @@ def test_a_run_that_is_late_repeats_less(monkeypatch: pytest.MonkeyPatch) -> Non
         return []
 
     monkeypatch.setattr(program, "SECTIONS", [Section("some", "Some", "", {"count": Experiment(count, 5)})])
-    monkeypatch.setattr(program, "RESULTS", None)
+    monkeypatch.setattr(program, "RESULTS", tmp_path / "results.md")
     program.main([])
     monkeypatch.setattr(program, "LATE_AFTER_S", -1)
     program.main([])
