@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import ast
 import contextlib
 import inspect
+import linecache
 import os
 import re
 import sys
 import types
 import typing
 import weakref
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from enum import Enum
 from functools import cached_property, lru_cache
@@ -263,7 +265,7 @@ def locate(target: object) -> Origin:
     subject = target if isinstance(target, type | types.ModuleType) else type(target)
     try:
         source = inspect.getsourcefile(subject)
-        line = _line_of_class(subject) if isinstance(subject, type) else inspect.getsourcelines(subject)[1]
+        line = _line_of_class(subject, source) if isinstance(subject, type) else inspect.getsourcelines(subject)[1]
     except (OSError, TypeError):
         return Origin(f"{subject.__module__}.{subject.__qualname__}" if isinstance(subject, type) else str(subject))
     return _file_origin(source or "?", max(line, 1))
@@ -287,11 +289,36 @@ def type_name(provided: Any) -> str:
     return re.sub(r"\b(?:\w+\.|<locals>\.)+(?=\w)", "", str(provided))
 
 
-def _line_of_class(cls: type) -> int:
-    """Return the first line of a class. Python parses the whole file to find it."""
+def _line_of_class(cls: type, filename: str | None) -> int:
+    """Return the first line of a class. Before Python 3.13, `inspect` parses the whole file again for each one."""
     if cls not in _LINES:
-        _LINES[cls] = inspect.getsourcelines(cls)[1]
+        linecache.checkcache(filename or "")
+        lines = [] if "__firstlineno__" in vars(cls) else linecache.getlines(filename or "")
+        line = _index_classes("".join(lines)).get(cls.__qualname__) if lines else inspect.getsourcelines(cls)[1]
+        if line is None:
+            raise OSError(f"{filename} does not define {cls.__qualname__}")
+        _LINES[cls] = line
     return _LINES[cls]
+
+
+@lru_cache(maxsize=64)
+def _index_classes(source: str) -> dict[str, int]:
+    """Return the first line of each class of a module, by qualified name."""
+
+    def walk(parent: ast.AST, prefix: str) -> Iterator[tuple[str, int]]:
+        for node in ast.iter_child_nodes(parent):
+            if isinstance(node, ast.ClassDef):
+                yield prefix + node.name, (node.decorator_list[0] if node.decorator_list else node).lineno
+                yield from walk(node, f"{prefix}{node.name}.")
+            elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+                yield from walk(node, f"{prefix}{node.name}.<locals>.")
+            elif not isinstance(node, ast.expr):
+                yield from walk(node, prefix)
+
+    try:
+        return dict(reversed([*walk(ast.parse(source), "")]))
+    except SyntaxError:  # the file is being edited
+        return {}
 
 
 def _file_origin(filename: str, line: int) -> Origin:
