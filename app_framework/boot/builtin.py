@@ -10,8 +10,6 @@ from collections.abc import AsyncIterator, Iterator, Mapping
 from app_framework._internal.clock import Clock
 from app_framework.boot.actuator.endpoint import Endpoint
 from app_framework.boot.actuator.endpoints import (
-    BeansEndpoint,
-    ConditionsEndpoint,
     ConfigPropsEndpoint,
     EnvEndpoint,
     HealthEndpoint,
@@ -23,8 +21,10 @@ from app_framework.boot.actuator.endpoints import (
     TasksEndpoint,
 )
 from app_framework.boot.actuator.info import InfoContributor, InfoEndpoint
+from app_framework.boot.actuator.logs import LogsEndpoint
 from app_framework.boot.actuator.mappings import MappingsEndpoint, RouteMappings
 from app_framework.boot.actuator.registry import EndpointAccess, EndpointRegistry
+from app_framework.boot.actuator.wiring import BeansEndpoint, ConditionsEndpoint
 from app_framework.boot.conditions import on_missing_component, on_module, on_property
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.environment import Environment
@@ -195,7 +195,8 @@ class ActuatorAutoConfiguration:
     @bean
     def conditions_endpoint(self, context: ApplicationContext) -> ConditionsEndpoint:
         """Provide the ``conditions`` endpoint."""
-        return ConditionsEndpoint(context.application_name, context.conditions)
+        installed = [each.id for each in context.installed.auto_configurations]
+        return ConditionsEndpoint(context.application_name, context.conditions, installed)
 
     @bean
     def configprops_endpoint(
@@ -217,6 +218,11 @@ class ActuatorAutoConfiguration:
     def loggers_endpoint(self, logging: LoggingSystem) -> LoggersEndpoint:
         """Provide the ``loggers`` endpoint."""
         return LoggersEndpoint(logging)
+
+    @bean
+    def latest_logs_endpoint(self, logging: LoggingSystem) -> LogsEndpoint:
+        """Provide the ``logs`` endpoint."""
+        return LogsEndpoint(logging)
 
     @bean
     def metrics_endpoint(self, metrics: Metrics) -> MetricsEndpoint:
@@ -256,12 +262,15 @@ class ActuatorAutoConfiguration:
         environment: Environment,
         management: ManagementProperties,
         endpoints: list[Endpoint],
+        logs: LogsEndpoint,
         redactor: Redactor,
     ) -> EndpointRegistry:
         """Decide which endpoints are exposed, and answer their requests."""
         access = management.endpoints.access
         probes = management.endpoint.health.probes
-        return EndpointRegistry(
+        if sum(each.id == logs.id for each in endpoints) > 1:  # applications could take this id until 0.3
+            endpoints = [each for each in endpoints if each is not logs]
+        registry = EndpointRegistry(
             endpoints,
             base_path=management.endpoints.web.base_path,
             exposure=exposure_of(environment, management, (endpoint.id for endpoint in endpoints)),
@@ -269,6 +278,9 @@ class ActuatorAutoConfiguration:
             additional_paths=PROBE_PATHS if probes.enabled and probes.add_additional_paths else {},
             redactor=redactor,
         )
+        if logs not in registry.exposed:
+            logs.stop_recording()
+        return registry
 
 
 PROBE_PATHS: Mapping[str, tuple[str, str]] = {

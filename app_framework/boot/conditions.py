@@ -117,6 +117,8 @@ def on_property(name: str, equals: object = None, *, match_if_missing: bool = Fa
         environment = context.environment
         remedy = f"set {name} to {'true' if equals is None else equals}"
         if not environment.contains(name):
+            if equals is None and not environment._takes_true(name):
+                remedy = f"configure {name}"
             enough = ", which is enough" if match_if_missing else ""
             return Outcome(match_if_missing, f"did not find the property{enough}", remedy=remedy)
         value = environment.get(name)
@@ -237,7 +239,9 @@ def _combine(word: str, conditions: tuple[Condition, ...], decide: Callable[[Ite
         outcomes = [condition(context) for condition in in_order(conditions)]
         origin = next((outcome.origin for outcome in outcomes if outcome.origin), None)
         sentence = "; ".join(outcome.message for outcome in outcomes)
-        return Outcome(decide([outcome.matched for outcome in outcomes]), f"found [{sentence}]", origin)
+        remedies = (outcome.remedy for outcome in outcomes if outcome.remedy and not outcome.matched)
+        remedy = "" if word == "none_of" else (" or " if word == "any_of" else " and ").join(remedies)
+        return Outcome(decide([outcome.matched for outcome in outcomes]), f"found [{sentence}]", origin, remedy)
 
     return Condition(word, evaluate, late=any(condition.late for condition in conditions))
 

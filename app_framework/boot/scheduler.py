@@ -70,6 +70,7 @@ class ScheduledTask:
     failures: int = 0  # the number of runs that failed or were found interrupted
     running: asyncio.Lock = field(default_factory=asyncio.Lock, repr=False)  # held by a run of a cluster's task
     turn: asyncio.Lock = field(default_factory=asyncio.Lock, repr=False)  # shared by the schedules of one method
+    last_failure: tuple[datetime, str] | None = None  # time and reason; it stays when later runs succeed
 
 
 class Scheduler(Lifecycle):
@@ -204,6 +205,7 @@ class Scheduler(Lifecycle):
             report_error(error)
             task.failures += 1
             task.last_error = error_text(error)
+            task.last_failure = self._clock.now(), task.last_error
             is_known = task.last_error == before  # the log has its traceback already
             _logger.error(
                 "scheduled task %s failed: %s", task.name, task.last_error, exc_info=None if is_known else error
@@ -228,6 +230,7 @@ class Scheduler(Lifecycle):
     def _note(self, task: ScheduledTask, problem: str) -> None:
         task.failures += 1
         task.last_error = problem
+        task.last_failure = self._clock.now(), problem
         _logger.warning("scheduled task %s: %s", task.name, problem)
 
     async def _reached(self, task: ScheduledTask, *, shared: bool) -> bool:

@@ -65,6 +65,7 @@ class Wiring:
     request_listeners: tuple[str, ...] = ()  # the request-scoped components that have listeners
     warnings: tuple[str, ...] = ()  # hints and marks that do not do what they seem to do
     in_every_unit: tuple[str, ...] = ()  # the request-scoped components whose class has `_af_begins_unit`
+    required: tuple[tuple[Requirement, Binding], ...] = ()  # the parameters of handlers and marked methods
 
     def dependencies(self, name: str) -> tuple[str, ...]:
         """Return the names of the components that a component is created from, without lazy ones."""
@@ -96,8 +97,7 @@ def _connect(assembly: Assembly) -> tuple[Wiring, list[WiringProblem]]:
     definitions = assembly.definitions
     matcher = _Matcher(definitions, assembly.report)
     selections = {name: matcher.bind(definition) for name, definition in definitions.items()}
-    for requirement in assembly.requirements:
-        matcher.require(requirement)
+    required = tuple((each, matcher.require(each)) for each in assembly.requirements)
     while True:
         bindings = {name: tuple(map(binding_of, found)) for name, found in selections.items()}
         wiring = Wiring(definitions, bindings, ())
@@ -115,6 +115,7 @@ def _connect(assembly: Assembly) -> tuple[Wiring, list[WiringProblem]]:
         listeners,
         tuple(dict.fromkeys((*assembly.warnings, *matcher.warnings()))),
         tuple(each.name for each in short_lived if hasattr(each.provided_class, "_af_begins_unit")),
+        required,
     ), problems
 
 
@@ -216,13 +217,14 @@ class _Matcher:
             for parameter in definition.parameters
         ]
 
-    def require(self, requirement: Requirement) -> None:
-        """Check that a requirement from outside of the graph is satisfied, as if it were a component's parameter."""
+    def require(self, requirement: Requirement) -> Binding:
+        """Return the components for a requirement from outside of the graph, as if it were a component's parameter."""
         component = requirement.component
         in_request = component is None or component.scope != "application"
         found = self._match(requirement.parameter, requirement.asker, lambda: requirement.place, None, in_request)
         if component is not None:
             self.problems += _wider(component, binding_of(found), self._definitions)
+        return binding_of(found)
 
     def warnings(self) -> list[str]:
         """Return the warnings about all parameters."""

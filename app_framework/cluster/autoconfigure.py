@@ -81,7 +81,7 @@ def has_cluster(context: ConditionContext) -> Outcome:
         return Outcome(False, "found no section cluster", remedy="add a section cluster, or start with `af node start`")
     origin = environment.origin("cluster.enabled")
     if environment.boolean("cluster.enabled") is False:
-        return Outcome(False, "cluster.enabled is false", origin)
+        return Outcome(False, "cluster.enabled is false", origin, "set cluster.enabled to true")
     return Outcome(True, "found a section cluster", environment.origin("cluster"))
 
 

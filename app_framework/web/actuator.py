@@ -100,46 +100,52 @@ def _links(registry: EndpointRegistry) -> Handler:
 def _reader(registry: EndpointRegistry, endpoint_id: str, selector: str | None = None) -> Handler:
     async def read(request: Request) -> Response:
         endpoint_request = EndpointRequest(
-            selector=selector or _selector(request), query=_query(request), roles=_roles(request)
+            selector=selector or _selector(request), query=_query(request), roles=roles_of(request)
         )
         access = access_of(request)
-        _check_restricted(request, "GET", registry.endpoints[endpoint_id])
+        check_restricted(access, "GET", routed_path(request.scope), registry.endpoints[endpoint_id])
         if (cube := request.path_params.get("cube")) is not None:
             access.check("GET", f"/cubes/{cube}")
             if not access.may_inspect(cube):
                 raise UnknownNameError("cube", cube)
         try:
-            answer = await registry.read(endpoint_id, endpoint_request)
+            return _response(await read_allowed(registry, endpoint_id, endpoint_request, access))
         except NoSuchNameError:
             if cube is not None and access.is_restricted:  # the same answer as for a hidden cube
                 raise UnknownNameError("cube", cube) from None
             raise
-        if endpoint_id == HEALTH:
-            steps = (endpoint_request.selector or "").split("/")
-            hidden = _list_revealing_components(registry) if access.is_restricted else ()
-            return _response(replace(answer, body=_allowed_health(answer.body, steps, access, hidden)))
-        return _response(_allowed(answer, access))
 
     return read
 
 
+async def read_allowed(
+    registry: EndpointRegistry, endpoint_id: str, request: EndpointRequest, access: AccessCheck
+) -> EndpointResponse:
+    """Return the answer of an endpoint without the parts that cube rules keep from the sender."""
+    answer = await registry.read(endpoint_id, request)
+    if endpoint_id != HEALTH:
+        return _allowed(answer, access)
+    hidden = _list_revealing_components(registry) if access.is_restricted else ()
+    return replace(answer, body=_allowed_health(answer.body, (request.selector or "").split("/"), access, hidden))
+
+
 def _writer(registry: EndpointRegistry, endpoint_id: str) -> Handler:
     async def write(request: Request) -> Response:
-        _check_restricted(request, "POST", registry.endpoints[endpoint_id])
+        check_restricted(access_of(request), "POST", routed_path(request.scope), registry.endpoints[endpoint_id])
         body = await request.body()
         document = read_json(body, loads) if body else None
-        endpoint_request = EndpointRequest(_selector(request), _query(request), document, _roles(request))
+        endpoint_request = EndpointRequest(_selector(request), _query(request), document, roles_of(request))
         return _response(await registry.write(endpoint_id, endpoint_request))
 
     return write
 
 
-def _check_restricted(request: Request, method: str, endpoint: Endpoint) -> None:
+def check_restricted(access: AccessCheck, method: str, path: str, endpoint: Endpoint) -> None:
     """Refuse a user whom a cube rule restricts at an endpoint that describes data."""
     if endpoint.needs_admin:
-        access_of(request).check_endpoint(method, routed_path(request.scope), None)
+        access.check_endpoint(method, path, None)
     elif endpoint.reveals_data or endpoint.id in _REVEALING_ENDPOINTS:
-        access_of(request).check_endpoint(method, routed_path(request.scope), endpoint.id)
+        access.check_endpoint(method, path, endpoint.id)
 
 
 def _selector(request: Request) -> str | None:
@@ -150,7 +156,8 @@ def _query(request: Request) -> Mapping[str, Sequence[str]]:
     return {name: request.query_params.getlist(name) for name in request.query_params}
 
 
-def _roles(request: Request) -> frozenset[str] | None:
+def roles_of(request: Request) -> frozenset[str] | None:
+    """Return the roles of the sender as endpoints know them."""
     principal = principal_of(request)
     return principal.roles if principal and principal.roles else None  # a user of the application is a stranger here
 

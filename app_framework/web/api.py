@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -17,15 +17,12 @@ from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
 from starlette.requests import Request
 from starlette.responses import Response
-from starlette.routing import BaseRoute, Match, Router, WebSocketRoute
+from starlette.routing import BaseRoute, Match, Router
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from app_framework._internal.error_monitors import find_recording_span
 from app_framework.boot import ApplicationContext
-from app_framework.boot.actuator import RouteMapping
-from app_framework.boot.definition import describe
 from app_framework.errors import near_matches
-from app_framework.security.access_rules import WEBSOCKET
 from app_framework.web.app import Direct, Later
 from app_framework.web.application.ownership import ASSETS, DOCS, STUDIO_DOCS, Owners
 from app_framework.web.application.paths import covers, routed_path
@@ -231,16 +228,6 @@ def _docs_router(context: ApplicationContext, api: _Api) -> APIRouter:
     from app_framework.web.application.docs_routes import docs_router
 
     return docs_router(context, lambda: api.descriptions, api.owners)
-
-
-def describe_routes(routes: Sequence[BaseRoute]) -> Iterator[RouteMapping]:
-    """Yield every route with its handler, also those of included routers."""
-    for route in iter_route_contexts(routes):
-        handler = route.endpoint or getattr(route, "app", None)
-        if handler is not None:
-            is_socket = isinstance(route.original_route, WebSocketRoute)
-            methods = (WEBSOCKET,) if is_socket else tuple(sorted(route.methods or ()))
-            yield RouteMapping(methods, route.path_format or route.path or "", describe(handler))
 
 
 async def _answer(_request: Request, error: Exception) -> Response:

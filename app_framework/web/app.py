@@ -223,12 +223,9 @@ class WebApp:
     @property
     def mappings(self) -> list[RouteMapping]:
         """Every route with its handler, for ``/actuator/mappings``."""
-        from app_framework.web.api import describe_routes
-        from app_framework.web.routing import open_all
+        from app_framework.web.application.mappings import describe_routes
 
-        own, owners = self.api.routes, self._owners
-        open_all(owners.node_routes)
-        return list(describe_routes([*own, *owners.node_routes] if owners.is_shared else own))
+        return list(describe_routes(self.api, self._owners, self.settings))
 
     def _check_routes(self) -> None:
         """Build the API, and log where the application and the node get in each other's way."""

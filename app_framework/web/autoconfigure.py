@@ -63,6 +63,7 @@ from app_framework.web.properties import ManagementServerProperties, ServerPrope
 from app_framework.web.request_components import RequestComponents
 from app_framework.web.server import MANAGEMENT_SECTION, WebServer, safe_address
 from app_framework.web.studio import StudioSection
+from app_framework.web.studio.application import section as application_pages
 from app_framework.web.studio.section import ActuatorSection, ApiSection
 
 if TYPE_CHECKING:
@@ -146,6 +147,21 @@ class WebAutoConfiguration(RequestComponents):
             import_later("app_framework.web.studio.routes:studio_router", ("/", "/studio"), context, sections),
             data_use={DataUse.NOTHING: ["GET /", "GET /studio/status"], DataUse.READS_CUBES: ["GET /studio"]},
         )
+
+    @bean
+    def studio_application_routes(self, context: ApplicationContext, sections: list[StudioSection]) -> Routes:
+        """The pages below `/studio/application`."""
+        router = "app_framework.web.studio.application.routes:application_router"
+        return Routes(
+            import_later(router, (application_pages.BASE,), context, sections),
+            data_use={DataUse.READS_NAMES: [f"GET {page.url}" for page in application_pages.PAGES]},
+            assets=application_pages.STATIC,
+        )
+
+    @bean
+    def studio_application_section(self) -> StudioSection:
+        """These pages on the Studio's start page and in its navigation."""
+        return application_pages.ApplicationSection()
 
     @bean(on_property("server.docs", match_if_missing=True))
     def api_section(self, context: ApplicationContext) -> StudioSection:

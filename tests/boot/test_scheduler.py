@@ -174,6 +174,7 @@ def test_tasks_run_again_and_again_and_are_shown() -> None:
     by_name = {task["runnable"]["target"]: task for task in body["fixedRate"]}
     assert by_name["till.count"]["runs"] >= 3
     assert by_name["till.fail"]["failures"] >= 1
+    assert by_name["till.fail"]["lastFailure"]["message"] == "ValueError: no paper"
 
 
 class AdjustedClock(SystemClock):

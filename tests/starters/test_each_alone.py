@@ -165,6 +165,16 @@ def test_every_get_route_answers_after_a_login(project: Project) -> None:
     assert "Traceback" not in node.log.read_text()
 
 
+@installations(among=["web"])
+def test_the_application_pages_name_a_missing_starter(project: Project) -> None:
+    exposed = "--management.endpoints.web.exposure.include=*"
+    with project.installation.start(project.folder, *project.write_example(), exposed) as node:
+        pages = f"{node.url}/studio/application"
+        assert "starter-nats is not installed" in httpx.get(f"{pages}/auto-configuration?search=nats").text
+        assert "starters: web" in httpx.get(f"{pages}/logs").text
+        assert httpx.get(f"{node.url}/assets/studio-application/pages.js").is_success
+
+
 def list_get_paths(client: httpx.Client) -> Iterator[str]:
     """Yield a path for each GET route, with the names of the examples."""
     (context,) = client.get("/actuator/mappings").json()["contexts"].values()

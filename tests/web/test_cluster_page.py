@@ -106,3 +106,9 @@ def test_many_silent_nodes_are_counted(cluster: FakeCluster) -> None:
     for node in nodes[1:7]:
         cluster.kill(node.id)
     assert verdict(nodes[0].view()).summary.startswith("6 nodes are not active. n0 leads")
+
+
+def test_an_application_page_links_to_the_same_page_of_the_other_nodes(three: list[Node]) -> None:
+    path = "/studio/application/logs?level=warn"
+    links = re.findall(r'href="(http[^"]+)"', three[1].http.get(path).text)
+    assert links == [URLS[0] + path, URLS[2] + path]

@@ -100,7 +100,7 @@ ENDPOINTS: Mapping[str, DataUse] = {
     **dict.fromkeys(
         (
             *("aggregates", "beans", "conditions", "configprops", "cubes", "distribution", "documents", "env"),
-            *("metrics", "prometheus", "sql", "tasks"),
+            *("logs", "metrics", "prometheus", "sql", "tasks"),
         ),
         DataUse.READS_EVERYTHING,
     ),

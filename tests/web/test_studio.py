@@ -58,7 +58,7 @@ def test_a_starter_adds_a_section(web: ContextRunner) -> None:
         assert "<script>alert" not in page
         assert "a&amp;b" in page
         titles = [section["title"] for section in client.get("/studio?format=json").json()["sections"]]
-        assert titles == ["Orders <today>", "API", "Operations"]
+        assert titles == ["Orders <today>", "Application", "API", "Operations"]
 
 
 def test_a_node_without_cubes_says_how_to_get_some(web: ContextRunner) -> None:

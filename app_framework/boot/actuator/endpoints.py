@@ -1,4 +1,4 @@
-"""The actuator endpoints of every application: configuration, health, loggers, metrics, components, conditions, tasks.
+"""The actuator endpoints of every application: configuration, health, loggers, metrics, startup, tasks.
 
 Configured values are hidden unless ``show-values`` allows them. Secrets are always hidden.
 """
@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING
 
 from app_framework.boot.actuator.endpoint import (
     Endpoint,
@@ -21,7 +20,6 @@ from app_framework.boot.config.binding import plain_output
 from app_framework.boot.config.environment import Environment, UnknownPropertyError
 from app_framework.boot.config.errors import MASK, ConfigurationError
 from app_framework.boot.config.properties import ConfigProperties, prefix_of
-from app_framework.boot.definition import Definition, describe, type_name
 from app_framework.boot.management.health_service import HealthGroup, HealthReport, HealthService
 from app_framework.boot.management.log_format import LEVELS
 from app_framework.boot.management.logs import LoggingSystem
@@ -29,18 +27,14 @@ from app_framework.boot.management.meters import Meter, Sample
 from app_framework.boot.management.metrics import Metrics
 from app_framework.boot.management.startup import StartupSteps
 from app_framework.boot.management.tasks import describe_tasks, describe_threads
-from app_framework.boot.report import ConditionReport
 from app_framework.boot.scheduler import ScheduledTask, Scheduler
 from app_framework.boot.task_supervisor import TaskSupervisor
-
-if TYPE_CHECKING:
-    from app_framework.boot.context import ApplicationContext
 
 Path = tuple[str | int, ...]
 
 
 class EnvEndpoint(Endpoint):
-    """Shows the configuration sources, the strongest first.
+    """Shows the configuration sources, the strongest first, or with ``?by=key`` the values of each key.
 
     Args:
         environment: the configuration.
@@ -63,6 +57,10 @@ class EnvEndpoint(Endpoint):
         shown = request.may_see(self._show_values, self._roles)
         if request.selector:
             return EndpointResponse(self._profiles() | self._one(request.selector, shown))
+        if "by" in request.query:
+            if list(request.query["by"]) != ["key"]:
+                raise InvalidBodyError("settings can only be grouped with by=key")
+            return EndpointResponse(self._profiles() | {"showsValues": shown, "properties": self._group_by_key(shown)})
         sources = [
             {
                 "name": source.name,
@@ -81,11 +79,29 @@ class EnvEndpoint(Endpoint):
             "defaultProfiles": list(self._environment.default_profiles),
         }
 
+    def _group_by_key(self, shown: bool) -> dict[str, object]:
+        """Return the values of each key: the one that applies, and then those that it overrides."""
+        sources = {source.name for source in self._environment.sources}
+        return {
+            key: [
+                {
+                    "value": _hidden(each.value, shown),
+                    "written": _hidden(each.written, shown),
+                    "origin": str(each.origin),
+                    "default": each.source not in sources,
+                }
+                for each in settings
+            ]
+            for key, settings in sorted(self._environment._explain_all().items())
+        }
+
     def _one(self, key: str, shown: bool) -> dict[str, object]:
         try:
             settings = self._environment.explain(key)
         except UnknownPropertyError as error:
             raise UnknownNameError("property", key, error.near) from error
+        if not settings:
+            raise UnknownNameError("value of the property", key)
         described = [
             {
                 "name": setting.source,
@@ -288,7 +304,7 @@ class LoggersEndpoint(Endpoint):
 
 
 class MetricsEndpoint(Endpoint):
-    """Lists the meters, or shows the totals of one meter, filtered by ``?tag=key:value``."""
+    """Lists the meters, or shows the totals of one meter, filtered by ``?tag=key:value`` and split ``by=key``."""
 
     id = "metrics"
     selectors = "name"
@@ -308,7 +324,10 @@ class MetricsEndpoint(Endpoint):
         if not samples and wanted:
             tags = ", ".join(f"{key}:{value}" for key, value in wanted.items())
             raise UnknownNameError(f"value of the meter {meter.name} tagged", tags)
-        return EndpointResponse(_meter_to_json(meter, samples, wanted))
+        described = _meter_to_json(meter, samples, wanted)
+        if keys := request.query.get("by"):
+            described["groups"] = _group_samples(meter, samples, list(dict.fromkeys(keys)))
+        return EndpointResponse(described)
 
 
 class PrometheusEndpoint(Endpoint):
@@ -357,48 +376,24 @@ def _meter_to_json(meter: Meter, samples: list[Sample], wanted: dict[str, str]) 
     }
 
 
+def _group_samples(meter: Meter, samples: list[Sample], keys: list[str]) -> list[dict[str, object]]:
+    """Return the totals for each combination of the values of some tags."""
+    for key in keys:
+        if key not in meter.label_names:
+            raise UnknownNameError("tag", key, meter.label_names)
+    groups: dict[tuple[str, ...], list[Sample]] = {}
+    for sample in samples:
+        groups.setdefault(tuple(sample.labels[key] for key in keys), []).append(sample)
+    return [
+        {"tags": dict(zip(keys, values, strict=True)), "measurements": _meter_to_json(meter, group, {})["measurements"]}
+        for values, group in groups.items()
+    ]
+
+
 def _total(statistic: str, values: list[float]) -> float | None:
     """Return the total over all label sets: for a maximum the largest value, and None for NaN, which JSON lacks."""
     total = max(values) if statistic == "MAX" else math.fsum(values)
     return total if math.isfinite(total) else None
-
-
-class BeansEndpoint(Endpoint):
-    """Shows every component with its type, its place in the source code, and its dependencies."""
-
-    id = "beans"
-
-    def __init__(self, context: ApplicationContext) -> None:
-        self._context = context
-
-    def read(self, request: EndpointRequest) -> EndpointResponse:
-        """Return all components by name."""
-        beans = {name: self._bean(definition) for name, definition in sorted(self._context.definitions.items())}
-        return EndpointResponse({"contexts": {self._context.application_name: {"beans": beans}}})
-
-    def _bean(self, definition: Definition) -> dict[str, object]:
-        provides = definition.provides
-        return {
-            "aliases": [],
-            "scope": "singleton" if definition.scope == "application" else definition.scope,
-            "type": describe(provides) if isinstance(provides, type) else type_name(provides),
-            "resource": str(definition.origin),
-            "dependencies": list(self._context.wiring.dependencies(definition.name)),
-        }
-
-
-class ConditionsEndpoint(Endpoint):
-    """Shows every decision made during the assembly, with the deciding reason."""
-
-    id = "conditions"
-
-    def __init__(self, application: str, report: ConditionReport) -> None:
-        self._application = application
-        self._report = report
-
-    def read(self, request: EndpointRequest) -> EndpointResponse:
-        """Return the conditions report."""
-        return EndpointResponse({"contexts": {self._application: self._report.to_json()}})
 
 
 class StartupEndpoint(Endpoint):
@@ -459,4 +454,6 @@ def _shown(task: ScheduledTask) -> dict[str, object]:
             {"status": "ERROR", "exception": {"message": task.last_error}} if task.last_error else {"status": "SUCCESS"}
         )
         shown["lastExecution"] = {"time": task.last_run.isoformat(), **status}
+    if task.last_failure is not None:
+        shown["lastFailure"] = {"time": task.last_failure[0].isoformat(), "message": task.last_failure[1]}
     return shown

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 
 from app_framework.boot.actuator.endpoint import Endpoint, EndpointRequest, EndpointResponse
 
@@ -16,6 +17,9 @@ class RouteMapping:
     pattern: str  # the path, such as ``/cubes/{cube}``
     handler: str  # the name of the function, such as ``app_framework.web.cubes.list_cubes``
     produces: tuple[str, ...] = ()  # the media types of its responses
+    is_own: bool = field(default=False, kw_only=True, compare=False)  # whether it is a route of the application
+    # By method, the login, role and groups that a caller needs.
+    access: Mapping[str, Mapping[str, object]] = field(default_factory=dict, kw_only=True, compare=False)
 
 
 class RouteMappings:
@@ -34,7 +38,7 @@ class RouteMappings:
 
 
 class MappingsEndpoint(Endpoint):
-    """Shows the routes of the web server."""
+    """Shows the routes of the web server, and who may call them."""
 
     id = "mappings"
 
@@ -42,9 +46,10 @@ class MappingsEndpoint(Endpoint):
         self._application = application
         self._mappings = mappings
 
-    def read(self, request: EndpointRequest) -> EndpointResponse:
+    async def read(self, request: EndpointRequest) -> EndpointResponse:
         """Return all routes."""
-        handlers = [_to_json(mapping) for mapping in self._mappings.routes()]
+        routes = await asyncio.to_thread(self._mappings.routes)  # this imports all deferred routes
+        handlers = [_to_json(mapping) for mapping in routes]
         mappings = {"dispatcherHandlers": {"webHandler": handlers}}
         return EndpointResponse({"contexts": {self._application: {"mappings": mappings}}})
 
@@ -55,6 +60,8 @@ def _to_json(mapping: RouteMapping) -> dict[str, object]:
     return {
         "predicate": f"{{{methods} {mapping.pattern}}}" if methods else f"{{{mapping.pattern}}}",
         "handler": mapping.handler,
+        "own": mapping.is_own,
+        "access": mapping.access,
         "details": {
             "handlerMethod": {"className": module, "name": name},
             "requestMappingConditions": {

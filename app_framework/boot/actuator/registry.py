@@ -18,6 +18,8 @@ from app_framework.boot.actuator.endpoint import (
 from app_framework.boot.management.redaction import Redactor
 from app_framework.errors import FrameworkError
 
+_EXPOSURE = "management.endpoints.web.exposure"
+
 
 @dataclass(frozen=True, slots=True)
 class Exposure:
@@ -159,6 +161,18 @@ class EndpointRegistry:
 
     def _is_exposed(self, id: str) -> bool:  # noqa: A002
         return id in self.endpoints and self._exposure.exposes(id) and self._access.of(id) is not Access.NONE
+
+    def _find_obstacle(self, id: str) -> str:  # noqa: A002
+        """Return the change of a setting that an endpoint needs next, to be exposed and then to be writable."""
+        if _names(self._exposure.exclude, id):
+            return f"Remove `{id if id in self._exposure.exclude else '*'}` from `{_EXPOSURE}.exclude`."
+        if not self._exposure.exposes(id):
+            return f"Add `{id}` to `{_EXPOSURE}.include`."
+        if self._access.of(id) is self._access.max_permitted:
+            key = "endpoints.access.max-permitted"
+        else:
+            key = f"endpoint.{id}.access" if id in self._access.by_id else "endpoints.access.default"
+        return f"Set `management.{key}` to `{Access.UNRESTRICTED if self._is_exposed(id) else Access.READ_ONLY}`."
 
     def _masked(self, answer: EndpointResponse) -> EndpointResponse:
         """Mask known secrets, as a safeguard for endpoints that do not do so themselves."""

@@ -15,6 +15,7 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from typing import TypeVar, cast
 
@@ -280,6 +281,11 @@ class Environment:
         except ValidationError:
             return None  # binding the model reports the mistake
 
+    def _takes_true(self, key: Key) -> bool:
+        """Return whether a key may be a switch, and is not known to be a section, a text or a number."""
+        shape = self._shape.at(self._path(key))
+        return shape is None or shape.anything or bool in shape.scalars
+
     def contains(self, key: Key) -> bool:
         """Return whether any source sets the key."""
         return self._resolved.find(self._path(key)) is not None
@@ -318,10 +324,7 @@ class Environment:
             UnknownPropertyError: if no source sets the key and no model has it. The error names similar keys.
         """
         path = self._path(key)
-        found: list[Setting] = []
-        for source in self.sources:
-            if (value := _value_in(source, path)) is not None:
-                found.append(self._setting(path, source, value, winner=not found))
+        found = self._list_settings(path)
         default = self._default(path, winner=not found)
         if default is None and not found and self._shape.at(path) is None:
             shown_key = key if isinstance(key, str) else dotted(path)
@@ -555,6 +558,27 @@ class Environment:
         return scrub(value) if isinstance(value, str) else value
 
     # -- explanations --------------------------------------------------------------------------------------------------
+
+    def _explain_all(self) -> dict[str, list[Setting]]:
+        """Return what `explain` does for every key. A list is one value, because sources replace it as a whole."""
+        found: dict[KeyPath, list[Setting]] = {}
+        for leaf, _ in self._resolved.leaves():
+            path = tuple(takewhile(lambda step: isinstance(step, str), leaf))
+            if path and path not in found:
+                found[path] = self._list_settings(path)
+        for model in self.models:
+            for path, default in self._declared(model):
+                if path in found or not self._is_covered(path):
+                    settings = found.setdefault(path, [])
+                    settings.append(self._as_default(model, path, default, winner=not settings))
+        return {dotted(path): settings for path, settings in found.items() if settings}
+
+    def _list_settings(self, path: KeyPath) -> list[Setting]:
+        found: list[Setting] = []
+        for source in self.sources:
+            if (value := _value_in(source, path)) is not None:
+                found.append(self._setting(path, source, value, winner=not found))
+        return found
 
     def _setting(self, path: KeyPath, source: PropertySource, value: ConfigValue, *, winner: bool) -> Setting:
         written = self._masked(path, value.plain())

@@ -39,6 +39,12 @@ _STARTER_OF_SECTION = {
 KNOWN_STARTERS: Mapping[str, str] = MappingProxyType({key: STARTER + name for key, name in _STARTER_OF_SECTION.items()})
 """The distribution for each section, for all starters of this project."""
 
+STARTER_OF_AUTO_CONFIGURATION: Mapping[str, str] = {
+    name: _STARTER_OF_SECTION[name]
+    for name in _STARTER_OF_SECTION.keys() - {"backup", "catalogs", "manager", "schemas", "security", "server"}
+}
+"""The starter for each optional auto-configuration that is named like its section."""
+
 OWNERS: Mapping[str, str] = {
     **KNOWN_STARTERS,
     "management.audit": f"{STARTER}web",

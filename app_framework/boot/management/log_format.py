@@ -83,17 +83,6 @@ class _Formatter(logging.Formatter):
         self._owner = owner
         self._redactor = redactor
 
-    def _stack(self, record: logging.LogRecord) -> str:
-        """Return the stacks of the exception and of the call, without what ``format`` caches on the record."""
-        parts = []
-        if record.exc_info and record.exc_info[0] is not None:
-            parts.append(self.formatException(record.exc_info))
-        elif record.exc_text:
-            parts.append(record.exc_text)
-        if record.stack_info:
-            parts.append(self.formatStack(record.stack_info))
-        return "\n".join(parts)
-
 
 class TextFormatter(_Formatter):
     """Formats records as lines of text.
@@ -107,11 +96,11 @@ class TextFormatter(_Formatter):
     def format(self, record: logging.LogRecord) -> str:
         """Return the record as text."""
         fields = "".join(f" [{name}={value}]" for name, value in current_request_fields().items())
-        head = f"{_time(record)} {level_name(record.levelno):>5} [{self._owner}] {record.name} : "
+        head = f"{format_time(record.created)} {level_name(record.levelno):>5} [{self._owner}] {record.name} : "
         text = head + _contained(record.getMessage() + fields)
         if len(text) > LINE_MAX and record.name.startswith("app_framework.") and record.name not in ONE_LINE:
             text = "\n".join(piece for line in text.split("\n") for piece in _wrapped(line))
-        stack = self._stack(record)
+        stack = format_stack(record)
         return self._redactor.mask(text + _contained(f"\n{stack}") if stack else text)
 
 
@@ -134,7 +123,7 @@ class EcsFormatter(_JsonFormatter):
         if self._owner.node:
             service["node"] = {"name": self._owner.node}
         document: dict[str, object] = {
-            "@timestamp": _time(record),
+            "@timestamp": format_time(record.created),
             "log": {"level": level_name(record.levelno), "logger": record.name},
             "process": {"pid": os.getpid(), "thread": {"name": record.threadName}},
             "service": service,
@@ -147,7 +136,7 @@ class EcsFormatter(_JsonFormatter):
                 document[name] = {"id": request[field]}
         if "http.request" in document:
             document["http"] = {"request": document.pop("http.request")}
-        stack = self._stack(record)
+        stack = format_stack(record)
         if stack:
             document["error"] = {**_error_fields(record), "stack_trace": stack}
         document["ecs"] = {"version": "8.11"}
@@ -159,7 +148,7 @@ class LogstashFormatter(_JsonFormatter):
 
     def _document(self, record: logging.LogRecord) -> dict[str, object]:
         document: dict[str, object] = {
-            "@timestamp": _time(record),
+            "@timestamp": format_time(record.created),
             "@version": "1",
             "message": record.getMessage(),
             "logger_name": record.name,
@@ -171,14 +160,23 @@ class LogstashFormatter(_JsonFormatter):
             **_extra_fields(record),
             **current_request_fields(),
         }
-        stack = self._stack(record)
+        stack = format_stack(record)
         if stack:
             document["stack_trace"] = stack
         return document
 
 
-def _time(record: logging.LogRecord) -> str:
-    moment = datetime.fromtimestamp(record.created, UTC)
+def format_stack(record: logging.LogRecord) -> str:
+    """Return the stacks of the exception and of the call, without what ``format`` caches on the record."""
+    error = record.exc_text
+    if record.exc_info and record.exc_info[0] is not None:
+        error = logging.Formatter().formatException(record.exc_info)
+    return "\n".join(filter(None, (error, record.stack_info)))
+
+
+def format_time(created_s: float) -> str:
+    """Return the time of a record in UTC."""
+    moment = datetime.fromtimestamp(created_s, UTC)
     return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 

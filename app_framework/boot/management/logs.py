@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TextIO
 
 from app_framework._internal.progress import clear
+from app_framework.boot.management.log_buffer import LogBuffer
 from app_framework.boot.management.log_console import KeptHandler
 from app_framework.boot.management.log_context import LogOwner, current_log_owner, set_log_owner
 from app_framework.boot.management.log_format import LEVELS, StructuredFormat, level_name, make_formatter, parse_level
@@ -102,6 +103,7 @@ class LoggingSystem:
         self.owner = owner
         self.groups = {**LOG_GROUPS, **{name: tuple(members) for name, members in (groups or {}).items()}}
         self.redactor = redactor or Redactor()
+        self.buffer = LogBuffer(self.redactor)
         self.table = LevelTable(self._by_logger(levels or {}))
         self._console = console
         self._file = file
@@ -142,7 +144,7 @@ class LoggingSystem:
             LogFileError: when the file cannot be opened.
         """
         if self._process is None:
-            self._handlers = [*self._console_handlers(), *self._file_handlers()]
+            self._handlers = [*self._console_handlers(), *self._file_handlers(), self.buffer]
             self._process = join_logging(self)
         set_log_owner(self.owner)
 
@@ -159,6 +161,7 @@ class LoggingSystem:
         self._process = None
         for handler in self._handlers:
             handler.close()
+        self.buffer.filters.clear()
         self._handlers = []
         if current_log_owner() is self.owner:
             set_log_owner(None)

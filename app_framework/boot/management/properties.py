@@ -153,6 +153,7 @@ class EndpointsByIdProperties(ConfigProperties):
     health: HealthEndpointProperties = HealthEndpointProperties()
     info: EndpointProperties = EndpointProperties()
     loggers: EndpointProperties = EndpointProperties()
+    logs: EndpointProperties = EndpointProperties()
     mappings: EndpointProperties = EndpointProperties()
     metrics: EndpointProperties = EndpointProperties()
     prometheus: EndpointProperties = EndpointProperties()

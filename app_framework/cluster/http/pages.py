@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from fastapi import APIRouter
@@ -12,6 +12,7 @@ from starlette.responses import Response
 from app_framework.boot import ApplicationContext
 from app_framework.cluster.http.verdict import describe_cluster, verdict
 from app_framework.cluster.service import ClusterService
+from app_framework.web.access import AccessCheck
 from app_framework.web.pages import json_page, render_page
 from app_framework.web.studio.frame import describe_node
 from app_framework.web.studio.routes import Format
@@ -69,3 +70,9 @@ class ClusterSection(StudioSection):
         """Return the link to the page with a summary of the cluster's state."""
         view = self._find().view()
         return [StudioItem(view.cluster_id or "Cluster", PAGE, verdict(view).summary)]
+
+    def _list_other_nodes(self, access: AccessCheck) -> Mapping[str, str]:
+        if not access.may("GET", "/api/cluster"):
+            return {}
+        view = self._find().view()
+        return {node.id: node.url for node in view.nodes if node.id != view.node_id}

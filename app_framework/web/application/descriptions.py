@@ -6,7 +6,6 @@ FastAPI applications describe themselves, because they may have changed how. The
 from __future__ import annotations
 
 import copy
-import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
@@ -16,6 +15,7 @@ from fastapi.openapi.utils import get_openapi
 from starlette.routing import BaseRoute
 
 from app_framework.security import ANYONE
+from app_framework.web.application.paths import strip_types
 from app_framework.web.application.route_tree import OwnRoute
 from app_framework.web.openapi import SECURITY_SCHEMES, Access, complete
 from app_framework.web.routing import open_all
@@ -94,13 +94,13 @@ class Descriptions:
     def _by_operation(self) -> dict[tuple[str, str], OwnRoute]:
         """The routes of the application by path and method, as a description writes them."""
         routes = reversed(list(self._owners.tree)) if self._owners.is_shared else ()
-        return {(_without_types(each.path), method): each for each in routes for method in each.methods}
+        return {(strip_types(each.path), method): each for each in routes for method in each.methods}
 
     def _with_applications(self, schema: Schema) -> Schema:
         """Add the descriptions of all FastAPI applications that have one."""
         for mount in self._owners.tree if self._owners.is_shared else ():
             if isinstance(mount.app, FastAPI) and mount.app.openapi_url:
-                merge(schema, mount.app.openapi(), _without_types(mount.path), self._secure)
+                merge(schema, mount.app.openapi(), strip_types(mount.path), self._secure)
         return schema
 
     def _secure(self, path: str, method: str, operation: Schema) -> None:
@@ -184,8 +184,3 @@ def _free_name(name: str, taken: set[Any]) -> str:
 def _operations(schema: Schema) -> Iterator[tuple[str, str, Schema]]:
     for path, item in schema.get("paths", {}).items():
         yield from ((path, method, each) for method, each in item.items() if isinstance(each, dict))
-
-
-def _without_types(path: str) -> str:
-    """Return a template as OpenAPI writes it: ``{name}`` for ``{name:path}``."""
-    return re.sub(r":\w+\}", "}", path)

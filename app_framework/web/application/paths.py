@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
@@ -39,3 +40,8 @@ def covers(below: Iterable[str], path: str) -> bool:
     (True, False)
     """
     return any(path == each or path.startswith(f"{each}/") for each in below)
+
+
+def strip_types(path: str) -> str:
+    """Return a template as OpenAPI writes it: ``{name}`` for ``{name:path}``."""
+    return re.sub(r":\w+\}", "}", path)

@@ -11,6 +11,7 @@ from app_framework.boot import EndpointRegistry
 
 if TYPE_CHECKING:
     from app_framework.security import Principal
+    from app_framework.web.access import AccessCheck
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +86,10 @@ class StudioSection(ABC):
         """Return the section as JSON, for the JSON form of the page."""
         return {"title": self.title, "items": [asdict(item) for item in await self.items(base_url)]}
 
+    def _list_other_nodes(self, access: AccessCheck) -> Mapping[str, str]:
+        """Return the URLs of the other nodes by name, if the section knows them and the user may."""
+        return {}
+
 
 _ENDPOINTS = {
     "health": "Health of this node and its components",
@@ -94,6 +99,9 @@ _ENDPOINTS = {
     "configprops": "Bound configuration, with the origin of each value",
     "env": "All property sources",
     "loggers": "View and change log levels",
+    "logs": "The latest log lines",
+    "messages": "Backlogs and dead letters",
+    "scheduledtasks": "Last and next runs of scheduled tasks",
     "metrics": "Application metrics",
     "prometheus": "Metrics in Prometheus format",
     "mappings": "Every route with its handler",
@@ -141,6 +149,11 @@ class ActuatorSection(StudioSection):
         """Return one entry for each exposed endpoint."""
         base = self._registry.base_path
         return [
-            StudioItem(endpoint.id.capitalize(), f"{base}/{endpoint.id}", _ENDPOINTS.get(endpoint.id, ""))
+            StudioItem(
+                endpoint.id.capitalize(),
+                f"{base}/{endpoint.id}",
+                _ENDPOINTS.get(endpoint.id, ""),
+                folded="Actuator endpoints (JSON)",
+            )
             for endpoint in sorted(self._registry.exposed, key=lambda each: (each.id != "health", each.id))
         ]

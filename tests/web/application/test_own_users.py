@@ -74,6 +74,7 @@ def test_no_rule_of_the_application_opens_a_route_that_writes_or_administers(pat
         asked = [
             (method, re.sub(r"\{[^}]*\}", "sales", each.pattern))
             for each in context[WebApp].mappings
+            if not each.is_own
             for method in each.methods
         ]
         closed = [each for each in asked if AccessRules().needs(*each) in (Role.WRITER, Role.ADMIN)]

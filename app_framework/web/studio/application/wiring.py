@@ -1,0 +1,182 @@
+"""The content of the pages about what the start decided: components, conditions, configuration and routes."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+
+from app_framework.boot.actuator import UnknownNameError
+from app_framework.web.studio.application.formats import format_value
+from app_framework.web.studio.application.visit import Json, Visit, unwrap_context
+
+_CORE = frozenset({"actuator", "health", "logging", "metrics", "scheduling"})
+"""The auto-configurations without which a node with a web server does not start."""
+
+
+async def describe_components(visit: Visit) -> Json:
+    """Return the components that match the search, the user's own first, or the one in `name` with its neighbours."""
+    if (answer := await visit.read("beans")) is None:
+        return {}
+    beans = {name: {"name": name, **bean} for name, bean in unwrap_context(answer)["beans"].items()}
+    needs = {name: {*bean["dependencies"], *bean["lazyDependencies"]} for name, bean in beans.items()}
+    for name, bean in beans.items():
+        for handler in bean["handlers"]:
+            needs.get(_find_component(handler), set()).add(name)
+        bean["handlers"] = {key: at for key, at in bean["handlers"].items() if _find_component(key) not in beans}
+    ordered = sorted(beans.values(), key=lambda bean: not bean["own"])
+    if name := visit.get("name"):
+        if name not in beans:
+            raise UnknownNameError("component", name, beans)
+        return {
+            "component": beans[name],
+            "needs": [each for each in ordered if each["name"] in needs[name]],
+            "usedBy": [each for each in ordered if name in needs[each["name"]]],
+        }
+    users = Counter(name for each in needs.values() for name in each)
+    rows = [
+        {**each, "needs": len(needs[each["name"]]), "usedBy": users[each["name"]] + len(each["handlers"])}
+        for each in ordered
+        if _is_shown(visit, each) and visit.matches(each["name"], each["type"], each["resource"])
+    ]
+    return visit.paginate(rows)
+
+
+def _find_component(handler: str) -> str:
+    """Return the component of a handler that is a marked method; empty for a function.
+
+    >>> _find_component("method invoices.bill"), _find_component("main.list_orders")
+    ('invoices', '')
+    """
+    return handler.rpartition(" ")[2].rpartition(".")[0] if " " in handler else ""
+
+
+def _is_shown(visit: Visit, row: Json) -> bool:
+    return visit.get("show") != ("framework" if row["own"] else "own")
+
+
+async def describe_conditions(visit: Visit) -> Json:
+    """Return the decisions. Those about the beans of an auto-configuration are below it, unless they are searched."""
+    if (answer := await visit.read("conditions")) is None:
+        return {}
+    search = visit.get("search").casefold()
+    decisions = [*_list_decisions(answer), *_list_undecided(answer)]
+    decisions.sort(key=lambda each: (each["name"] != search, not each["own"], search not in each["name"], each["name"]))
+    if not search and not visit.get("show"):
+        tops = {each["name"]: each for each in decisions if not each["own"] and not each["parent"]}
+        for each in decisions:
+            if each["parent"] in tops:
+                tops[each["parent"]].setdefault("beans", []).append(each)
+        decisions = [each for each in decisions if each["parent"] not in tops]
+    rows = [
+        each
+        for each in decisions
+        if visit.get("show") != ("off" if each["on"] else "on")
+        and visit.matches(
+            each["name"], each["description"], *each["remedies"], *(reason["message"] for reason in each["reasons"])
+        )
+    ]
+    return visit.paginate(rows)
+
+
+def _list_decisions(answer: Json) -> Iterator[Json]:
+    report = unwrap_context(answer)
+    negative = report["negativeMatches"]
+    # A bean that lacks a component is turned on by whatever turns on that component.
+    indirect: dict[str, list[str]] = {}
+    for each in answer["subjects"].values():
+        for provided in each["provides"]:
+            indirect.setdefault(f"on_component({provided})", []).extend(each["remedies"])
+    for name, subject in answer["subjects"].items():
+        owner, is_on = subject["autoConfiguration"], name not in negative
+        reasons = report["positiveMatches"].get(name, []) if is_on else negative[name]["notMatched"]
+        if subject["blockedBy"] in negative:
+            reasons = [*reasons, *negative[subject["blockedBy"]]["notMatched"]]
+        if owner is None and not reasons:
+            continue  # a plain component
+        changes = subject["remedies"] or [each for one in reasons for each in indirect.get(one["condition"], ())]
+        remedies = [each[:1].upper() + each[1:] for each in dict.fromkeys(changes)]
+        if is_on:
+            remedies = [f"Add `{name}` to `app.autoconfigure.exclude`"] if name == owner and name not in _CORE else []
+            remedies[:0] = filter(None, (_advise_against(each["condition"], each["message"]) for each in reasons))
+        yield {
+            "name": name,
+            "on": is_on,
+            "own": owner is None,
+            "parent": None if owner == name else owner,
+            "description": subject["description"].replace("``", "`"),
+            "resource": subject["resource"],
+            "reasons": reasons,
+            "remedies": remedies,
+        }
+
+
+def _advise_against(condition: str, message: str) -> str:
+    """Return the change after which a condition no longer matches; empty if none is known."""
+    if found := re.fullmatch(r"on_property\(([^=]+)(=.*)?\)", condition):
+        if found[2]:
+            return f"Set `{found[1]}` to another value"
+        is_switch = re.search(r"(which is enough|found '?(true|on|yes|1)'?)$", message, re.IGNORECASE)
+        return f"Set `{found[1]}` to `false`" if is_switch else f"Remove `{found[1]}`"
+    if found := re.fullmatch(r"on_missing_component\((.+)\)", condition):
+        return f"Define your own `{found[1]}`"
+    return ""
+
+
+def _list_undecided(answer: Json) -> Iterator[Json]:
+    """Yield the auto-configurations whose conditions were never evaluated."""
+
+    def describe(name: str, reason: str, remedy: str) -> Json:
+        explanation = {"description": "", "reasons": [{"condition": "", "message": reason}], "remedies": [remedy]}
+        return {"name": name, "on": False, "own": False, "parent": None, "resource": "", **explanation}
+
+    for name in unwrap_context(answer)["exclusions"]:
+        yield describe(name, "It is excluded", f"Remove `{name}` from `app.autoconfigure.exclude`")
+    for name in answer["disabled"]:
+        yield describe(name, "Auto-configuration is turned off", "Set `app.autoconfigure.enabled` to `true`")
+    for name, missing in answer["notInstalled"].items():
+        yield describe(name, f"{missing['starter']} is not installed", f"Run `{missing['command']}`")
+
+
+async def describe_configuration(visit: Visit) -> Json:
+    """Return the settings that a source sets. A search also finds those that have their default."""
+    if (answer := await visit.read("env", by=["key"])) is None:
+        return {}
+    has_defaults = visit.get("show") == "all" or visit.get("search")
+    rows = [
+        {"key": key, **values[0], "overrides": values[1:]}
+        for key, values in answer["properties"].items()
+        if (has_defaults or not values[0]["default"])
+        and (visit.get("show") != "overriding" or any(not each["default"] for each in values[1:]))
+        and visit.matches(key, format_value(values[0]["value"]), *(each["origin"] for each in values))
+    ]
+    rows.sort(key=lambda row: row["default"])
+    return {**visit.paginate(rows), "showsValues": answer["showsValues"]}
+
+
+async def describe_routes(visit: Visit) -> Json:
+    """Return a row for each method of each route, the user's own first."""
+    if (answer := await visit.read("mappings")) is None:
+        return {}
+    rows = [
+        {
+            "method": method,
+            "path": route["details"]["requestMappingConditions"]["patterns"][0],
+            "handler": route["handler"],
+            "own": route["own"],
+            "callers": _describe_callers(access),
+        }
+        for route in unwrap_context(answer)["mappings"]["dispatcherHandlers"]["webHandler"]
+        for method, access in route["access"].items()
+        if _is_shown(visit, route)
+    ]
+    rows.sort(key=lambda row: (not row["own"], row["path"]))
+    return visit.paginate(
+        [row for row in rows if visit.matches(row["method"], row["path"], row["handler"], row["callers"])]
+    )
+
+
+def _describe_callers(access: Json) -> str:
+    needs = [f"role {access['role']}"] if access["role"] else []
+    needs += [f"group {' or '.join(each)}" for each in access["groups"]]
+    return ", and ".join(needs) or ("any logged-in user" if access["login"] else "anyone")
