@@ -4,6 +4,7 @@ management:
   endpoints:
     web: {exposure: {include: ["*"]}}
   endpoint:
+    env: {show-values: always}
     health: {show-details: always}
 logging:
   level:

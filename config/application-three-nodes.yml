@@ -56,6 +56,7 @@ logging:
     app_framework.distribution: WARNING
 management:
   endpoints:
-    web: {exposure: {include: [health, info, metrics]}}
+    web: {exposure: {include: ["*"]}}   # for the pages of /studio/application
   endpoint:
+    env: {show-values: always}
     health: {show-details: always}      # the part "cluster" says who leads and what may still die

@@ -232,6 +232,7 @@ NYC Ops is running on three nodes, each with the flights out of one airport. Pre
   all of them {first.url}/cubes/nyc       the same from any node
   one answer  {first.url}/ops/worst-origin?month=7
   API docs    {first.url}/docs
+  the wiring  {first.url}/studio/application
   health      {first.url}/actuator/health
 
 Write a note on one node, see a total over all three change, end the node, see what is refused, and start it again:

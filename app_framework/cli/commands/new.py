@@ -46,7 +46,7 @@ def command(name: str, starter: bool, sql: bool) -> None:
         click.echo(path.as_posix())
     if not starter:
         _write_schema(folder)
-    run = "" if starter else "  af run main:app\n"
+    run = "" if starter else "  af run main:app --reload --profile dev\n"
     say(f'\nNext:\n\n  cd {folder}\n  pip install -r requirements.txt -e ".[dev]"\n{run}  python -m pytest\n')
 
 
