@@ -71,7 +71,7 @@ def properties_page() -> str:
         "Every property, by section. A key is written in kebab-case; in YAML with dots or nested, as a variable in "
         "capitals with `_` (`APP_SERVER_PORT`), on the command line as `--server.port=0`. `<name>` is yours to choose, "
         "`[n]` is a position in a list. The same as a JSON Schema: `af config schema`. The rules: "
-        "[configuration](../concepts/configuration.md)."
+        "[configuration](configuration.md)."
     )
     return _page("Properties", intro, *sections)
 
@@ -212,7 +212,7 @@ def conditions_page() -> str:
     intro = (
         "A condition decides whether an auto-configuration, a component or a bean counts. Each leaves an outcome: a "
         "sentence, and the place of the value that decided. Several must all match; `all_of`, `any_of` and `none_of` "
-        "combine them. How they are used: [starters and conditions](../concepts/starters-and-conditions.md)."
+        "combine them. How they are used: [starters and conditions](../concepts/application.md#starters)."
     )
     return _page("Conditions", intro, *(_condition(name) for name in found), _auto_configurations())
 

@@ -11,15 +11,21 @@ from docs.generate import PAGES
 from tests.docs.page import ROOT
 
 BY_HAND = (
+    "configuration.md",
     "data-folder.md",
     "distribution-test-helper.md",
     "file-formats.md",
     "glossary.md",
+    "lifecycle.md",
     "measures.md",
+    "messaging.md",
+    "migrations.md",
     "rewrites.md",
     "simulated-clusters.md",
+    "transactions.md",
     "trees.md",
     "type-hints.md",
+    "web-server.md",
 )
 """Pages whose blocks run instead."""
 

@@ -89,9 +89,9 @@ def test_events_feed_a_table_once(sqlite: str) -> None:
 @pytest.mark.slow
 def test_the_recipe_for_faststream(sqlite: str, jetstream: JetStream, monkeypatch: pytest.MonkeyPatch) -> None:
     brokers = pytest.importorskip("faststream.nats", reason="needs FastStream: make peers")
-    page = Path(__file__).parents[2] / "docs" / "how-to" / "send-events-to-other-systems.md"
+    page = Path(__file__).parents[2] / "docs" / "how-to" / "use-the-messenger.md"
     monkeypatch.setitem(sys.modules, "events", SimpleNamespace(InvoiceSent=OrderPlaced))
-    Path("bridge.py").write_text(next(each.text for each in blocks(page) if each.file))
+    Path("bridge.py").write_text(next(each.text for each in blocks(page) if each.file == "bridge.py"))
     runner = make_runner(sqlite, Invoices, runpy.run_path("bridge.py")["Bridge"])
     jetstream.call(lambda client: client.jetstream().add_stream(name="INVOICES", subjects=["log.invoices"]))
     for number in (7, 7, 8):

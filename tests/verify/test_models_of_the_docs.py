@@ -24,8 +24,8 @@ SAMPLE = ROOT / "sample_app" / "data" / "nycflights13"
 SET = {"${ASSISTANT_TOKEN}": "secret-of-the-assistant", "${cluster.node.name}": "node3"}
 """Values that a page sets outside its file."""
 
-ELSEWHERE = ("engines:", "sql:")
-"""The sections of models whose rows are in other databases."""
+ELSEWHERE = ("\nengines:", "\nsql:", "source: {sql:")
+"""The signs of models whose rows are in other databases."""
 
 LANGUAGE = "measures.md"
 OTHER_CUBES = ("stock.yml", "balances.yml", "python.yml")
@@ -37,7 +37,7 @@ def models() -> Iterator[object]:
     for page in sorted((ROOT / "docs").glob("*/*.md")):
         common: dict[str, Any] = {}
         for block in blocks(page) if page.parent.name != "internals" else ():
-            if block.language != "yaml" or any(f"\n{section}" in f"\n{block.text}" for section in ELSEWHERE):
+            if block.language != "yaml" or any(sign in f"\n{block.text}" for sign in ELSEWHERE):
                 continue
             text = block.text
             if "\nschemas:" in text and "cubes:" in text:
