@@ -31,9 +31,7 @@ PROCESSES_MAX = 1
 LATER = (
     "build-a-profit-and-loss-statement.md",
     "coming-from-other-systems.md",
-    "feed-a-table.md",
-    "follow-a-cube.md",
-    "query-documents.md",
+    "continuous-queries.md",
     "use-documents-over-http.md",
 )
 """Further pages that `make test` leaves out. Other pages start a node with documents, and one whose rows change."""

@@ -12,19 +12,26 @@ from tests.docs.page import ROOT
 
 BY_HAND = (
     "configuration.md",
+    "continuous-queries.md",
     "data-folder.md",
     "distribution-test-helper.md",
+    "engines.md",
     "file-formats.md",
     "glossary.md",
     "lifecycle.md",
     "measures.md",
     "messaging.md",
     "migrations.md",
+    "models.md",
+    "queries.md",
     "rewrites.md",
     "simulated-clusters.md",
+    "sources.md",
+    "sql.md",
     "transactions.md",
     "trees.md",
     "type-hints.md",
+    "verification.md",
     "web-server.md",
 )
 """Pages whose blocks run instead."""

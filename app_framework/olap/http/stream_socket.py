@@ -2,7 +2,7 @@
 
 At most one message of each query waits to be written. So a slow client gets fewer messages, always with the newest
 state. Replies wait in a short queue. When it is full, nothing more is read from the client.
-`docs/how-to/follow-a-cube.md` describes the messages.
+`docs/reference/continuous-queries.md` describes the messages.
 """
 
 from __future__ import annotations
