@@ -389,7 +389,7 @@ class ClusterAutoConfiguration:
         return FailureAnalysis(
             f"The servers {', '.join(error.servers)}{where} cannot keep the cluster's decisions: {error.reason}.",
             "Enable JetStream on them (jetstream {} in their configuration, or -js), start a majority of them, and "
-            "give the user the permissions that docs/reference/messaging.md lists. Or remove nats.servers: then "
+            "give the user the permissions that docs/how-to/use-the-messenger.md lists. Or remove nats.servers: then "
             "each node runs its own.",
         )
 
