@@ -24,6 +24,7 @@ from app_framework._internal.error_monitors import find_recording_span
 from app_framework.boot import ApplicationContext
 from app_framework.errors import near_matches
 from app_framework.web.app import Direct, Later
+from app_framework.web.application.description_threads import describe_in_thread
 from app_framework.web.application.ownership import ASSETS, DOCS, STUDIO_DOCS, Owners
 from app_framework.web.application.paths import covers, routed_path
 from app_framework.web.application.route_tree import serves_frontend
@@ -144,6 +145,8 @@ def _add_own_routes(api: FastAPI, owners: Owners, handlers: ExceptionHandlers) -
     api.router.lifespan_context, api.router.on_startup, api.router.on_shutdown = lifespan, [], []
     api.router.routes.extend([*map(_SharedMount, sources.at_root[:-1]), *sources.at_root[-1:]])
     for mounted in (each.app for each in owners.tree if isinstance(each.app, Starlette)):
+        if isinstance(mounted, FastAPI):
+            describe_in_thread(mounted)
         for error, handler in ({Exception: _answer} | handlers.by_type).items():
             if error is not Exception or 500 not in mounted.exception_handlers:  # both keys mean the same
                 mounted.exception_handlers.setdefault(error, handler)

@@ -9,6 +9,7 @@ from fastapi import APIRouter
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
+from app_framework.web.application.description_threads import DESCRIBING
 from app_framework.web.application.paths import ON_MANAGEMENT_PORT
 from app_framework.web.studio.frame import describe_node
 
@@ -39,14 +40,16 @@ def docs_router(context: ApplicationContext, descriptions: Callable[[], Descript
 
     @router.get("/openapi.json")
     @router.get("/studio/openapi.json")
-    async def describe_api(request: Request) -> Response:
+    def describe_api(request: Request) -> Response:
         """Return the description."""
-        return _answer(request, descriptions().application if is_public(request) else request.app.openapi())
+        with DESCRIBING:
+            return _answer(request, descriptions().application if is_public(request) else request.app.openapi())
 
     @router.get("/studio/application/openapi.json")
-    async def describe_application(request: Request) -> Response:
+    def describe_application(request: Request) -> Response:
         """Return the description of the application's routes alone, for client generators."""
-        return _answer(request, descriptions().application)
+        with DESCRIBING:
+            return _answer(request, descriptions().application)
 
     return router
 

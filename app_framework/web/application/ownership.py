@@ -207,13 +207,16 @@ class Owners:
         prefix = self._prefix_of(path)
         if prefix is None or (self.has_own_docs and prefix in DOCS):
             return False
+        is_reserved = covers(self._reserved, path)
+        if is_reserved and not self.tree.may_spell_out(prefix, path):
+            return True  # without a search, so that probes do not get slower with each route of the application
         found = self.tree.find(scope)
         if prefix == ASSETS:
             return path in self._assets and not (found is not None and _has_file(found, path))
         # Of several applications, none can describe all routes.
         if found is not None and found.spells_out(prefix) and (found.is_of_router or path not in self._docs):
             return False
-        if covers(self._reserved, path):
+        if is_reserved:
             return True
         if found is not None and found.is_of_router:
             return False

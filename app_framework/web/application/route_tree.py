@@ -61,6 +61,7 @@ class RouteTree:
         apps = [each.app.router if isinstance(each.app, Starlette) else each.app for each in self._at_root]
         self._routers = [each for each in (*sources.routers, *apps) if isinstance(each, APIRouter)]
         self.has_guards = any(each.guards for each in self)
+        self._beginnings: dict[str, tuple[str, ...]] = {}
 
     def find(self, scope: Scope) -> OwnRoute | None:
         """Return the route that answers a request, else the mount that gets it. HEAD also finds routes for GET."""
@@ -68,6 +69,16 @@ class RouteTree:
         if scope.get("method") == "HEAD" and (found is None or found.app is not None):
             return self._find({**scope, "method": "GET"})
         return found
+
+    def may_spell_out(self, prefix: str, path: str) -> bool:
+        """Return False if it is certain that no route both spells out a prefix of the node and fits a path."""
+        if prefix not in self._beginnings:
+            self._beginnings[prefix] = tuple(
+                prefix if _matches_by_itself(each.route.original_route) else each.path.partition("{")[0]
+                for each in self
+                if each.spells_out(prefix)
+            )
+        return path.startswith(self._beginnings[prefix])
 
     def has_frontend(self, scope: Scope) -> bool:
         """Return whether files of `app.frontend(…)` answer a request that no route fits."""

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 import re
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
 from fastapi import APIRouter, Depends, FastAPI
 from fastapi.security import OAuth2PasswordBearer
-from pydantic import create_model
+from pydantic import BaseModel, create_model
 from starlette.routing import Mount
 
 from tests.web.application.test_own_users import EVERYTHING, guarded, of, serving as secured, show_token
@@ -41,6 +43,28 @@ def test_an_application_that_hides_its_description_shows_none(path: str) -> None
     with serving(shop("price", openapi_url=None)) as client:
         assert client.get(path).status_code == 404
         assert client.get(f"/studio{path}").status_code == 200
+
+
+@pytest.mark.parametrize("kind", [APIRouter, FastAPI])
+@pytest.mark.parametrize("path", ["/openapi.json", "/studio/application/openapi.json"])
+def test_probes_are_answered_while_a_description_is_created(kind: type[APIRouter | FastAPI], path: str) -> None:
+    begun, probed = threading.Event(), threading.Event()
+
+    def wait_for_probe(_: object) -> None:
+        begun.set()
+        assert probed.wait(20)
+
+    class Slow(BaseModel, json_schema_extra=wait_for_probe):
+        pass
+
+    own = kind()
+    own.get("/slow", response_model=Slow)(mine)
+    with serving(own) as client, ThreadPoolExecutor() as threads:
+        described = threads.submit(client.get, path)
+        assert begun.wait(20)
+        assert client.get("/actuator/health/liveness").status_code == 200
+        probed.set()
+        assert "/slow" in described.result().json()["paths"]
 
 
 def test_several_sources_are_merged_and_keep_their_types() -> None:

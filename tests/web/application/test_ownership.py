@@ -16,7 +16,7 @@ from starlette.middleware import Middleware
 from starlette.middleware.base import BaseHTTPMiddleware
 from starlette.middleware.cors import CORSMiddleware
 from starlette.middleware.gzip import GZipMiddleware
-from starlette.routing import Mount
+from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
 from app_framework import Autowired, bean, component
@@ -281,3 +281,18 @@ def test_the_origins_of_the_application_count_for_its_paths(place: str) -> None:
         assert {each.headers["access-control-allow-origin"] for each in answers} == {SHOP["Origin"]}
         assert client.post("/orders", headers={"Origin": "https://evil.example"}).status_code == 403
         assert client.post("/api/cluster/stop", headers=SHOP).status_code == 403
+
+
+def test_a_probe_does_not_search_the_routes_of_the_application() -> None:
+    asked = []
+
+    class Watched(Route):
+        def matches(self, scope: Any) -> Any:
+            asked.append(scope["path"])
+            return super().matches(scope)
+
+    routes = [Watched(path, lambda _: PlainTextResponse("mine")) for path in ("/actuator/health/own", "/{a}/{b}/{c}")]
+    with serving(FastAPI(routes=[*routes])) as client:
+        assert client.get("/actuator/health/liveness").json() == {"status": "UP"}
+        assert client.get("/actuator/health/own").text == "mine"
+    assert set(asked) == {"/actuator/health/own"}

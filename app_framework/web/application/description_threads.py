@@ -1,0 +1,33 @@
+"""Creates API descriptions outside the event loop: with thousands of routes, the first one takes seconds."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable, Coroutine
+from functools import partial
+from typing import Any
+
+from fastapi import FastAPI
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route, request_response
+
+DESCRIBING = threading.Lock()
+"""Lets simultaneous requests wait for the first description, instead of each creating one."""
+
+
+def describe_in_thread(app: FastAPI) -> None:
+    """Move FastAPI's own handler of `/openapi.json` to a thread. It is a coroutine that awaits nothing."""
+    for route in app.routes:
+        if (
+            type(route) is Route
+            and route.path == app.openapi_url
+            and route.endpoint.__module__ == "fastapi.applications"
+        ):
+            route.app = request_response(partial(_describe, route.endpoint))
+
+
+def _describe(handler: Callable[[Request], Coroutine[Any, Any, Response]], request: Request) -> Response:
+    with DESCRIBING:
+        return asyncio.run(handler(request))
