@@ -6,9 +6,11 @@ import importlib.util
 import subprocess
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 
 import pytest
 
+from benchmarks.applications.installation import install_starter
 from tests.architecture.source_tree import PACKAGE, ROOT, modules
 
 pytestmark = pytest.mark.acceptance  # `make check` runs them, too
@@ -143,6 +145,26 @@ def test_health_checks_of_a_node_without_own_routes_load_no_fastapi() -> None:
     assert {f"{PACKAGE}.{name}" for name in UNUSED_BY_A_SMALL_NODE} & loaded == set()
 
 
+WEB_START_MODULES_MAX = 190
+"""Each of our modules adds about a millisecond to a start. Before raising this, run the benchmark `web-start`."""
+WEB_START_PACKAGES = {"_internal", "boot", "errors", "security", "web"}
+WEB_START_OTHERS = {
+    *("backup", "backup.autoconfigure", "backup.http", "backup.http.autoconfigure", "backup.properties"),
+    *("backup.source", "cluster", "cluster.http", "cluster.http.autoconfigure", "login", "login.autoconfigure"),
+}
+"""The auto-configurations that `web` includes."""
+
+
+def test_a_start_with_only_the_starter_web_stays_within_its_budget(tmp_path: Path) -> None:
+    script = START.replace("sample_app.main", "benchmarks.subjects.wired_route")
+    loaded = set(run(script, python=install_starter("web", tmp_path)).split())
+    ours = {name.removeprefix(f"{PACKAGE}.") for name in loaded if name.startswith(f"{PACKAGE}.")}
+    assert "web.uvicorn_server" in ours
+    assert {name for name in ours if name.partition(".")[0] not in WEB_START_PACKAGES} <= WEB_START_OTHERS
+    assert loaded & {*A_START_MAY_NOT_LOAD, *ENGINES, "cryptography", "sqlalchemy", "sqlite3", "websockets"} == set()
+    assert len(ours) <= WEB_START_MODULES_MAX
+
+
 def loaded_by_a_start() -> set[str]:
     return set(run(START).split())
 
@@ -165,9 +187,9 @@ def loaded_by(names: Sequence[str]) -> dict[str, set[str]]:
     return {name: set(libraries) for name, *libraries in lines}
 
 
-def run(script: str, *arguments: str) -> str:
+def run(script: str, *arguments: str, python: str = sys.executable) -> str:
     done = subprocess.run(
-        [sys.executable, "-c", script, *arguments], cwd=ROOT, capture_output=True, text=True, check=False, timeout=300
+        [python, "-c", script, *arguments], cwd=ROOT, capture_output=True, text=True, check=False, timeout=300
     )
     assert done.returncode == 0, done.stderr
     return done.stdout
