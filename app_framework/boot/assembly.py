@@ -433,7 +433,7 @@ def _define(candidate: Candidate, assembly: Assembly) -> None:
         return  # it was given twice, for example because one source module imports it from another
     taken = definitions.get(definition.name)
     is_users = not is_ours(definition)
-    namesakes = [each for each in definitions.values() if each.alias == definition.name] if is_users else []
+    namesakes = definitions.find_by_alias(definition.name) if is_users else []
     if any(_is_same(each, definition) for each in (taken, *namesakes) if each is not None):
         return  # it was given twice
     if candidate.is_dispensable:

@@ -198,9 +198,12 @@ class Definitions(dict[str, Definition]):
     def __init__(self) -> None:
         super().__init__()
         self._by_class: dict[str, dict[str, None]] = {}  # the names of the components, by the name of each class
+        self._by_alias: dict[str, dict[str, None]] = {}
 
     def __setitem__(self, name: str, definition: Definition) -> None:
         super().__setitem__(name, definition)
+        if definition.alias:
+            self._by_alias.setdefault(definition.alias, {})[name] = None
         for base in definition.provided_class.__mro__:
             self._by_class.setdefault(base.__qualname__, {})[name] = None
             if base is not object and base.__module__ in STANDARD_MODULES:
@@ -215,6 +218,7 @@ class Definitions(dict[str, Definition]):
         kept = list(definitions)
         self.clear()
         self._by_class.clear()
+        self._by_alias.clear()
         for each in kept:
             self.add(each)
 
@@ -223,6 +227,10 @@ class Definitions(dict[str, Definition]):
         copied = Definitions()
         copied.reset(self.values())
         return copied
+
+    def find_by_alias(self, alias: str) -> list[Definition]:
+        """Return the definitions that have an alias."""
+        return [self[name] for name in self._by_alias.get(alias, ()) if self[name].alias == alias]
 
     def providing(self, wanted: Any) -> list[Definition]:
         """Return the definitions that satisfy a type, or a class that is named as ``module:Class``."""
