@@ -27,7 +27,7 @@ from app_framework.boot.config.property_source import (
     variable_name,
 )
 from app_framework.boot.config.shape import ANYTHING, Canonical, Shape, unknown_key
-from app_framework.boot.config.yaml_source import text_value
+from app_framework.boot.config.text_values import text_value
 from app_framework.boot.origin import Origin
 from app_framework.errors import near_matches
 

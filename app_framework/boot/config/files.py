@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from app_framework.boot.config import external
 from app_framework.boot.config.app_properties import OWN_MODELS
@@ -17,8 +18,10 @@ from app_framework.boot.config.external import EnvFile, find_path, read_env_file
 from app_framework.boot.config.placeholders import Placeholders
 from app_framework.boot.config.property_source import ConfigValue, KeyPath, PropertySource, empty, merged
 from app_framework.boot.config.shape import Canonical, shape_of_models
-from app_framework.boot.config.yaml_source import YamlText, read_yaml
 from app_framework.boot.origin import Origin
+
+if TYPE_CHECKING:
+    from app_framework.boot.config.yaml_source import YamlText
 from app_framework.errors import UserError, near_matches, plain_words
 
 INLINE = "<inline>"
@@ -218,7 +221,7 @@ def _application_json(
     if not environ.get(name, "").strip():
         return None, ()
     source = f"environment variable {name}"
-    text = read_yaml(environ[name], source)
+    text = _read_yaml(environ[name], source)
     root = empty(Origin(source))
     for document in text.documents:
         root = merged(root, document)
@@ -404,7 +407,7 @@ class ConfigFiles:
 
     def text(self, name: str, text: str) -> None:
         """Read YAML that is not in a file."""
-        self._documents(name, read_yaml(text, name), name, self._directory, specific=False)
+        self._documents(name, _read_yaml(text, name), name, self._directory, specific=False)
 
     def imports(self, value: ConfigValue, base: Path, specific: bool = False) -> None:
         """Read the files that an ``app.config.import`` names, in its order."""
@@ -444,7 +447,9 @@ class ConfigFiles:
         except OSError as error:
             reason, action = f"the file cannot be read: {error.strerror}", "Give the process permission to read it."
         else:
-            return read_yaml(text, name, path.absolute())
+            return _read_yaml(text, name, path.absolute())
+        from app_framework.boot.config.yaml_source import YamlText
+
         return YamlText((), (ConfigProblem("bad-file", reason, Origin(name, path=path), action=action),))
 
     def _documents(self, name: str, text: YamlText, identity: Path | str, base: Path, specific: bool) -> None:
@@ -563,7 +568,7 @@ class ConfigFiles:
             return
         self._loaded.add(source)
         if name in self._environ:
-            self._documents(source, read_yaml(self._environ[name], source), source, base, specific)
+            self._documents(source, _read_yaml(self._environ[name], source), source, base, specific)
         elif not optional:
             near = near_matches(name, self._environ)
             message = f"the environment variable '{name}' to import is not set"
@@ -682,3 +687,9 @@ def _nested(file: Path, name: str, origin: Origin) -> ConfigValue:
     for step in reversed(name.replace("/", ".").replace("\\", ".").split(".")):
         value = ConfigValue({step: value}, origin, origin)
     return value
+
+
+def _read_yaml(text: str, source: str, path: Path | None = None) -> YamlText:
+    from app_framework.boot.config.yaml_source import read_yaml  # an application without YAML does not import PyYAML
+
+    return read_yaml(text, source, path)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from app_framework.boot.config.errors import ConfigProblem, is_secret_name
 from app_framework.boot.config.property_source import ConfigValue, KeyPath, dotted
 from app_framework.boot.config.shape import ANYTHING, Shape
-from app_framework.boot.config.yaml_source import text_value
+from app_framework.boot.config.text_values import text_value
 from app_framework.errors import near_matches
 
 _OPEN, _CLOSE, _ESCAPED = "${", "}", "\\${"
