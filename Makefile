@@ -87,7 +87,7 @@ soak: $(READY) ## run the property tests and the soak tests on seeds by the thou
 
 peers: $(PEERS) ## install the engines that some tests and the benchmarks need
 
-bench: $(READY) $(PEERS) ## measure ratios against raw engines, write benchmarks/results.md
+bench: $(READY) $(PEERS) .make/spark ## measure ratios against raw engines, write benchmarks/results.md
 	@exec $(BIN)/python -m benchmarks $(ARGS)
 
 docs: $(READY) ## write the generated pages again, then check every link and example
@@ -148,7 +148,7 @@ $(PEERS): $(READY)
 
 # The client of its engine reads its own libraries after those of .venv.
 .make/spark: | $(READY)
-	@echo "installing Spark for the tests of cubes over it (once, 450 MB)" >&2
+	@echo "installing Spark for tests and benchmarks of cubes over it (once, 450 MB)" >&2
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --target $@ "pyspark[connect]==4.3.0" \
 		|| { rm -rf $@; echo "it could not be installed" >&2; }
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from statistics import quantiles
 from tempfile import TemporaryDirectory
 from typing import Any
+from unittest.mock import patch
 
 import clickhouse_connect
 import pyarrow as pa
@@ -29,32 +31,41 @@ from benchmarks.start import READY
 from benchmarks.trials import Bound, Figure, Tell
 from benchmarks.wire import KeepAlive, post
 
+DATA = ROOT / "sample_app/data/nycflights13"
+FLIGHTS = 336_776
 COPIES = 18
-"""The number of times that ClickHouse has each flight of the sample for a single query."""
+"""The number of times that an engine has each flight of the sample for a single query."""
 CLIENTS = 20
 TICK_S = 0.001
-QUESTION = {"measures": ["flights", "distance", "avg_dep_delay"], "levels": ["airline", "origin"], "totals": "all"}
+QUESTION = {
+    "measures": ["flights", "distance", "avg_dep_delay"],
+    "levels": ["airline", "origin"],
+    "totals": "all",
+    "timeout": "2m",
+}
 
 
 @contextlib.contextmanager
 def engine_queries() -> Iterator[Sequence[Case]]:
     """The same SQL twice: for an answer of the cube, and from the official client."""
     with _sample(COPIES) as (context, client, sent):
+        ask = partial(client.query_arrow, sent[-1].text, parameters=dict(sent[-1].values), settings=LIKE_DUCKDB)
+        ours = partial(time_ms, partial(ask_cube, context, QUESTION))
+        references = {"the same SQL with the official client": partial(time_ms, ask)}
+        title = f"Cube over {COPIES * FLIGHTS:,} rows in ClickHouse, two levels with all subtotals"
+        yield [Case("clickhouse", title, ours, references, Target(1.2))]
 
-        def ours_ms() -> float:
-            started = time.perf_counter()
-            context[Manager].query_sync("flights", CubeQuery.parse(QUESTION))
-            return (time.perf_counter() - started) * 1000
 
-        def client_ms() -> float:
-            started = time.perf_counter()
-            client.query_arrow(sent[-1].text, parameters=dict(sent[-1].values), settings=LIKE_DUCKDB)
-            return (time.perf_counter() - started) * 1000
+def time_ms(work: Callable[[], object]) -> float:
+    """Return the time that some work takes."""
+    started = time.perf_counter()
+    work()
+    return (time.perf_counter() - started) * 1000
 
-        ours_ms()
-        references = {"the same SQL with the official client": client_ms}
-        title = f"Cube over {COPIES * 336_776:,} rows in ClickHouse, two levels with all subtotals"
-        yield [Case("clickhouse", title, ours_ms, references, Target(1.2))]
+
+def ask_cube(context: ApplicationContext, question: Mapping[str, object]) -> None:
+    """Let the cube of the sample compute an answer."""
+    context[Manager].query_sync("flights", CubeQuery.parse(question))
 
 
 def engine_load(trials: int, tell: Tell) -> Sequence[Figure]:
@@ -79,19 +90,29 @@ def engine_load(trials: int, tell: Tell) -> Sequence[Figure]:
 
 def engine_memory(trials: int, tell: Tell) -> Sequence[Figure]:
     """Measure a node of its own after the same answers over few and over many facts."""
-    computed = {"define": {"band": {"expression": "strip_accents(origin)"}}, "levels": ["band"]}
-    found: dict[int, list[float]] = {1: [], COPIES: []}
-    for copies, sizes in found.items():
+    sizes = []
+    for copies in (1, COPIES):
+        tell(f"memory of a node over {copies * FLIGHTS:,} rows in ClickHouse")
         with _server(copies) as (address, _):
-            for trial in range(trials):
-                tell(f"memory of a node over ClickHouse {trial + 1} of {trials}")
-                command = python("-m", "benchmarks.subjects.engine_node", "{port}", address)
-                with served(command, READY) as node, KeepAlive(node.port) as link:
-                    link.p50_ms([post("/cubes/flights/query", {**QUESTION, **more}) for more in ({}, computed)])
-                    sizes.append(resident_memory_mb(node.pid))
+            sizes.append([measure_node_mb(QUESTION, url=address) for _ in range(trials)])
+    return compare_memory("ClickHouse", *sizes)
+
+
+def measure_node_mb(question: Mapping[str, object], **engine: str) -> float:
+    """Return the memory of a new node after two answers, one of them with a level that the engine lacks."""
+    computed = {"define": {"band": {"expression": "strip_accents(origin)"}}, "levels": ["band"]}
+    settings = [f"engines.warehouse.{name}={value}" for name, value in engine.items()]
+    command = python("-m", "benchmarks.subjects.engine_node", "{port}", *settings)
+    with served(command, READY) as node, KeepAlive(node.port) as link:
+        link.p50_ms([post("/cubes/flights/query", {**question, **more}) for more in ({}, computed)])
+        return resident_memory_mb(node.pid)
+
+
+def compare_memory(engine: str, few_mb: Sequence[float], many_mb: Sequence[float]) -> Sequence[Figure]:
+    """Return the figures of nodes over few and over many facts."""
     return [
-        Figure("Memory of a node over 336,776 rows in ClickHouse", found[1], "MB"),
-        Figure(f"… over {COPIES * 336_776:,} rows", found[COPIES], "MB", Bound(round(1.1 * max(found[1])))),
+        Figure(f"Memory of a node over {FLIGHTS:,} rows in {engine}", few_mb, "MB"),
+        Figure(f"… over {COPIES * FLIGHTS:,} rows", many_mb, "MB", Bound(round(1.1 * max(few_mb)))),
     ]
 
 
@@ -112,19 +133,28 @@ async def _delay_ms(context: ApplicationContext) -> float:
 def _sample(copies: int) -> Iterator[tuple[ApplicationContext, Any, list[EngineQuery]]]:
     """Yield the sample over ClickHouse, its client, and a list that gets each query."""
     with _server(copies) as (address, client):
-        sent: list[EngineQuery] = []
-
-        class Recorded(ClickHouse):
-            def run(self, query: EngineQuery, timeout_s: float, time_zone: str) -> pa.Table:
-                sent.append(query)
-                return super().run(query, timeout_s, time_zone)
-
-        auto = [DatabaseAutoConfiguration, EnginesAutoConfiguration, OlapAutoConfiguration]
-        runner = ContextRunner(auto=auto).directory(ROOT / "sample_app").profiles("clickhouse")
-        engine = Recorded(EngineSettings("warehouse", address, refresh_s=3600))
-        with runner.override(CellEngine, engine).run() as context:
-            context[Manager].query_sync("flights", CubeQuery.parse(QUESTION))  # also compares the keys
+        engine = ClickHouse(EngineSettings("warehouse", address, refresh_s=3600))
+        with record_queries(engine, QUESTION) as (context, sent):
             yield context, client, sent
+
+
+@contextlib.contextmanager
+def record_queries(
+    engine: CellEngine, question: Mapping[str, object]
+) -> Iterator[tuple[ApplicationContext, list[EngineQuery]]]:
+    """Yield the sample over an engine after its first answer, and a list that gets each query."""
+    sent: list[EngineQuery] = []
+    run = engine.run
+
+    def record(query: EngineQuery, timeout_s: float, time_zone: str) -> pa.Table:
+        sent.append(query)
+        return run(query, timeout_s, time_zone)
+
+    auto = [DatabaseAutoConfiguration, EnginesAutoConfiguration, OlapAutoConfiguration]
+    runner = ContextRunner(auto=auto).directory(ROOT / "sample_app").profiles("clickhouse")
+    with patch.object(engine, "run", record), runner.override(CellEngine, engine).run() as context:
+        ask_cube(context, question)  # also compares the keys
+        yield context, sent
 
 
 @contextlib.contextmanager
@@ -136,7 +166,7 @@ def _server(copies: int) -> Iterator[tuple[str, Any]]:
     ):
         address = f"clickhouse://127.0.0.1:{server.port}/default"
         client = clickhouse_connect.get_client(dsn=address)
-        for file in sorted((ROOT / "sample_app/data/nycflights13").glob("*.parquet")):
+        for file in sorted(DATA.glob("*.parquet")):
             rows = f"SELECT f.* FROM file('{file}') AS f, numbers({copies if file.stem == 'flights' else 1}) AS n"
             client.command(f"CREATE TABLE {file.stem} ENGINE = MergeTree ORDER BY tuple() AS {rows}")
         yield address, client

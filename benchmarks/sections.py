@@ -38,6 +38,7 @@ from benchmarks.readers import readers_and_writer
 from benchmarks.relational import relational_copy
 from benchmarks.relational_request import relational_request
 from benchmarks.request import autowired_request
+from benchmarks.spark import compare_with_spark
 from benchmarks.sql_answers import idle_connections, sql_over_the_wire
 from benchmarks.star.pivots import compare_pivots
 from benchmarks.star.queries import compare_star_queries
@@ -127,7 +128,8 @@ there, the cube has seen the 13 queries before and has finished building its agg
         """\
 The fact table has {rows} rows and 27 columns, is sorted by date, and is stored in a database file. The queries on
 flights use the sample application instead. An uncached query has a random filter, so that the response cache does not
-help. Polars, DataFusion and chdb hold the same data in the form that suits each of them best.""",
+help. Polars, DataFusion and chdb hold the same data in the form that suits each of them best. Spark is one process
+that reads Parquet files, and needs Java 17.""",
         {
             "cube": Comparison(lambda _: cube_queries(), 30),
             "suite": Comparison(engine_suite, 25),
@@ -148,6 +150,7 @@ help. Polars, DataFusion and chdb hold the same data in the form that suits each
             "sql-connections": Experiment(idle_connections, 1),
             "clickhouse-load": _without_facts(engine_load),
             "clickhouse-memory": _without_facts(engine_memory),
+            "spark": _without_facts(compare_with_spark, 5),
         },
     ),
     Section(

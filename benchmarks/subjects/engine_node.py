@@ -1,4 +1,4 @@
-"""The sample over ClickHouse, whose starter need not be installed. Arguments: the port, and the engine's address."""
+"""The sample over an engine, whose starter need not be installed. Arguments: the port, and settings as `name=value`."""
 
 from __future__ import annotations
 
@@ -11,9 +11,11 @@ from app_framework.engines.autoconfigure import EnginesAutoConfiguration
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
+from tests.engines.spark_server import find_client
 
 if __name__ == "__main__":
     auto = [DatabaseAutoConfiguration, EnginesAutoConfiguration, OlapAutoConfiguration, WebAutoConfiguration]
     runner = ContextRunner(auto).directory(Path(__file__).parents[2] / "sample_app").profiles("clickhouse")
-    with runner.properties({"server.port": sys.argv[1], "engines.warehouse.url": sys.argv[2]}).run():
+    find_client()
+    with runner.properties({"server.port": sys.argv[1], **dict(each.split("=", 1) for each in sys.argv[2:])}).run():
         signal.pause()
