@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from app_framework.olap.execution.external_engine import OutsideRows
     from app_framework.olap.execution.kept_calendars import CalendarReader, KeptCalendars
     from app_framework.olap.execution.kept_keys import KeptKeys, KeyReader
+    from app_framework.olap.execution.kept_trees import KeptTrees, TreeReader
     from app_framework.olap.execution.tree_nodes import NodeFinder
     from app_framework.olap.function_run import FunctionRun
     from app_framework.olap.model.aggregation import Aggregations
@@ -271,6 +272,13 @@ class Cube:
         from app_framework.olap.execution.kept_calendars import KeptCalendars
 
         return KeptCalendars()
+
+    @cached_property
+    def _trees(self) -> KeptTrees:
+        """The levels of the trees that recent queries have read."""
+        from app_framework.olap.execution.kept_trees import KeptTrees
+
+        return KeptTrees(self.database)
 
     @cached_property
     def _keys(self) -> KeptKeys:
@@ -680,9 +688,10 @@ class Cube:
         of_rows, is_plain, is_tuned = plan, False, False
         calendars: CalendarReader | None = None
         keys: KeyReader | None = None
+        trees: TreeReader | None = None
 
         def read(view: DataView) -> Reading[T]:
-            nonlocal of_rows, is_tuned, calendars, keys
+            nonlocal of_rows, is_tuned, calendars, keys, trees
             known = self._find_nodes(plan, view, cursor, query)
             of_rows = known.at(view.sources)
             calendars = self._read_calendars(cursor, plan, view, query.branch)
@@ -692,9 +701,11 @@ class Cube:
                 self._aggregating(query, cursor, query.timeout_s) as aggregate,
                 ExitStack() as reading,
             ):
-                is_tuned = not is_plain  # its own statements may fail, too
+                is_tuned, trees = not is_plain, None  # its own statements may fail, too
                 if keys := None if is_plain else self._read_keys(cursor, seen, view, query.branch):
                     final = reading.enter_context(keys.prepare(seen))
+                elif trees := None if is_plain else self._read_trees(cursor, seen, view, query.branch):
+                    final = self._tune(reading.enter_context(trees.prepare(seen)), cursor, view)
                 else:
                     final = seen if is_plain else self._tune(seen, cursor, view)
                 is_tuned = final is not seen
@@ -709,8 +720,9 @@ class Cube:
 
         def read_version() -> Reading[T]:
             reading = self.database.read(cursor, read, self._version_of(query), query.branch)
-            if reader := calendars or keys:  # those of a first attempt may have rows of two versions
-                reader.keep()
+            for reader in (calendars, keys, trees):  # those of a first attempt may have rows of two versions
+                if reader is not None:
+                    reader.keep()
             return reading
 
         with cursor.in_time_zone(plan.time_zone):
@@ -749,6 +761,15 @@ class Cube:
             return None
         pays = has_few_keys(plan) and self._optimizer.statistics.is_large(cursor.rows)
         return KeyReader(self._keys, cursor, view, branch) if self.rewrites.applies("kept-keys", pays=pays) else None
+
+    def _read_trees(self, cursor: Cursor, plan: QueryPlan, view: DataView, branch: str) -> TreeReader | None:
+        """Return the reader of the trees of a plan, None if it has none or its statement has to flatten them."""
+        if self.outside is not None or branch != MASTER or not (plan.of_rows and any(e.flat for e in plan.joins)):
+            return None
+        from app_framework.olap.execution.kept_trees import TreeReader
+
+        pays = self._optimizer.statistics.is_large(cursor.rows)
+        return TreeReader(self._trees, cursor, view.version) if self.rewrites.applies("kept-trees", pays=pays) else None
 
     def _aggregating(
         self, query: CubeQuery, cursor: Cursor, timeout_s: float = MEMBERS_TIMEOUT_S

@@ -54,7 +54,7 @@ class ReadableCube(Cube):
             rewrites=whole.rewrites,
         )
         # The users of a cube share one limit of memory. Keys are kept apart for each rule.
-        self._optimizer, self._keys = whole._optimizer, whole._keys
+        self._optimizer, self._keys, self._trees = whole._optimizer, whole._keys, whole._trees
 
     @property
     def aggregates(self) -> AggregateStore:

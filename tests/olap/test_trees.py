@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
+from contextlib import closing
 from random import Random
 from typing import Any
 from uuid import UUID
@@ -10,7 +12,7 @@ from uuid import UUID
 import pytest
 
 from app_framework.database.errors import InvalidRowsError, ModelError
-from app_framework.olap import CubeDefinition, CubeQuery, QueryError
+from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError, Rewrites
 from app_framework.security.cube_rules import CubeRule, CubeRules
 from app_framework.security.principal import Principal
 from app_framework.testing import CubeTester
@@ -229,6 +231,20 @@ def test_a_commit_that_breaks_the_tree_is_refused(same_books: CubeTester, rows: 
     with pytest.raises(InvalidRowsError, match=told):
         same_books.add("accounts", accounts(*rows))
     assert by_node(same_books) == RESULTS
+
+
+def test_a_kept_tree_follows_commits_versions_and_branches(books: CubeTester) -> None:
+    before = books.version
+    with closing(Cube(books.cube.model, books.cube.database, rewrites=Rewrites({"kept-trees": "always"}))) as kept:
+        explained: Any = asyncio.run(kept.explain(CubeQuery(ALL, LEVELS)))
+        assert explained["rewrites"] == ["kept-trees"]
+        books.create_branch("plan")
+        books.add("accounts", accounts((80, 60, "Tax", "+")), branch="plan")
+        for parent in (1, 40):
+            books.add("accounts", accounts((65, parent, "Lease", "-")))
+            for more in ({"version": before}, {}, {"branch": "plan"}, {"version": before}, {}):
+                query = CubeQuery(ALL, LEVELS, totals="all", **more)
+                assert kept.query_sync(query).rows == books.cube.query_sync(query).rows
 
 
 def test_a_broken_branch_loses_no_rows_and_cannot_be_applied(books: CubeTester) -> None:

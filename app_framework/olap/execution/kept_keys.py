@@ -42,11 +42,13 @@ BYTES_MAX = 64 * 1024 * 1024
 KEYS_MAX = 2_000_000
 """The most keys that are kept for one reference. With more, members are read from the base table."""
 _ENTRY_BYTES = 16 * 1024
-_NATIVE = ("TINYINT", "SMALLINT", "INTEGER", "BIGINT", "DATE", "VARCHAR")
+NATIVE = ("TINYINT", "SMALLINT", "INTEGER", "BIGINT", "DATE", "VARCHAR")
 """The types of keys that are kept as they are. Arrow lacks some of the others, so these are kept as texts."""
 
 
-class _KeyTable(ArrowTable, ArrowStream, Protocol):
+class KeptTable(ArrowTable, ArrowStream, Protocol):
+    """Rows that statements can read again and again."""
+
     nbytes: int
 
 
@@ -54,7 +56,7 @@ class _KeyTable(ArrowTable, ArrowStream, Protocol):
 class _Keys:
     """The result of a query for keys in one state of its tables."""
 
-    rows: _KeyTable | None  # None if they are too many
+    rows: KeptTable | None  # None if they are too many
     state: Hashable
     tables: frozenset[str]
     branch: str
@@ -139,10 +141,10 @@ class KeyReader:
     def _read(self, name: Hashable, tables: frozenset[str], sql: str, columns: Sequence[Column]) -> _Keys:
         state = self._find_state(tables)
         stored = [
-            f"CAST({quote(each.name)} AS {each.type.sql if each.type.sql in _NATIVE else 'VARCHAR'}) AS k{i}"
+            f"CAST({quote(each.name)} AS {each.type.sql if each.type.sql in NATIVE else 'VARCHAR'}) AS k{i}"
             for i, each in enumerate(columns)
         ]
-        rows = cast("_KeyTable", self.cursor.arrow(f"SELECT {', '.join(stored)} FROM ({sql}) LIMIT {KEYS_MAX + 1}"))
+        rows = cast("KeptTable", self.cursor.arrow(f"SELECT {', '.join(stored)} FROM ({sql}) LIMIT {KEYS_MAX + 1}"))
         fits = rows.num_rows <= KEYS_MAX and rows.nbytes <= BYTES_MAX // 2
         keys = self._found[name] = _Keys(rows if fits else None, state, tables, self.branch, self.view.version)
         return keys
@@ -154,7 +156,7 @@ class KeyReader:
         return changed if is_present else (self.branch, view.version)
 
     @contextmanager
-    def _as_base(self, tree: JoinTree, rows: _KeyTable, columns: Sequence[Column]) -> Iterator[JoinTree]:
+    def _as_base(self, tree: JoinTree, rows: KeptTable, columns: Sequence[Column]) -> Iterator[JoinTree]:
         """Yield the tree with keys in the place of its base table."""
         typed = [f"CAST(k{i} AS {each.type.sql}) AS {quote(each.name)}" for i, each in enumerate(columns)]
         with self.cursor.registered("#keys", rows):

@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, field, replace
+from types import MappingProxyType
 from typing import Literal
 
 from app_framework.database.expressions.parser import Expression, Name, UnresolvedNameError
@@ -307,8 +308,10 @@ class JoinTree:
         rule: the condition that the rows of the base table pass; None if it has all of its rows.
         rule_sql: this condition as SQL over the joined tables; empty without one.
         inner: the paths of the tables in which every row is known to have a match.
+        flattened: the SQL after FROM for the trees whose levels have been computed already, by their paths.
     """
 
+    flattened: Mapping[Path, str] = MappingProxyType({})
     inner: frozenset[Path] = frozenset()
     rule: Condition | None = None
     rule_sql = ""
@@ -356,6 +359,12 @@ class JoinTree:
         tree.inner = paths
         return tree
 
+    def with_flattened(self, path: Path, table: str) -> JoinTree:
+        """Return the tree that reads the levels of the nodes at `path` from a table."""
+        tree = copy(self)
+        tree.flattened = {**self.flattened, path: table}
+        return tree
+
     def from_clause(self, joins: Iterable[Join], base: str = "") -> str:
         """Return the SQL after FROM. LEFT JOIN keeps rows whose reference finds no row.
 
@@ -388,7 +397,7 @@ class JoinTree:
     def _named(self, join: Join) -> str:
         name = join.table.name
         if join.flat is not None:
-            return f"{join.flat.write_rows(self.source(name))} AS {quote(join.alias)}"
+            return f"{self.flattened.get(join.path) or join.flat.write_rows(self.source(name))} AS {quote(join.alias)}"
         source = self.sources.get(name)
         if source is None and join.alias == name:
             return quote(name)

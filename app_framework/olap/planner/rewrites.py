@@ -16,6 +16,7 @@ Rewrite = Literal[
     "join-after-grouping",
     "shared-scan",
     "kept-keys",
+    "kept-trees",
     "totals-from-cells",
     "array-grouping",
 ]
