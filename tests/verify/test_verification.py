@@ -20,11 +20,14 @@ from tests.olap.calendars.test_laws_of_pairs import write_model
 from tests.verify.conftest import SHOP
 from tests.verify.mistakes import AGAINST_LAWS, AGAINST_PAIRS, MISTAKES, OF_DATES
 
+UNHURRIED_S = 3600
+"""So much time that the number of questions ends a verification, also on a busy machine."""
+
 
 @pytest.mark.slow
 @pytest.mark.parametrize("questions", sample(1, [20, 200]))
 def test_right_answers_are_equal(shop: Cube, questions: int) -> None:
-    report = verify(shop, seed=3, questions_max=questions)
+    report = verify(shop, seed=3, seconds=UNHURRIED_S, questions_max=questions)
     assert report.answers > 3 / 4 * questions
     assert str(report).startswith(f"sales: {report.answers} answers equal")
 
@@ -32,7 +35,7 @@ def test_right_answers_are_equal(shop: Cube, questions: int) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("questions", sample(1, [15, 150]))
 def test_answers_in_other_time_zones_are_equal(calls: CubeTester, questions: int) -> None:
-    assert verify(calls, questions_max=questions).answers > 2 / 3 * questions
+    assert verify(calls, seconds=UNHURRIED_S, questions_max=questions).answers > 2 / 3 * questions
 
 
 @pytest.mark.slow
