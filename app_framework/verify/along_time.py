@@ -182,16 +182,22 @@ def _write_window(statement: NaiveStatement, measure: MeasureDefinition, cell: C
     of, level = measure.argument, _find_level(statement, measure)
     way = _find_way(statement, measure, cell, level, past=True, future=window.looks_ahead)
     here = way.place_of(cell)
-    counted = ""
+    timeline, counted = _find_timeline(statement, measure, cell, level), ""
+
+    def list_members() -> tuple[str, Cell]:
+        if timeline is None:
+            return statement.cells(way.around, way.walked, [of])
+        return timeline.list_periods(way.around, way.walked, way.around)
+
     if window.counts_members:
-        table, there = statement.cells(way.around, way.walked, [of])
+        table, there = list_members()
         places = f"SELECT {way.place_of(there)} AS place FROM {table} WHERE {statement.has_value(of, there)}"
         counted = (
             f"SELECT place, n - max(n) FILTER (place = {here}) OVER () AS steps\n"
             f"FROM (SELECT place, row_number() OVER (ORDER BY place) AS n FROM ({places}))"
         )
 
-    table, there = statement.cells(way.around, way.walked, [of])
+    table, there = list_members()
     place = way.place_of(there)
     near = f"{place} <= {here}"
     if counted:

@@ -71,10 +71,8 @@ class Timeline:
         kind, aggregate = statement.measures[of].kind, self._measure.options.get("aggregate")
         if aggregate is None and statement.is_aggregation(of):
             value = statement.value(of, inside)
-        elif statement.has_all_members(self.calendar) and statement.looks_along_time(of):
-            raise NotVerifiedError("it adds up a measure along time in periods that only `all-members` shows")
         else:
-            table, other = statement.cells(inside, self.levels, [of])
+            table, other = self.list_periods(inside, self.levels, around)
             values = f"SELECT {statement.value(of, around.at(other.members))} AS value FROM {table}"
             is_count = aggregate in (None, "sum") and kind in COUNTS  # nothing to count is 0
             result = "coalesce(sum(value), 0)" if is_count else aggregated(aggregate or "sum", kind)
@@ -120,7 +118,7 @@ class Timeline:
             raise NotVerifiedError(f"{level.name} is not a level of the calendar of {calendar.level.name}")
         above = [each for each in model.path(level) if each in calendar.levels]
         below = [each for each in model.hierarchies[level.hierarchy] if each in calendar.decided and each not in above]
-        inner = [each for each in below if each.family not in TIMES]
+        inner = [each for each in below if each.family not in TIMES and not (calendar.is_daily and _is_day(each))]
         starts = [
             f"min({START}) OVER (PARTITION BY {_columns([*above, *inner[:depth]])}) AS start{depth}"
             for depth in range(len(inner) + 1)
@@ -136,12 +134,22 @@ class Timeline:
         known = " AND ".join([f"isfinite({START})", *(f"{each.column} IS NOT NULL" for each in above)])
         placed = self._statement.table(
             "places",
-            f"SELECT {DAY}, {START}, dense_rank() OVER (ORDER BY start0) AS member, ROW({', '.join(places)}) AS place\n"
+            f"SELECT {DAY}, {START}, dense_rank() OVER (ORDER BY start0) AS member,"
+            f" ROW({', '.join(places)}) AS place,\n"
+            f"ROW({', '.join(['0', *places[:-1]])}) AS period, {places[-1]} AS position,"
+            f" count(DISTINCT {START}) OVER (PARTITION BY start{len(inner)}) AS size\n"
             f"FROM (SELECT *, {', '.join(starts)} FROM {self._table} WHERE {known})",
             f"each day with the number of its {level.name}, and its place there",
         )
         days = f"SELECT {DAY} FROM {self._find_days(to_move=True)}"
         wanted = f"SELECT ROW(member - {count}, place) FROM {placed} WHERE {DAY} IN ({days})"
+        if not self._is_shown:  # the end of a month also reads the up to three further days of the earlier one
+            wanted += (
+                f"\nUNION SELECT ROW(s.member, s.place) FROM (FROM {placed} WHERE {DAY} IN ({days})) AS t"
+                f" JOIN {placed} AS s ON s.member = t.member - {count} AND s.period = t.period"
+                f" WHERE t.position = t.size AND t.{DAY} = last_day(t.{DAY})"
+                " AND s.position > t.size AND s.size <= t.size + 3"
+            )
         moved = f"FROM {placed}\nWHERE {self._is_reached()} AND {is_among('ROW(member, place)', wanted)}"
         if self._is_shown:
             day = self._scalar(f"SELECT max({START}) {moved}", f"the same place in another {level.name}")
@@ -191,6 +199,28 @@ class Timeline:
             valued = f"SELECT max({START}) FROM {self._find_valued_days()} WHERE isfinite({START})"
             last = f"coalesce(\n  ({valued} AND {START} IN (SELECT {START} FROM {days})),\n  {last}\n)"
         return self._scalar(f"SELECT {last}", f"the last {self.calendar.level.name} of the cell")
+
+    def list_periods(self, cell: Cell, levels: Sequence[NaiveLevel], around: Cell) -> tuple[str, Cell]:
+        """Return a table of the periods within a cell that have rows, and one of them.
+
+        A window also has those in which its measure, read within `around`, finds a value at another time.
+        """
+        statement, of, calendar = self._statement, self._of, self.calendar
+        with_rows, period = statement.cells(cell, levels, [of])
+        is_window = self._measure.kind == "cumulative" and not statement.find_kept(self._measure)
+        if not is_window or not statement.reads_calendar(of, calendar):
+            return with_rows, period
+        if statement.compares_cells(of, calendar.levels, period) or not calendar.decided >= {*levels}:
+            raise NotVerifiedError("a window over a measure that compares periods and reads other ones")
+        within = [self._is_reached(whole=False), *(f"{level.column} IS NOT NULL" for level in calendar.path)]
+        within += [member.of(level.column) for level, member in cell.members.items() if level in calendar.levels]
+        within += [each.sql for each in cell.filters if each.levels <= calendar.levels]
+        within += [f"{DAY} IN (FROM {days.table})" for date, days in cell.days.items() if date == calendar.date]
+        every = f"SELECT DISTINCT {_columns(levels)} FROM {self._table} WHERE {' AND '.join(within)}"
+        each, both = statement.new_alias(), statement.new_alias()
+        found = " OR ".join(statement.find_elsewhere(of, around.at(_members_in(each, levels))))
+        table = f"(FROM {with_rows} UNION FROM ({every}) AS {each} WHERE {found}) AS {both}"
+        return table, cell.at(_members_in(both, levels))
 
     def _start_of(self, cell: Cell) -> str:
         """Return the beginning of a cell that shows the level of the measure."""
@@ -270,7 +300,7 @@ class Timeline:
     def _find_valued_days(self, accounts: Sequence[NaiveLevel] = ()) -> str:
         """Return the table of the days on which the inner measure has a value anywhere in the cube."""
         statement, of, anywhere = self._statement, self._of, self._anywhere()
-        table, day = statement.cells(anywhere, [*dict.fromkeys([*accounts, *self.calendar.path])], [of])
+        table, day = self.list_periods(anywhere, [*dict.fromkeys([*accounts, *self.calendar.path])], anywhere)
         columns = ", ".join([*(level.column for level in accounts), f"{self._start_of(day)} AS {START}"])
         sql = f"SELECT {columns}\nFROM {table}\nWHERE {statement.has_value(of, day)}"
         comment = f"the days on which {of} has a value"
@@ -346,6 +376,11 @@ class Timeline:
 
 _LAST = f"coalesce(max({START}) FILTER (isfinite({START})), max({START}))"
 """The last of some days. Rows without a date count only if there are no others."""
+
+
+def _is_day(level: NaiveLevel) -> bool:
+    """Return whether a level is computed as the day of the month."""
+    return level.sql.replace('"', "").lstrip("(").startswith("day(")
 
 
 def _members_in(alias: str, levels: Iterable[NaiveLevel]) -> dict[NaiveLevel, LevelMember]:

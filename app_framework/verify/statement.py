@@ -201,7 +201,7 @@ class NaiveStatement:
         other = replace(cell.at({level: found.members[level] for level in levels}), is_moved=True)
         if not {each.kind for each in self.built_on(of)} & {*COUNTS, "formula"}:
             return table, other, []  # it is null wherever it finds nothing
-        return table, other, [f"({' OR '.join([self.exists(other, of), *self._find_elsewhere(of, other)])})"]
+        return table, other, [f"({' OR '.join([self.exists(other, of), *self.find_elsewhere(of, other)])})"]
 
     def _list_ways(self, name: str) -> list[NaiveLevel]:
         """Return the levels along which a measure can have a value in a cell without rows."""
@@ -217,11 +217,11 @@ class NaiveStatement:
                 ways += levels if all(map(self.find_calendar, levels)) else []
         return ways
 
-    def _find_elsewhere(self, name: str, cell: Cell) -> Iterator[str]:
+    def find_elsewhere(self, name: str, cell: Cell) -> Iterator[str]:
         """Yield the conditions that a measure, or one in its formula, has a value from another time."""
         measure = self.measures[name]
         if measure.kind == "formula":
-            yield from (sql for used in self.below(measure) for sql in self._find_elsewhere(used, cell))
+            yield from (sql for used in self.below(measure) for sql in self.find_elsewhere(used, cell))
         elif self._list_ways(name):
             is_count = all(each.kind in (*COUNTS, *MOVING, "filter", "at") for each in self.built_on(name))
             yield self.value(name, cell) + (" <> 0" if is_count else " IS NOT NULL")
@@ -319,6 +319,11 @@ class NaiveStatement:
     def looks_along_time(self, name: str) -> bool:
         """Return whether a measure reads cells before or after its own."""
         return any(measure.kind in MOVING for measure in self.built_on(name))
+
+    def reads_calendar(self, name: str, calendar: NaiveCalendar) -> bool:
+        """Return whether a measure reads other days of a calendar, so that it needs no rows on its own."""
+        steps = (each for each in self.built_on(name) if each.kind in MOVING and each.kind != "shift")
+        return any(self.model.level(str(each.options["level"])) in calendar.levels for each in steps)
 
     def reads_doubles(self, name: str) -> bool:
         """Return whether a measure is computed from a column of doubles."""

@@ -297,6 +297,15 @@ class Oracle:
         found = (cell.at(each.members) for each in self.cells(ever, more))
         return [each for each in found if self.rows_of(each) or self.has_value(name, each)]
 
+    def list_periods(self, name: str, cell: Cell, levels: Sequence[str]) -> list[Cell]:
+        """Return the periods within a cell that have rows, or a value of a measure from other days, in their order."""
+        if not self.looks_along(name):
+            return self.cells(cell, levels)
+        found = {tuple(TIME[level]({"day": day}) for level in levels) for day in self.days_of(cell)}
+        found |= {tuple(each.members[level] for level in levels) for each in self.cells(cell, levels)}
+        periods = (cell.at(dict(zip(levels, members, strict=True))) for members in sorted(found, key=_null_last))
+        return [each for each in periods if self.rows_of(each) or self.has_value(name, each)]
+
     def days_of(self, cell: Cell) -> list[date]:
         """Return the days that a cell reads, with or without rows, from the first to the last day with rows."""
         key, known = ("days", cell.of_time().key), [row["day"] for row in self.rows if row["day"] is not None]
@@ -318,7 +327,7 @@ class Oracle:
         `before`, it is always one before the cell.
         """
         dated = {member_of(level, {"day": day}) for day in self.days_of(cell)}
-        valued = self._once((of, level, account.key), lambda: self._valued(of, level, account))
+        valued = self._once((of, level, account.key, str(earlier)), lambda: self._valued(of, level, account, earlier))
         if not dated:  # the member of rows without a date is the last one only where there is no other
             within = {member_of(level, row) for row in self.rows_of(replace(cell.of_time(), fixed=(), chosen=()))}
             return None if before else next(iter(within & valued if earlier else within), None)
@@ -329,9 +338,9 @@ class Oracle:
             (day for day in valued if None not in day and (day < first if before else day <= last)), default=None
         )
 
-    def _valued(self, of: str, level: str, account: Cell) -> set[Member]:
+    def _valued(self, of: str, level: str, account: Cell, needs_rows: bool) -> set[Member]:
         """Return the members of a level of time at which a measure has a value for an account."""
-        days = self.cells(account, path_of(level))
+        days = self.cells(account, path_of(level)) if needs_rows else self.list_periods(of, account, path_of(level))
         return {tuple(day.members[name] for name in path_of(level)) for day in days if self.has_value(of, day)}
 
 
@@ -398,13 +407,13 @@ def cumulative(
         cell = cell.looking(level, ahead=ahead)
         walked = [name for name in path_of(level) if name in cell.members]
         kept = path_of(partition) if partition else []
-        line = oracle.cells(
-            cell.without(walked).at({name: cell.members[name] for name in walked if name in kept}), walked
+        line = oracle.list_periods(
+            of, cell.without(walked).at({name: cell.members[name] for name in walked if name in kept}), walked
         )
         seen = _seen(oracle, of, level, cell, line, window)
         if seen is None:
             return None
-        seen = [other for other in seen if oracle.finds(other)]
+        seen = [other for other in seen if oracle.finds(other) or oracle.looks_along(of)]
         if aggregate or not oracle.is_aggregation(of):
             return over(aggregate or total, [oracle.value(of, other) for other in seen])
         rows = frozenset(id(row) for other in seen for row in oracle.rows_of(other))

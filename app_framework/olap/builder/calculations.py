@@ -201,7 +201,9 @@ class CalculationBuilder:
         dated, path = level, (*self._coarser(level), level)
         if window and level.day is not None and not level.timed and is_placed(path) and not tells_time(path):
             dated, above = level.day, path[:-1][:1]  # the calendar knows when such a period begins
-        if window and self._refuses_times(definition, "window", dated, window.periods, above):
+        if window and all(_is_number_of_members(level, each) for each in window.periods):
+            above = path[:-1]
+        elif window and self._refuses_times(definition, "window", dated, window.periods, above):
             return None
         first, last = cast("Sequence[int | None]", (window is None and definition.options.get("window")) or (None, 0))
         ignored, coarser = self._ignored(definition), self._coarser(level)
@@ -271,6 +273,10 @@ class CalculationBuilder:
         period = Period.parse(str(by))
         if level is None or period is None:
             return None
+        # The months of a quarter come again only after whole years.
+        is_finest = level == self._outline.hierarchy_of(level).levels[-1]
+        if _is_number_of_members(level, period) and (is_finest or not period.months % 12):
+            return self._shift_by_members(definition, of, level, level.full_name, period.months // level.period.months)
         above = self._coarser(level)
         # A period of a calendar with dates, such as a fiscal month, moves with its days.
         dated = level if level.day is None or tells_time((*above, level)) else level.day
@@ -366,7 +372,10 @@ class CalculationBuilder:
         if level.type.family not in TIMES:
             text = f"{definition.kind} needs a level of dates or times; {level.name} is {level.type.name}."
             if level.role == "listed" and level.day is None:
-                text += " Add the date of its table as a level, or count members."
+                text = (
+                    f"the table of level {level.name!r} does not show that {' and '.join(e.text for e in periods)} is "
+                    "a whole number of its members. Add its date as a level, or count members."
+                )
             self._refuse(definition, "level" if "level" in definition.options else key, "TYPE_MISMATCH", text)
             return True
         parts = [period for period in periods if period.seconds]
@@ -516,6 +525,11 @@ class CalculationBuilder:
 
 def _names(definition: MeasureDefinition, key: str) -> Sequence[object]:
     return cast("Sequence[object]", definition.options.get(key, ()))
+
+
+def _is_number_of_members(level: Level, period: Period) -> bool:
+    """Return whether a period is a whole number of the members that a table without a level of the date lists."""
+    return bool(level.period.months) and not (period.days or period.seconds or period.months % level.period.months)
 
 
 def _is_number_of(part: str, period: Period) -> bool:

@@ -12,7 +12,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from app_framework.database.model.quoting import literal, quote
-from app_framework.olap.calendars.levels import decides, is_date
+from app_framework.olap.calendars.checks import write_is_period
+from app_framework.olap.calendars.levels import decides, is_date, tells_time
 from app_framework.olap.calendars.placeholders import write_is_ordinary, write_is_placeholder
 from app_framework.olap.calendars.table import COUNTS, HAS_FACTS, NUMBER, TIME, UNDATED, Calendar
 from app_framework.olap.model.calculation import DateShift, LastMember
@@ -23,6 +24,8 @@ READ = quote("#read")
 PLACE = quote("#first")
 """The column with the number of the first day of a member, which stands for the member."""
 _LOW, _HIGH, _UNTIL = quote("#low"), quote("#high"), quote("#until")
+_MONTHS_DIFFER_MAX = 3
+"""The most days by which a month is longer than another one."""
 _CYCLE_MAX = 366
 """The largest number that counts within a year. Larger ones, such as 202401, name a single period."""
 
@@ -43,6 +46,10 @@ def write_starts(calendar: Calendar, days: str, path: Sequence[Level], unit: str
     source, names = f"{days} WHERE {known}", ", ".join(members)
     if not unit:
         return f"SELECT {names}, min({NUMBER}) AS {PLACE} FROM {source} GROUP BY ALL"
+    if months := path[-1].period.months:  # only the distances between the periods matter
+        place = f"CAST(row_number() OVER (ORDER BY min({NUMBER})) AS INTEGER)"
+        start, real = f"TIMESTAMP '2000-01-01' + to_months({months} * {place})", write_is_period(path, calendar.column)
+        return f"SELECT {names}, {start} AS {PLACE} FROM {source} AND {real} GROUP BY {names}"
     ends = f"date_trunc('{unit}', min({TIME})) AS {_LOW}, date_trunc('{unit}', max({TIME})) AS {_HIGH}"
     wrong, why = f"{_LOW} <= lag({_HIGH}) OVER (ORDER BY {_LOW})", f"are not whole {unit}s that follow each other"
     if any(level.role == "stored" for level in path):  # days without rows may belong to a member, too
@@ -60,27 +67,32 @@ def _write_known(calendar: Calendar, levels: Sequence[Level], table: str = "") -
     return f"({table}{HAS_FACTS} OR ({' AND '.join(members)}))" if members else "true"
 
 
-def write_reach(calendar: Calendar, move: DateShift, days: str, counted: str, apart: Sequence[str]) -> str:
-    """Write the first and the last day that a shift reads or leads to: those of the members that have facts.
+def write_reach(calendar: Calendar, path: tuple[Level, ...], days: str, counted: str, apart: Sequence[str]) -> str:
+    """Write the first and the last day that a measure reads or leads to: those of the members that have facts.
 
     Args:
         calendar: the calendar.
-        move: the shift.
+        path: the levels of these members.
         days: the table of the calendar.
         counted: the days with facts, with the columns of the calendar; empty to take them from the calendar itself.
         apart: the columns of `counted` with the members of slicing hierarchies, each of which has a reach of its own.
     """
     ends = f"min(d.{NUMBER}) AS {_LOW}, max(d.{NUMBER}) AS {_HIGH}"
-    if not counted and move.path == calendar.clock:
+    if not counted and path == calendar.clock:
         return f"SELECT {ends} FROM {days} AS d WHERE {COUNTS} AND {NUMBER} < {UNDATED}"
-    members = ", ".join([*map(calendar.column, move.path), *apart])
+    members = ", ".join([*map(calendar.column, path), *apart])
     source = f"({counted})" if counted else f"{days} WHERE {COUNTS}"
-    same = [f"{calendar.column(each, 'd.')} IS NOT DISTINCT FROM {calendar.column(each, 'm.')}" for each in move.path]
+    same = [f"{calendar.column(each, 'd.')} IS NOT DISTINCT FROM {calendar.column(each, 'm.')}" for each in path]
     return (
         f"SELECT {', '.join([*apart, ends])} FROM {days} AS d JOIN (SELECT DISTINCT {members} FROM {source}) AS m"
         f" ON {' AND '.join(same)}"
-        f" WHERE d.{NUMBER} < {UNDATED} AND {_write_known(calendar, move.path, 'd.')} GROUP BY ALL"
+        f" WHERE d.{NUMBER} < {UNDATED} AND {_write_known(calendar, path, 'd.')} GROUP BY ALL"
     )
+
+
+def write_is_reached(day: str) -> str:
+    """Write the condition that a day, given by its alias, lies within a row `r` of `write_reach`."""
+    return f"{day}.{NUMBER} BETWEEN r.{_LOW} AND r.{_HIGH}"
 
 
 def write_pairs(
@@ -98,7 +110,7 @@ def write_pairs(
     """
     days, reach = tables
     if move.period is None:
-        days, same = f"({_write_positions(calendar, move, days)})", _match_positions(calendar, move)
+        days, same = f"({_write_positions(calendar, move, days)})", _match_positions(calendar, move, is_single)
     elif is_single:
         same = [f"s.{TIME} = {calendar.write_move(f't.{TIME}', move.period, back=True)}"]
     else:
@@ -106,7 +118,7 @@ def write_pairs(
     if calendar.clock and not calendar.is_exact:  # such as the hours of a day
         finer = [level for level in calendar.levels if level.timed and level not in calendar.clock]
         same += [f"{calendar.column(each, 's.')} IS NOT DISTINCT FROM {calendar.column(each, 't.')}" for each in finer]
-    within = " AND ".join(f"{side}.{NUMBER} BETWEEN r.{_LOW} AND r.{_HIGH}" for side in "ts")
+    within = " AND ".join(map(write_is_reached, "ts"))
     columns = ", ".join([f"t.{NUMBER}", f"s.{NUMBER} AS {READ}", *(f"r.{name}" for name in apart)])
     return f"SELECT {columns}\nFROM {days} AS t JOIN {days} AS s ON {' AND '.join(same)}\nJOIN {reach} AS r ON {within}"
 
@@ -121,7 +133,14 @@ def chain_pairs(outer: str, inner: str, apart: Sequence[str], carried: Sequence[
 def _list_between(move: DateShift) -> list[Level]:
     """Return the levels that tell the place of a day in the member by which a shift moves, coarse ones first."""
     assert move.members is not None
-    return [level for level in move.path if level.ordinal > move.members[0].ordinal and not is_date(level)]
+    periods = move.above if _is_daily(move) else move.path
+    return [level for level in periods if level.ordinal > move.members[0].ordinal and not is_date(level)]
+
+
+def _is_daily(move: DateShift) -> bool:
+    return is_date(move.level) or (
+        tells_time(move.path) and move.level.part is not None and move.level.part[0] == "day"
+    )
 
 
 def _write_positions(calendar: Calendar, move: DateShift, days: str) -> str:
@@ -138,6 +157,9 @@ def _write_positions(calendar: Calendar, move: DateShift, days: str) -> str:
     message = literal(" has no rows, so its place in the calendar is unknown. Use a calendar table with all days.")
     checked = f"CASE WHEN {known} THEN true WHEN NOT {HAS_FACTS} AND {facts} THEN error(concat({TIME}, {message})) END"
     real = f"SELECT * FROM {days} WHERE {NUMBER} < {UNDATED} QUALIFY {write_is_ordinary(TIME)} IS NOT FALSE"
+    is_table = bool(calendar.listed) and not calendar.clock
+    if is_table:  # rows such as "unknown" are not the period before the first one
+        real += f" AND {write_is_period(move.path, calendar.column)}"
     sql = f"SELECT * FROM ({real}) QUALIFY {checked}"
     for depth in range(len(between) + 1):
         member = f"row({', '.join(map(calendar.column, [*above, *between[:depth]]))})"
@@ -147,7 +169,7 @@ def _write_positions(calendar: Calendar, move: DateShift, days: str) -> str:
         column, parents = calendar.column(level), f"max(run{depth}) OVER ()"
         sql = f"SELECT *, count(DISTINCT run{depth}) OVER (PARTITION BY {column}) AS again{depth} FROM ({sql})"
         repeats = f"max(again{depth}) OVER () > greatest(1, {parents} / 2)"
-        if level.type.family == "integer" and not calendar.clock:
+        if level.type.family == "integer" and not calendar.clock and not (is_table and above[1:]):
             repeats += f" OR max({column}) OVER () <= {_CYCLE_MAX}"
         counted = f"run{depth + 1} - min(run{depth + 1}) OVER (PARTITION BY run{depth})"
         position = f"CASE WHEN {repeats} THEN CAST({column} AS VARCHAR) ELSE CAST({counted} AS VARCHAR) END"
@@ -156,7 +178,7 @@ def _write_positions(calendar: Calendar, move: DateShift, days: str) -> str:
     return f"SELECT *, {NUMBER} - min({NUMBER}) {finest} AS day, count(*) {finest} AS days FROM ({sql})"
 
 
-def _match_positions(calendar: Calendar, move: DateShift) -> list[str]:
+def _match_positions(calendar: Calendar, move: DateShift, is_single: bool) -> list[str]:
     """Write the conditions that a day `s` has the same place as `t`, some members earlier."""
     assert move.members is not None
     same = [f"t.run0 = s.run0 + {move.members[1]}"]
@@ -165,7 +187,14 @@ def _match_positions(calendar: Calendar, move: DateShift) -> list[str]:
         others = [level for level in calendar.levels if level not in move.path and not decides(move.path, level)]
         return same + [f"{calendar.column(e, 's.')} IS NOT DISTINCT FROM {calendar.column(e, 't.')}" for e in others]
     # Along months, a month reads the whole earlier one, also if that has more days.
-    return [*same, "t.day = s.day" if is_date(move.level) else "t.day = least(s.day, t.days - 1)"]
+    nearest = "t.day = least(s.day, t.days - 1)"
+    if not _is_daily(move):
+        return [*same, nearest]
+    if is_single:
+        return [*same, "t.day = s.day"]
+    # So it does along days, as with `P1M`. The fifth week of a retail period has no partner in one of four weeks.
+    is_month = f"t.{TIME} = last_day(t.{TIME}) AND s.days - t.days <= {_MONTHS_DIFFER_MAX}"
+    return [*same, f"(t.day = s.day OR ({nearest} AND {is_month}))"]
 
 
 def write_cell_days(calendar: Calendar, shown: Sequence[Level], filters: Sequence[str]) -> str:

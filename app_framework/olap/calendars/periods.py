@@ -100,10 +100,11 @@ def _enlist(survey: Survey, paths: Sequence[Sequence[Level]], levels: Sequence[L
         traits = {"anchor": anchor, "is_listed": True, "is_public": is_public, "is_doubtful": survey.is_empty}
         found.append(add_traits(replace(level, date=date, role="listed"), **traits))
     ways = {path[-1] for path in finest}
-    found = [
-        add_traits(each, fault=survey.explain_disorder(_list_path(each, found))) if each in ways else each
-        for each in found
-    ]
+    for i, level in enumerate(found):
+        if level in ways:
+            path = _list_path(level, found)
+            months = survey.count_months(path) if level.role == "listed" else 0
+            found[i] = add_traits(level, fault=survey.explain_disorder(path), months=months)
     return [*found, *mark_following(survey, found)]
 
 

@@ -8,6 +8,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 from app_framework.database.errors import EngineError
@@ -15,6 +16,7 @@ from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.checks import write_is_period
 from app_framework.olap.calendars.levels import order_in_time
 from app_framework.olap.calendars.placeholders import write_is_placeholder
+from app_framework.olap.calendars.table import write_first_day
 from app_framework.olap.model.calendar import CALENDAR, DAY
 from app_framework.olap.model.dimension import Join, JoinTree, Level
 
@@ -133,6 +135,25 @@ class Survey:
             f"in table {self.join.table.name!r}, {found[0]} sorts before {found[1]}, but comes later. Add the date as "
             f"a level below {path[-1].name!r}, or give that level an `order`."
         )
+
+    def count_months(self, path: Sequence[Level]) -> int:
+        """Return the months of each member of a path, 0 unless all have as many whole ones and none is missing."""
+        parts = {level.name.casefold(): f"TRY_CAST({self._read(level)} AS BIGINT)" for level in path}
+        if not self.day and not ("year" in parts and parts.keys() <= {"year", "quarter", "month"}):
+            return 0
+        day = DAY if self.day else f"TRY({write_first_day(parts)})"
+        month, members = f"12 * year({day}) + month({day})", ", ".join(map(self._read, path))
+        periods = (
+            f"SELECT min({month}) AS low, max({month}) AS high FROM {self._write_periods(path)} GROUP BY {members}"
+        )
+        (found,) = self._ask(f"SELECT list([low, high] ORDER BY low) FROM ({periods})") or [None]
+        if not found or any(low is None for low, _ in found):
+            return 0
+        steps = [later[0] - earlier[0] for earlier, later in pairwise(found)]
+        # The table may begin and end within a period.
+        months = max([*steps, *(high - low + 1 for low, high in found)])
+        is_even = {*steps[1:]} == {months} or (not steps[1:] and months == 12)
+        return months if is_even and all(earlier[1] < later[0] for earlier, later in pairwise(found)) else 0
 
     def _read(self, level: Level) -> str:
         return level.of_day or level.sql

@@ -120,7 +120,7 @@ class CalendarReader:
         """Return the days that a shift reads for each day. They are counted from the first one with facts."""
         if (found := days.pairs.get((move, is_single))) is None:
             where, calendar = ConditionWriter(CalendarRows(days.calendar, {})), days.calendar
-            reach = f"({write_reach(calendar, move, _DAYS, '', ())})"
+            reach = f"({write_reach(calendar, move.path, _DAYS, '', ())})"
             pairs = write_pairs(calendar, move, (_DAYS, reach), (), is_single=is_single)
             sql = (
                 f"WITH {_DAYS} AS MATERIALIZED ({days.write_table(where.bind)})\n"

@@ -65,6 +65,8 @@ class Ancestor:
     ignored: frozenset[str] = frozenset()  # the full names of levels whose filters do not apply to the coarser cell
     without: tuple[Condition, ...] = ()  # these filters of the query, once it is known
     in_order: bool = False  # whether that one level is the last one in the order of the query, not the finest one
+    # a level of the calendar whose days the coarser cell has all, although those of the cell itself are moved
+    unmoved: Level | None = field(default=None, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +101,7 @@ class Cumulative:
     # whether the measure is computed over all rows of the window, instead of an aggregate of its values
     merged: bool = False
     kept: frozenset[str] = frozenset()  # the full names of the levels of time whose members and filters stay
+    with_empty: bool = field(default=False, repr=False)  # whether the values of cells without rows count, too
 
     @property
     def counts_members(self) -> bool:
@@ -197,6 +200,7 @@ class Rivals:
 
     levels: tuple[Level, ...]  # the levels in which they differ
     reach: Reach
+    in_window: bool = False  # whether they are the periods over which a window runs. `levels` is then their path.
 
 
 @dataclass(frozen=True, slots=True)
@@ -289,6 +293,8 @@ class LastMember:
     decided: frozenset[Level] = frozenset()  # the other levels of the query whose members follow from it
     empty: bool = False  # whether the measure may have a value there in a cell without rows
     whole: bool = False  # whether there is one only if the cell reads this member from its beginning, and no other
+    reach: Reach = ()  # the ways on which the measure has a value on days without any rows, if these count
+    applications: frozenset[str] = frozenset()  # the applications of a query cube whose calendar has these days
 
     @property
     def accounts(self) -> tuple[Level, ...]:

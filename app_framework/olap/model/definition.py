@@ -32,6 +32,7 @@ class PeriodTraits:
     is_public: bool = False  # whether its table is certainly one of days or periods, and tells nothing about facts
     is_doubtful: bool = False  # whether its table was empty, or had several rows for a day
     fault: str = ""  # the reason why measures cannot move along it
+    months: int = 0  # the months of each period, if its table has no level of the date and they follow without a gap
 
 
 @dataclass(frozen=True, slots=True)

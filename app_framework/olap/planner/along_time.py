@@ -24,7 +24,7 @@ from app_framework.olap.calendars.levels import (
 )
 from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
 from app_framework.olap.calendars.table import Calendar
-from app_framework.olap.model.calculation import AtEnd, Closing, Cumulative, DateShift, LastMember, Shift
+from app_framework.olap.model.calculation import AtEnd, Closing, Cumulative, DateShift, LastMember, Rivals, Shift
 from app_framework.olap.model.calendar import TimeWindow
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, Measure, applications_of, built_on
 from app_framework.olap.model.dimension import Condition, Level, Predicate, place_of, read_by
@@ -110,7 +110,23 @@ class TimePlanner:
         """Return the calendar with the last members of cells, and the view that says which have a value."""
         source = self.find_calendar(cuboid, last.path, forward=last.carried)
         levels = [level for level in source.calendar.levels if last.decides(level)]
-        return source, CuboidView(self._list_members(cuboid, [*levels, *last.own]), last.context)
+        members = self._list_members(cuboid, [*levels, *last.own]).of(last.applications)
+        if last.reach:
+            members = replace(members, reached=(members, Rivals(last.path, last.reach, in_window=True)))
+        return source, CuboidView(members, last.context)
+
+    def find_window(self, cuboid: Cuboid) -> CalendarSource | None:
+        """Return the calendar whose periods a cuboid has all for a window, None if it has only some."""
+        periods = cuboid.window_periods
+        if periods is None or self.list_window_moves(cuboid) or not periods.reach:
+            return None
+        return self.find_calendar(cuboid, periods.levels)
+
+    def list_window_moves(self, cuboid: Cuboid) -> list[Cuboid]:
+        """Return the moved cuboids that have all cells with a value for a window, if there are such."""
+        reach = cuboid.window_periods.reach if cuboid.window_periods else ()
+        moves = [way for way in reach if isinstance(way, DateShift) and not self.explain_fixed(cuboid, way)]
+        return [*map(cuboid.over, moves)] if len(moves) == len(reach) else []
 
     def find_gaps(self, members: Cuboid) -> CalendarSource | None:
         """Return the calendar with the periods without rows for `all-members`, None if the levels are not times."""
@@ -195,10 +211,12 @@ def list_grain(calendar: Calendar) -> tuple[Level, ...]:
     return calendar.clock if calendar.is_exact else calendar.levels
 
 
-def needs_order(cuboid: Cuboid, level: Level, grouping: int = 0) -> bool:
+def needs_order(cuboid: Cuboid, order: TimeOrder, grouping: int = 0) -> bool:
     """Return whether only the calendar knows the order of a level in time, as of the months of a fiscal year."""
-    path = [key.level for key in cuboid.path(level, grouping)]
-    return bool(path) and level.day is not None and is_placed(path) and not tells_time(path)
+    path = [key.level for key in cuboid.path(order.level, grouping)]
+    if order.unit and order.level.period.months:
+        return len(path) > order.level.ordinal
+    return bool(path) and order.level.day is not None and is_placed(path) and not tells_time(path)
 
 
 def is_valued_by_day(source: CalendarSource, last: LastMember, base: AggregateMeasure) -> bool:

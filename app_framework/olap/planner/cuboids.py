@@ -348,6 +348,12 @@ class Cuboid:
         """Whether some cells are those of members of which a measure only reads rows of other times."""
         return self.reached is not None and all(isinstance(window, DateShift) for window in self.windows)
 
+    @property
+    def window_periods(self) -> Rivals | None:
+        """The periods without rows that its cells have for a window, None if it is not made for one."""
+        added = self.reached[1] if self.reached else None
+        return added if isinstance(added, Rivals) and added.in_window else None
+
     def moves_along(self, way: Level) -> tuple[DateShift, ...]:
         """Return the shifts that move the days of the calendar of a level, the outermost first."""
         return tuple(one for one in self.windows if isinstance(one, DateShift) and is_along(one.level, way))
@@ -431,13 +437,16 @@ class CuboidView:
         if isinstance(calculation, Unfiltered) and calculation.kept:
             return replace(self, cuboid=self.cuboid.keeping(calculation.kept))
         if isinstance(calculation, Unfiltered) and calculation.rivals:
-            rivals = self.cuboid, calculation.rivals
-            return replace(self, cuboid=replace(self.cuboid, reached=rivals, ends=None, beside_of=None))
+            cuboid, rivals = self.cuboid.of(calculation.applications), (self.cuboid, calculation.rivals)
+            return replace(self, cuboid=replace(cuboid, reached=rivals, ends=None, beside_of=None))
         if isinstance(calculation, Unfiltered) and (calculation.holding or calculation.applications):
             kept = [one for one in self.context if one not in calculation.holding]
             holding = (*self.cuboid.holding, *calculation.holding)
             cuboid = replace(self.cuboid, holding=holding).of(calculation.applications)
             return replace(self, cuboid=cuboid, context=tuple(kept))
+        if isinstance(calculation, Ancestor) and calculation.unmoved:
+            cuboid = self.cuboid.unmoved(calculation.unmoved).beyond(calculation)
+            return replace(self, cuboid=replace(cuboid, apart=cuboid.apart + 1, ends=None, reached=None))
         if isinstance(calculation, Unfiltered | Ancestor):
             return replace(self, cuboid=self.cuboid.beyond(calculation))
         if isinstance(calculation, AtEnd):
@@ -452,6 +461,8 @@ class CuboidView:
         if isinstance(calculation, Per | ExtremeMember):
             finer = self.cuboid.divided_by(calculation.levels).of(calculation.applications)
             reached = (self.cuboid, replace(calculation, of="")) if calculation.reach else None
+            if finer.reached and not reached:  # it must not be the view that is waiting for this one
+                finer = replace(finer, apart=finer.apart + 1)
             return replace(self, cuboid=replace(finer, reached=reached))
         return self
 
@@ -460,6 +471,8 @@ def target(calculation: Calculation, cuboid: Cuboid, grouping: int) -> int:
     """Return the grouping at which a calculation reads its measure for a cell."""
     if isinstance(calculation, Ancestor):
         everything = cuboid.bits(level for each in calculation.hierarchies for level in each.levels)
+        if calculation.unmoved:  # also the keys that are set aside
+            everything |= cuboid.bits(key.level for key in cuboid.keys if is_along(key.level, calculation.unmoved))
         if not calculation.parent:
             return grouping | everything
         if calculation.in_order:

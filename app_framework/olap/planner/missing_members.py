@@ -16,7 +16,7 @@ from app_framework.olap.planner.cuboids import GROUPING, Cuboid
 
 REACHED_MAX = 10_000_000
 TOO_MANY_REACHED = (
-    f"it looks back in more than {REACHED_MAX:,} cells of `per` or of a comparison; filter them, or name fewer levels"
+    f"it looks back in more than {REACHED_MAX:,} cells of `per`, a window or a rank; filter them, or name fewer levels"
 )
 
 

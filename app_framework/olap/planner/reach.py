@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from app_framework.database.model.quoting import quote
-from app_framework.olap.calendars.levels import is_along
+from app_framework.olap.calendars.levels import is_along, is_in_calendar
 from app_framework.olap.model.aggregation import COUNTS
 from app_framework.olap.model.calculation import (
     Ancestor,
@@ -17,12 +18,20 @@ from app_framework.olap.model.calculation import (
     DateShift,
     Filtered,
     FunctionCall,
+    Lookup,
     Rank,
     Reach,
     Shift,
     Siblings,
 )
-from app_framework.olap.model.cube_model import CalculatedMeasure, FormulaMeasure, Measure, built_on, uses_of
+from app_framework.olap.model.cube_model import (
+    AggregateMeasure,
+    CalculatedMeasure,
+    FormulaMeasure,
+    Measure,
+    built_on,
+    uses_of,
+)
 from app_framework.olap.model.dimension import Level, place_of
 from app_framework.olap.planner.cells import EMPTY
 
@@ -93,17 +102,61 @@ def mask_absent(name: str, known: Measures) -> FormulaMeasure:
 
     A count or a formula with `coalesce` would otherwise make a rival of every member that the cube ever had.
     """
-    of, left, seen, tests = known[name], [name], {name}, dict[str, str]()
+    parts = [part for part in _list_operands(name, known) if find_reach(part.name, known, with_totals=True)]
+    return _mask(f"#present {name}", known[name], parts, known)
+
+
+def mask_for_window(name: str, known: Measures, way: Level) -> tuple[FormulaMeasure, Reach] | None:
+    """Return the same for a window along a level, with the ways to its periods; None if only those with rows count.
+
+    Last year's sales have a value on a Sunday without rows, and so have a balance and a target that is looked up.
+    """
+    of = known[name]
+    if isinstance(of, FormulaMeasure) and is_arithmetic(of):
+        operands = map(known.__getitem__, of.uses)
+        if any(isinstance(each, AggregateMeasure) and each.kind not in COUNTS for each in operands):
+            return None
+    if not (parts := [part for part in _list_operands(name, known) if _reads_calendar(part, known, way)]):
+        return None
+    # A plain shift has values only where it moves rows to. All other measures are computed in every period.
+    reach, steps = find_reach(name, known), [s for part in parts for s in _list_calculations(part.name, known)]
+    is_sparse = all(isinstance(step, DateShift | Filtered | FunctionCall) for step in steps) and all(
+        isinstance(step, DateShift) and step.level == way and not step.ignored for step in reach
+    )
+    return _mask(f"#along {way.full_name} {name}", of, parts, known), reach if is_sparse else (way,)
+
+
+def is_arithmetic(formula: FormulaMeasure) -> bool:
+    """Return whether a formula has only arithmetic, which is null if an operand is."""
+    words = {word.strip('"') for word in re.findall(r'"[^"]*"|[^\W\d]\w*', formula.written)}
+    return bool(formula.uses) and words <= {*formula.uses, "nullif", "abs", "round"}
+
+
+def _reads_calendar(measure: CalculatedMeasure, known: Measures, way: Level) -> bool:
+    """Return whether a measure finds its value by the period of a cell, and not by its rows."""
+    if isinstance(measure.calculation, Lookup):
+        return any(is_in_calendar(level, way) for level, _ in measure.calculation.by)
+    ways = list_ways(find_reach(measure.name, known))
+    return needs_no_rows(measure.name, known, way) and any(is_along(each, way) for each in ways)
+
+
+def _list_operands(name: str, known: Measures) -> Iterator[CalculatedMeasure]:
+    """Yield a calculated measure itself, or those in a formula or a function."""
+    left, seen = [name], {name}
     while left:
         part = known[left.pop()]
         if not isinstance(part, CalculatedMeasure) or isinstance(part.calculation, FunctionCall):
             left += sorted(more := {*uses_of(part)} - seen)
             seen |= more
-        elif find_reach(part.name, known, with_totals=True):
-            tests[part.name] = f"{quote(part.name)} {'<> 0' if _is_count(part, known) else 'IS NOT NULL'}"
-    sql = f"CASE WHEN {' OR '.join([f'{quote(EMPTY)} IS NULL', *tests.values()])} THEN {quote(name)} END"
-    uses = tuple(dict.fromkeys([name, *tests]))
-    return FormulaMeasure(f"#present {name}", of.kind, of.text, of.type, of.partial, sql=sql, uses=uses)
+        else:
+            yield part
+
+
+def _mask(name: str, of: Measure, parts: Sequence[Measure], known: Measures) -> FormulaMeasure:
+    tests = [f"{quote(part.name)} {'<> 0' if _is_count(part, known) else 'IS NOT NULL'}" for part in parts]
+    sql = f"CASE WHEN {' OR '.join([f'{quote(EMPTY)} IS NULL', *tests])} THEN {quote(of.name)} END"
+    uses = tuple(dict.fromkeys(each.name for each in (of, *parts)))
+    return FormulaMeasure(name, of.kind, of.text, of.type, of.partial, sql=sql, uses=uses)
 
 
 def _is_count(measure: Measure, known: Measures) -> bool:

@@ -40,6 +40,7 @@ from app_framework.olap.model.calculation import (
     Lookup,
     Per,
     Rank,
+    Reach,
     Rivals,
     Shift,
     Siblings,
@@ -89,7 +90,14 @@ from app_framework.olap.planner.cuboids import (
     target,
 )
 from app_framework.olap.planner.look_back_filters import Walk, left_behind
-from app_framework.olap.planner.reach import find_reach, is_compared, list_ways, mask_absent, needs_no_rows
+from app_framework.olap.planner.reach import (
+    find_reach,
+    is_compared,
+    list_ways,
+    mask_absent,
+    mask_for_window,
+    needs_no_rows,
+)
 from app_framework.olap.planner.signs import write_signed
 
 
@@ -176,6 +184,8 @@ class CalculationPlan:
     def completing(self, cuboid: Cuboid) -> tuple[Cuboid, ...]:
         """Return the cuboids with the members that a cuboid shows although no row has them, one per hierarchy."""
         if cuboid.members or cuboid.everything or cuboid.windows or cuboid.apart or cuboid.keys != self.top.cuboid.keys:
+            return ()
+        if cuboid.window_periods:  # it gets them as cells without rows
             return ()
         found: dict[tuple[str, str], Cuboid] = {}
         for level in self._complete:
@@ -282,6 +292,8 @@ class CalculationPlan:
         if view.cuboid.reached is not None and view.cuboid.has_vanished:
             if isinstance(view.cuboid.reached[1], Rivals):
                 self._need(CuboidView(view.cuboid.reached[0]), groupings)
+            if (periods := self.time.find_window(view.cuboid)) is not None:
+                self._need_calendar(periods)
             moved, known = self.vanished(view.cuboid)
             for each in moved:
                 self._need(CuboidView(each), groupings)
@@ -334,11 +346,12 @@ class CalculationPlan:
             return
         if isinstance(measure, CalculatedMeasure) and (
             self._require_ends(view, name, measure)
+            or self._require_read_period(view, name, measure)
             or self._require_earlier(view, name, measure)
             or self._require_latest(view, name, measure)
             or self._require_read_members(view, name, measure)
-            or self._require_read_period(view, name, measure)
             or self._require_rivals(view, name, measure)
+            or self._require_periods(view, name, measure)
         ):
             return
         if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, OTHER_CELLS):
@@ -405,6 +418,40 @@ class CalculationPlan:
         self.views[view][name] = replace(measure, calculation=among)
         return True
 
+    def _require_periods(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
+        """Require a window over the periods in which its measure has a value, whichever of them the query shows.
+
+        Return False if these are the cells themselves.
+        """
+        walk, cuboid = measure.calculation, view.cuboid
+        if not isinstance(walk, Cumulative) or walk.merged or walk.with_empty or not walk.level.date:
+            return False
+        if self._unfiltered(cuboid, measure) is not None:
+            return False
+        path = tuple(key.level for key in cuboid.path(walk.level))
+        of, reach = self._find_windowed(cuboid, walk, path)
+        base = self.measure(walk.of)
+        is_plain = isinstance(base, AggregateMeasure) and (base.kind not in COUNTS or walk.aggregation.name == SUM.name)
+        own = self._own(cuboid, name)
+        if not reach and (is_plain or not (self.completing(cuboid) or (own and cuboid.has_empty))):
+            return False
+        read = f"#among {name}" if reach else name
+        if reach:
+            self._derive(replace(measure, name=read, calculation=replace(walk, of=of, with_empty=True)))
+        periods = Rivals(path, reach, in_window=True)
+        among = Unfiltered(f"#filtered {name}", read, None, (), applications=own, rivals=periods)
+        self._require(view.of(among), read, self._required[view, name])
+        self.views[view][name] = replace(measure, calculation=among)
+        return True
+
+    def _find_windowed(self, cuboid: Cuboid, walk: Cumulative, path: Sequence[Level]) -> tuple[str, Reach]:
+        """Return the measure whose values a window aggregates, with its ways to periods without rows."""
+        if cuboid.kept or not is_placed(path) or not (found := mask_for_window(walk.of, self._known, walk.level)):
+            return walk.of, ()
+        masked, reach = found
+        self._derive(replace(masked, kind=self.valued(walk.of).kind))
+        return masked.name, reach
+
     def _require_read_members(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
         """Require a lookup by the members of the days that cells read. Return False if these are their own."""
         lookup, cuboid = measure.calculation, view.cuboid
@@ -428,8 +475,13 @@ class CalculationPlan:
         if not cuboid.windows or name in self._final:
             return False
         filters = tuple(one for one in cuboid.held(self.filters) if any(map(cuboid.count_shifts, read_by(one))))
+        if self._require_all_days(view, name, measure, filters):
+            return True
+        # The cells of a second shift may read no single period, so the first one has to find it.
+        parts = self.list_parts(name) if isinstance(measure.calculation, DateShift) else [measure]
+        steps = [part.calculation for part in parts if isinstance(part, CalculatedMeasure)]
         for grouping in sorted(self._required[view, name]):
-            if path := _find_compared_path(measure.calculation, cuboid, grouping, filters):
+            if path := max((_find_compared_path(step, cuboid, grouping, filters) for step in steps), key=len):
                 found.setdefault(path, []).append(grouping)
         if not found:
             return False
@@ -452,9 +504,31 @@ class CalculationPlan:
         self.views[view][name] = _as_formula(measure, f"CASE {' '.join(cases)} ELSE {quote(names[0])} END", names)
         return True
 
+    def _require_all_days(
+        self, view: CuboidView, name: str, measure: CalculatedMeasure, filters: Sequence[Condition]
+    ) -> bool:
+        """Require the total of all days for moved periods, which does not move. Return False for other measures."""
+        total, cuboid = measure.calculation, view.cuboid
+        if not isinstance(total, Ancestor) or total.parent or {*filters} - {*self._without(cuboid, total.ignored)}:
+            return False
+        times, required = [key for key in cuboid.keys if cuboid.count_shifts(key.level)], self._required[view, name]
+        periods = {one for one in required if ~one & cuboid.bits(key.level for key in times if not key.shifts)}
+        if not periods or not all(is_compared(total, key.stands_for or key.level) for key in times):
+            return False
+        whole, moved = f"#all days {times[0].level.date} {name}", f"#moved {name}"
+        way = cuboid.moves_along(times[0].level)[0].level
+        self._derive(replace(measure, name=whole, calculation=replace(total, unmoved=way)))
+        self._derive(replace(measure, name=moved))
+        self._final |= {whole, moved}
+        parts = {each: at for each, at in ((whole, periods), (moved, required - periods)) if at}
+        for each, at in parts.items():
+            self._require(view, each, at)
+        self.views[view][name] = _choose_by_grouping(measure, parts)
+        return True
+
     def _require_order(self, cuboid: Cuboid, walk: Shift | Cumulative | DateShift) -> None:
         """Require the calendar for a way along the cells themselves, if it has their order or must check levels."""
-        is_unordered = isinstance(walk, Cumulative) and needs_order(cuboid, walk.level)
+        is_unordered = isinstance(walk, Cumulative) and needs_order(cuboid, TimeOrder.of(walk))
         if is_unordered or (cuboid.path(walk.level) and self.time.list_doubtful(cuboid, walk.level)):
             order = TimeOrder.of(walk) if is_unordered and isinstance(walk, Cumulative) else TimeOrder(walk.level)
             self.ordered.setdefault(cuboid, {})[order] = None
@@ -498,6 +572,7 @@ class CalculationPlan:
         needs = self.cuboids[cuboid]
         if needs.aggregates or needs.groupings != {0} or not cuboid.keys or cuboid.applications:
             return None
+        cuboid = replace(cuboid, reached=None)
         for each in self.windows:
             if isinstance(each.windows[-1], DateShift) and replace(each, windows=(), beside_of=None) == cuboid:
                 source, rows = self.time.find_moved(each)
@@ -527,7 +602,7 @@ class CalculationPlan:
             if walk.period is None or not path or not tells_time([key.level for key in path]):
                 return False
             is_whole = not any(divides(each, walk.level) for each in finer | own)
-            return is_whole and (bool(why) or not (empty or cuboid.moves_along(walk.level)))
+            return is_whole and (bool(why) or not (empty or cuboid.window_periods or cuboid.moves_along(walk.level)))
 
         required = self._required[view, name]
         shown = set(filter(is_joined, required))
@@ -541,13 +616,6 @@ class CalculationPlan:
         if why:
             text = f"{measure.kind}({measure.text}) has no value in cells without level {walk.level.name!r}: {why}."
             raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
-        shows_time = any(is_along(key.level, walk.level) for one in moved for _, key in cuboid.shown(one))
-        if (walk.members or shows_time) and (total := self._find_total_of_all_days(cuboid, walk)):
-            text = (
-                f"{measure.kind}({measure.text}) would also move the total of all days that {total!r} reads, and lose "
-                "some of them. Shift the measure itself, and divide by the total in a formula."
-            )
-            raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
         earlier = Earlier(f"#each {name}", self._over_own_cells(cuboid, walk).of, walk, left, empty)
         if shown:
             self._derive(replace(measure, name=earlier.of))
@@ -555,18 +623,6 @@ class CalculationPlan:
         self._require(view.of(earlier), earlier.read, moved)
         self.views[view][name] = replace(measure, calculation=earlier)
         return True
-
-    def _find_total_of_all_days(self, cuboid: Cuboid, walk: DateShift) -> str:
-        """Return a measure inside a shift that leaves the periods of the cells for all days, "" if there is none."""
-        read = [level for one in cuboid.held(self.filters) for level in read_by(one) if is_along(level, walk.level)]
-        shown = {key.level for key in cuboid.keys if is_along(key.level, walk.level)}
-        for each in built_on([walk.of], self._known) if shown else ():
-            total = each.calculation if isinstance(each, CalculatedMeasure) else None
-            if isinstance(total, Ancestor) and not total.parent:
-                is_rolled_up = shown <= {level for hierarchy in total.hierarchies for level in hierarchy.levels}
-                if is_rolled_up and all(level.full_name in total.ignored for level in read):
-                    return each.name
-        return ""
 
     def _looks_along(self, name: str) -> bool:
         """Return whether a measure, or one in its formula, reads other days, so that it needs no rows in a cell."""
@@ -664,6 +720,9 @@ class CalculationPlan:
                 self._looks_along(walk.of),
             )
             last = replace(last, carried=True, before=walk.before, alone=alone, own=walk.own, empty=empty)
+        else:
+            base, reach = self._find_windowed(cuboid, walk, last.path)
+            last = replace(last, base=base, reach=reach, applications=self._own(cuboid, name)) if reach else last
         last = self._last(view, last)
         end = AtEnd(f"#each {name}", self._over_own_cells(cuboid, walk).of if carried else name, last)
         if carried or moves:  # otherwise the measure leaves them behind itself
@@ -753,12 +812,8 @@ class CalculationPlan:
         names = {level: f"#{level.name} {measure.name}" for level in found}
         for level, name in names.items():
             self._derive(replace(measure, name=name, calculation=replace(shift, level=level, hierarchy=None)))
-        cases = [
-            f"WHEN {quote(GROUPING)} IN ({', '.join(map(str, at))}) THEN {quote(names[level])}"
-            for level, at in found.items()
-        ]
         self.views[view].pop(measure.name, None)
-        return _as_formula(measure, f"CASE {' '.join(cases)} END", names.values())
+        return _choose_by_grouping(measure, {names[level]: at for level, at in found.items()})
 
     def _of_each(self, measure: CalculatedMeasure, closing: Closing) -> CalculatedMeasure:
         """Return a closing balance, as a sum over members if each of them has its own last day."""
@@ -776,6 +831,8 @@ class CalculationPlan:
         These are the cells of earlier periods and, if a measure may read any earlier row, all members of any time.
         """
         assert cuboid.reached is not None, "only the cells of `per` have members without rows"
+        if cuboid.window_periods:
+            return self.time.list_window_moves(cuboid), None
         reach, plain = cuboid.reached[1].reach, replace(cuboid, reached=None)
         shifts = [way for way in reach if isinstance(way, DateShift) and not self.time.explain_fixed(plain, way)]
         ways = list_ways(reach)
@@ -869,6 +926,15 @@ def _as_formula(measure: Measure, sql: str, uses: Iterable[str]) -> FormulaMeasu
     return FormulaMeasure(
         measure.name, measure.kind, measure.text, measure.type, measure.partial, sql=sql, uses=(*uses,)
     )
+
+
+def _choose_by_grouping(measure: Measure, parts: Mapping[str, Iterable[int]]) -> FormulaMeasure:
+    """Return a measure as the choice among others, given the groupings at which each of them is read."""
+    cases = [
+        f"WHEN {quote(GROUPING)} IN ({', '.join(map(str, sorted(at)))}) THEN {quote(name)}"
+        for name, at in parts.items()
+    ]
+    return _as_formula(measure, f"CASE {' '.join(cases)} END", parts)
 
 
 def asked_groupings(keys: int, totals: str) -> frozenset[int]:

@@ -9,7 +9,6 @@ of single days (`time_stages.py`).
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
@@ -34,6 +33,7 @@ from app_framework.olap.model.dimension import Condition, Level, Path, read_by
 from app_framework.olap.planner.along_time import CalendarSource
 from app_framework.olap.planner.cells import EMPTY, ConditionWriter, RowSource, indented, listed, select_cells, sort_key
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, Key
+from app_framework.olap.planner.reach import is_arithmetic
 from app_framework.olap.planner.requirements import CalculationPlan
 
 ROUTES_MAX = 30
@@ -117,9 +117,8 @@ def _ignores_empty_cells(plan: CalculationPlan, measures: Mapping[str, RoutedMea
     """Return whether all compared measures are null where they read no rows, so that more cells change nothing."""
 
     def is_strict(part: Measure) -> bool:
-        if isinstance(part, FormulaMeasure):  # only arithmetic, which is null if an operand is
-            words = {word.strip('"') for word in re.findall(r'"[^"]*"|[^\W\d]\w*', part.written)}
-            return bool(part.uses) and words <= {*part.uses, "nullif", "abs", "round"}
+        if isinstance(part, FormulaMeasure):
+            return is_arithmetic(part)
         return part.name in measures and measures[part.name].base.kind not in COUNTS
 
     for each in plan.views[plan.top].values():

@@ -76,6 +76,7 @@ from app_framework.olap.planner.cells import (
     with_rowless_members,
 )
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView, is_unfiltered, target
+from app_framework.olap.planner.listed_cells import find_finer, write_listed
 from app_framework.olap.planner.missing_members import with_all, with_moved, write_periods
 from app_framework.olap.planner.requirements import CalculationPlan, CuboidNeeds, name_found
 from app_framework.olap.planner.span_cells import SpanCells
@@ -207,6 +208,7 @@ class StageWriter:
         self._contexts = {context: i for i, context in enumerate(plan.contexts)}
         self._tables = {table.name: table for table in before}
         self._cells_of: dict[Cuboid, str] = {}
+        self._with_rows_of: dict[Cuboid, str] = {}
         self._ends: dict[CuboidView, str] = {}
         self._time = TimeStageWriter(
             plan,
@@ -315,12 +317,27 @@ class StageWriter:
         if cuboid.windows:
             self._cells_of[cuboid] = self._table("merged", self._merged(cuboid))
             return self._with_others(cuboid)
+        self._cells_of[cuboid] = self._with_rows(cuboid)
+        return self._with_others(cuboid)
+
+    def _with_rows(self, cuboid: Cuboid) -> str:
+        """Write only the cells of a cuboid that have rows, unless they exist."""
+        if cuboid not in self._with_rows_of:
+            self._with_rows_of[cuboid] = self._table("cells", self._list_cells(cuboid) or self._group_rows(cuboid))
+        return self._with_rows_of[cuboid]
+
+    def _list_cells(self, cuboid: Cuboid) -> str:
+        """Write the cells of a cuboid without aggregates from other cells, "" if it has to read the rows."""
         if (moved := self._plan.find_moved_twin(cuboid)) is not None:
-            cells = self._time.write_moved(
-                moved, self._read(self._with_arrays(self._plan.rows_of(moved))), [], is_moved=False
-            )
-            self._cells_of[cuboid] = self._table("cells", cells)
-            return self._with_others(cuboid)
+            days = self._read(self._with_arrays(self._plan.rows_of(moved)))
+            return self._time.write_moved(moved, days, [], is_moved=False)
+        finer = find_finer(self._plan, cuboid)
+        if finer is None or self._facts(finer).grouping:  # its totals may have members that its details lack
+            return ""
+        groupings = sorted(self._plan.needs(cuboid).groupings)
+        return write_listed(cuboid, groupings, finer, self._share(self._with_rows(finer)))
+
+    def _group_rows(self, cuboid: Cuboid) -> str:
         needs = self._plan.cuboids[cuboid]
         facts = self._facts(cuboid)
         ends, bound = self._only_ends(cuboid, facts), len(self._where.parameters)
@@ -356,8 +373,7 @@ class StageWriter:
         if self._run_functions is not None and self._merges_bitmaps:
             cells = f"SELECT * FROM {self._run_functions.cells(*self._so_far(cells))}"
             del self._where.parameters[bound:]
-        self._cells_of[cuboid] = self._table("cells", cells)
-        return self._with_others(cuboid)
+        return cells
 
     def _counted_fast(
         self, needs: CuboidNeeds, facts: RowSource
@@ -372,21 +388,34 @@ class StageWriter:
         if cuboid.ends is not None and cuboid.has_ends and not rows_have_them:
             self._cells_of[cuboid] = self._table("with_ends", self._with_ends(cuboid, *cuboid.ends))
         if cuboid.beside_of is not None and not rows_have_them:
-            own, shown = self._share(self._cells_of[cuboid]), self._share(self._with_arrays(cuboid.beside_of))
-            asked = (
-                f"(SELECT * FROM {shown} WHERE {quote(GROUPING)} IN ({_numbers(self._plan.needs(cuboid).groupings)}))"
-            )
-            others = with_moved(cuboid, own, asked, self._list_counts(cuboid))
-            self._cells_of[cuboid] = self._table("with_shown", f"SELECT * FROM {own}\nUNION ALL BY NAME\n({others})")
+            self._add_cells(cuboid, cuboid.beside_of)
         if completing := self._plan.completing(cuboid):
             members = [self._time.write_gaps(each, self._read(self._cells(each))) for each in completing]
             self._cells_of[cuboid] = self._completed(cuboid, self._cells_of[cuboid], completing, members)
-        if cuboid.reached is not None and cuboid.has_vanished:
+        if cuboid.reached is not None and cuboid.has_vanished and cuboid.window_periods:
+            self._add_periods(cuboid, cuboid.reached[0])
+        elif cuboid.reached is not None and cuboid.has_vanished:
             self._cells_of[cuboid] = self._table("with_vanished", self._with_vanished(cuboid, *cuboid.reached))
         for order in self._plan.ordered.get(cuboid, ()):
             cells = self._time.write_order(cuboid, order, self._read(self._cells_of[cuboid]))
             self._cells_of[cuboid] = self._table("ordered", cells)
         return self._cells_of[cuboid]
+
+    def _add_cells(self, cuboid: Cuboid, other: Cuboid) -> None:
+        """Add the cells that only another cuboid with the same keys has."""
+        own, shown = self._share(self._cells_of[cuboid]), self._share(self._with_arrays(other))
+        asked = f"(SELECT * FROM {shown} WHERE {quote(GROUPING)} IN ({_numbers(self._plan.needs(cuboid).groupings)}))"
+        others = with_moved(cuboid, own, asked, self._list_counts(cuboid))
+        self._cells_of[cuboid] = self._table("with_shown", f"SELECT * FROM {own}\nUNION ALL BY NAME\n({others})")
+
+    def _add_periods(self, cuboid: Cuboid, shown: Cuboid) -> None:
+        """Add the cells without rows at which a window is read, and those in which its measure may have a value."""
+        for other in (shown, *self._plan.time.list_window_moves(cuboid)):
+            self._add_cells(cuboid, other)
+        if (source := self._plan.time.find_window(cuboid)) is not None:
+            own = self._share(self._cells_of[cuboid])
+            others = self._time.write_empty_periods(cuboid, source, own, self._list_counts(cuboid))
+            self._cells_of[cuboid] = self._table("with_periods", f"SELECT * FROM {own}\nUNION ALL BY NAME\n({others})")
 
     def _list_counts(self, cuboid: Cuboid) -> list[str]:
         """Return the columns of the counts of a cuboid, which are 0 in cells without rows."""

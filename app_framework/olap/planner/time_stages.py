@@ -19,6 +19,7 @@ from app_framework.olap.calendars.day_sets import (
     READ,
     chain_pairs,
     write_cell_days,
+    write_is_reached,
     write_last_days,
     write_pairs,
     write_places,
@@ -42,6 +43,7 @@ from app_framework.olap.planner.along_time import (
 )
 from app_framework.olap.planner.cells import EMPTY, ConditionWriter, RowSource, sort_key
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView, Key, target
+from app_framework.olap.planner.missing_members import with_all
 from app_framework.olap.planner.windows import by_grouping, has_value, left_join
 
 if TYPE_CHECKING:
@@ -84,9 +86,9 @@ class TimeStageWriter:
 
         return self._add_once("days", source, write)
 
-    def _write_pairs(self, source: CalendarSource, keys: Sequence[Key], apart: Sequence[Level]) -> str:
-        """Write each day with those that it reads after all shifts, and the members of keys on the way there."""
-        calendar, days, pairs = source.calendar, self._write_calendar(source), ""
+    def _write_reach(self, source: CalendarSource, path: tuple[Level, ...], apart: Sequence[Level]) -> str:
+        """Write the first and the last day of the periods of a path, for each member of some slicing levels."""
+        calendar, days = source.calendar, self._write_calendar(source)
         columns, counted = [_apart(i) for i in range(len(apart))], ""
         if apart and calendar.asked is None:
             names = _name_keys(source.facts)
@@ -96,11 +98,18 @@ class TimeStageWriter:
             if calendar.selected:
                 later = f"{days}, (SELECT DISTINCT {', '.join(columns)} FROM ({counted}))"
                 counted += f" UNION ALL BY NAME SELECT * FROM {later} WHERE {COUNTS} AND NOT {HAS_FACTS}"
+        return f"({write_reach(calendar, path, days, counted, columns)})"
+
+    def _write_pairs(self, source: CalendarSource, keys: Sequence[Key], apart: Sequence[Level]) -> str:
+        """Write each day with those that it reads after all shifts, and the members of keys on the way there."""
+        calendar, days, pairs = source.calendar, self._write_calendar(source), ""
+        columns = [_apart(i) for i in range(len(apart))]
         carried: list[str] = []
         for done, move in enumerate(calendar.moves):
             shown = {key.stands_for or key.level for key in keys if key.shifts <= done}
             is_single = move.level in calendar.clock[-1:] and {*calendar.clock} <= shown
-            reach = f"({write_reach(calendar, move, days, counted, columns)})"
+            is_single |= move.period is None and move.level in shown
+            reach = self._write_reach(source, move.path, apart)
             own = write_pairs(calendar, move, (days, reach), columns, is_single=is_single)
             pairs = chain_pairs(f"({pairs})", f"({own})", columns, carried) if pairs else own
             if read := _read_members(calendar, [key for key in keys if key.shifts == done + 1]):
@@ -233,13 +242,41 @@ class TimeStageWriter:
         names += [f"min({quote(sort_key(key.name))}) AS {quote(sort_key(key.name))}" for key in ordered]
         return self.add("members", f"SELECT {', '.join(names)}, 0 AS {_GROUPING} FROM ({both}) GROUP BY ALL")
 
+    def write_empty_periods(self, cuboid: Cuboid, source: CalendarSource, cells: str, counts: Sequence[str]) -> str:
+        """Write the cells that a table lacks for each of its members, such as a shop, to have all periods."""
+        calendar, days = source.calendar, self._write_calendar(source)
+        apart = [key for key in cuboid.keys if _is_apart(key.level, calendar)]
+        reach = self._write_reach(source, calendar.path, [key.level for key in apart])
+        times, rows = [key for key in cuboid.keys if calendar.has(key.level)], CalendarRows(calendar, {})
+        filters = [one for one in cuboid.held(self.plan.filters) if all(map(calendar.has, read_by(one)))]
+        groupings, parts = sorted(self.plan.needs(cuboid).groupings), []
+        coarse = Cuboid((*times, *apart))
+        for grouping in sorted({cuboid.projected(one, coarse) for one in groupings}):
+            shown = [key for _, key in coarse.shown(grouping) if key in times]
+            columns = [f"{rows.level(key.level)} AS {quote(key.name)}" for key in shown]
+            columns += [f"min({rows.read_order(e)}) AS {quote(sort_key(e.name))}" for e in shown if e.level.order.key]
+            columns += [f"r.{_apart(i)} AS {quote(key.name)}" for i, key in enumerate(apart)]
+            kept = write_cell_days(calendar, [key.level for key in shown], [*map(self.where.over(rows).write, filters)])
+            parts.append(
+                f"SELECT DISTINCT {', '.join([*columns, f'{grouping} AS {_GROUPING}'])}"
+                f"\nFROM {days} AS t JOIN {reach} AS r ON {write_is_reached('t')} WHERE {kept} GROUP BY ALL"
+            )
+        periods = self.add("periods", "\nUNION ALL BY NAME\n".join(parts))
+        others = Cuboid(tuple(key for key in cuboid.keys if key not in times))
+        columns = [_GROUPING, *(quote(key.name) for key in others.keys)]
+        orders = [quote(sort_key(key.name)) for key in others.keys if key.level.order.key]
+        columns += [f"min({name}) AS {name}" for name in orders]
+        members = self.add("members", f"SELECT {', '.join(columns)} FROM {cells} GROUP BY ALL")
+        pairs = [(cuboid.projected(one, coarse), one, one) for one in groupings]
+        return with_all(coarse, cuboid, others, pairs, (cells, periods, members), counts)
+
     def write_order(self, cuboid: Cuboid, order: TimeOrder, cells: str) -> str:
         """Write cells with the place or the beginning that their member of a level has in the calendar."""
         source, keys = self.plan.time.find_order(cuboid, order), cuboid.path(order.level)
         calendar, days = source.calendar, self._write_calendar(source)
         paths: dict[tuple[Key, ...], list[int]] = {keys: [0]}
         for grouping in sorted(self.plan.needs(cuboid).groupings - {0}):
-            if needs_order(cuboid, order.level, grouping):
+            if needs_order(cuboid, order, grouping):
                 paths.setdefault(cuboid.path(order.level, grouping), []).append(grouping)
         parts = [
             f"SELECT *, unnest({of}) AS {OF} FROM ({write_starts(calendar, days, [e.level for e in path], order.unit)})"

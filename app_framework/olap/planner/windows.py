@@ -79,12 +79,13 @@ def siblings(calculation: Siblings, of: Measure, kind: DataType, cuboid: Cuboid,
 def cumulative(calculation: Cumulative, of: Measure, kind: DataType, cuboid: Cuboid, groupings: Groupings) -> str:
     """Write an aggregate of the values of the cells around each cell."""
     there = has_value(of) if calculation.counts_members else ""
-    if there and cuboid.has_empty:
+    skips_empty = cuboid.has_empty and not calculation.with_empty
+    if there and skips_empty:
         there = f"({there} AND {quote(EMPTY)} IS NULL)"
 
     def aggregated(grouping: int) -> str:
         window = " ".join(_around(calculation, cuboid, grouping, there))
-        return _over(calculation.aggregation.name, of, window, with_empty=cuboid.has_empty)
+        return _over(calculation.aggregation.name, of, window, skips_empty=skips_empty)
 
     value = by_grouping(groupings, aggregated)
     if of.kind in COUNTS and calculation.aggregation.name == "sum":
@@ -138,7 +139,7 @@ def _around(calculation: Cumulative, cuboid: Cuboid, grouping: int, there: str) 
     if isinstance(calculation.window, TimeWindow):
         path, kept = cuboid.path(calculation.level, grouping), _within(calculation, cuboid, grouping)
         left = _left(calculation, cuboid, path, kept)
-        is_listed = needs_order(cuboid, calculation.level, grouping)
+        is_listed = needs_order(cuboid, TimeOrder.of(calculation), grouping)
         start = TimeOrder.of(calculation).column if is_listed else ""
         return _near(calculation.window, cuboid, path, left, *_own_period(calculation, path, kept), start=start)
     first, last = calculation.window
@@ -255,7 +256,7 @@ def time_of(path: Sequence[Key], table: str = "") -> str:
 def _along(calculation: Shift | Cumulative, cuboid: Cuboid, grouping: int, *more: str) -> str:
     path, kept = cuboid.path(calculation.level, grouping), _within(calculation, cuboid, grouping)
     window = partition(cuboid, _left(calculation, cuboid, path, kept), *more, *_own_period(calculation, path, kept))
-    is_placed = isinstance(calculation, Cumulative) and needs_order(cuboid, calculation.level, grouping)
+    is_placed = isinstance(calculation, Cumulative) and needs_order(cuboid, TimeOrder.of(calculation), grouping)
     first = f"{TimeOrder(calculation.level).column}, " if is_placed else ""
     return f"{window} ORDER BY {first}{in_order(path)}" if path else window
 
@@ -284,11 +285,11 @@ def _within(calculation: Shift | Cumulative, cuboid: Cuboid, grouping: int) -> t
     return tuple(slicing) if isinstance(calculation, Cumulative) else ()
 
 
-def _over(function: str, of: Measure, window: str, *, with_empty: bool = False) -> str:
+def _over(function: str, of: Measure, window: str, *, skips_empty: bool = False) -> str:
     value = quote(of.name)
     if of.type.family == "boolean" and function in ("sum", "avg"):
         value = f"CAST({value} AS INTEGER)"
-    rows = f" FILTER (WHERE {quote(EMPTY)} IS NULL)" if with_empty else ""
+    rows = f" FILTER (WHERE {quote(EMPTY)} IS NULL)" if skips_empty else ""
     return f"{function}({value}){rows} OVER ({window})"
 
 

@@ -156,7 +156,7 @@ class PairLaws:
         return _compare(RULED, question, whole, question, ruled)
 
     def _draw_pair(self, level: str) -> Mapping[str, Word]:
-        outer = self._chance.choice([self._draw_across(INNER), {"date_shift": INNER, "level": level, "by": "P7D"}])
+        outer = self._chance.choice([self._draw_across(INNER), self._draw_along(INNER, level)])
         return {INNER: self._draw_along(self._chance.choice(self._sums), level), CALCULATION: outer}
 
     def _draw_along(self, of: str, level: str) -> Word:

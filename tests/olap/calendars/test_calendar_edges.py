@@ -53,6 +53,11 @@ def write_model(levels: dict[str, str], along: str, table: list[Any], sales: lis
 
 
 ALONG = ["to_date", "at_start", "before"]
+BY_TIME = {
+    "a_year_ago": {"date_shift": "v", "level": "month", "by": "P1Y"},
+    "a_month_ago": {"date_shift": "v", "level": "month", "by": "P1M"},
+    "three_months": {"cumulative": "v", "level": "month", "window": "P3M"},
+}
 UNKNOWN = [*SALES, *({**SALES[0], "k": k, "v": 7} for k in (-1, -2))]
 TABLES: dict[str, tuple[Any, ...]] = {
     "no level of the date": (MONTHS, "month", TABLE + list_unknown(None), UNKNOWN),
@@ -77,6 +82,8 @@ def check_calendar(cube: Any) -> None:
     )
     assert cube.query(ALONG, [], {"year": 2025}).rows == [(1100, 10, 1)]
     assert cube.query(["kept"], [], {"w": [1, 6]}).value == 1010
+    assert cube.query([*BY_TIME], [], {"label": "Feb 2025"}, define=BY_TIME).rows == [(1, 100, 1100)]
+    assert cube.query([*BY_TIME], [], {"year": 2024}, define=BY_TIME).rows == [(None, 11, 11)]
 
 
 @pytest.mark.slow
@@ -92,6 +99,26 @@ def test_a_query_cube_knows_what_follows_from_a_period(name: str, distribution: 
     for shop in "NS":
         distribution.data_node(shop, **write_model(*TABLES[name][:3], [row for row in SALES if row["shop"] == shop]))
     check_calendar(distribution.query_node("world", {"app": ["shop"]}))
+
+
+@pytest.mark.parametrize(
+    "table",
+    [
+        [row for row in TABLE if row["m"] != 7],
+        [{**row, "y": 1 + n // 364, "m": n // 28} for n, row in enumerate(TABLE)],
+    ],
+    ids=["a gap", "four weeks"],
+)
+def test_a_time_is_refused_along_periods_that_are_not_all_months(table: list[Any]) -> None:
+    with CubeTester.of(**write_model(MONTHS, "month", table)) as cube, pytest.raises(QueryError, match="whole number"):
+        cube.query(["a_year_ago"], define=BY_TIME)
+
+
+def test_a_table_of_periods_moves_by_quarters() -> None:
+    levels = {"year": "days.y", "quarter": "(days.m + 2) // 3", "month": "days.m"}
+    define = {"x": {"date_shift": "v", "level": "month", "by": {"quarter": 1}}}
+    with CubeTester.of(**write_model(levels, "month", TABLE)) as cube:
+        assert cube.query(["x"], [], {"year": 2024, "month": 5}, define=define).value == 1
 
 
 def test_a_table_with_each_day_twice_has_levels_of_time() -> None:
@@ -229,6 +256,25 @@ def test_a_shift_reads_the_dates_of_the_earlier_month_also_in_totals_of_dates(da
     moved = {f"{name}_before": {"date_shift": name, "level": "date", "by": "P1M"} for name in inner}
     answer = daily.query([*moved], ["date"], {"year": 2025, "month": 2}, define={**inner, **moved}, totals="grand")
     assert [row[1:] for row in answer.rows[-2:]] == [(date(2025, 1, 28), 28), (date(2025, 1, 31), 496)]
+
+
+@pytest.mark.parametrize(("of", "mean"), [("stock", 9.75), ("n", 1)])
+def test_all_members_change_no_mean_of_days(daily: CubeTester, of: str, mean: float) -> None:
+    where, define = (
+        {"date": "2025-03-12"},
+        {"x": {"cumulative": of, "level": "date", "window": "P4D", "aggregate": "avg"}},
+    )
+    assert daily.query(["x"], [], where, define=define).value == mean
+    assert daily.query(["x"], ["date"], where, define=define, all_members=["date"]).column("x") == [mean]
+
+
+def test_a_balance_is_ranked_together_with_a_measure_per_shown_member(daily: CubeTester) -> None:
+    define = {
+        "each": {"per": ["shop"], "aggregate": "sum", "of": "v"},
+        "both": {"formula": "stock + each"},
+        "x": {"rank": "both", "hierarchy": "Shop"},
+    }
+    assert daily.query(["x"], ["shop"], {"year": 2025}, define=define).rows == [("N", 1)]
 
 
 def test_a_filtered_mean_of_balances_can_be_shifted(daily: CubeTester) -> None:

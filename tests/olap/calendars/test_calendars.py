@@ -218,10 +218,3 @@ def test_a_month_without_rows_has_a_balance_beside_a_level_of_another_hierarchy(
     with CubeTester.of(TABLES, **model, **BY_KEY) as cube:
         where = {"year": 2024, "month": [2, 3]}
         assert cube.query(["stock"], ["month", "fiscal"], where, all_members=["month"]).column("stock") == [10000] * 2
-
-
-@pytest.mark.parametrize(("by", "level"), [({"year": 1}, "date"), ("P1Y", "year")])
-def test_a_shift_of_a_share_of_all_days_is_refused(sales: CubeTester, by: object, level: str) -> None:
-    define = {"part": {"share": "v"}, "earlier": {"date_shift": "part", "level": "date", "by": by}}
-    with pytest.raises(QueryError, match="the total of all days that 'part' reads"):
-        sales.query(["earlier"], [level], define=define)

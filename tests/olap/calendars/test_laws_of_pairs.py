@@ -55,6 +55,7 @@ ALONG: Words = {
 AMONG_PERIODS: Words = {
     "shift": {"shift": OF, "hierarchy": "Time"},
     "rank of periods": {"rank": OF, "hierarchy": "Time"},
+    "share of all days": {"share": OF, "hierarchy": "Time"},
     "share of the year": {"parent_share": OF, "hierarchy": "Time"},
 }
 WORDS = {**ACROSS, **ALONG, **AMONG_PERIODS}
@@ -193,6 +194,34 @@ SELECTABLE = {name: word for name, word in {**ACROSS, **ALONG}.items() if name !
 def test_a_later_month_is_the_same_when_it_is_selected(cubes: Cubes, words: list[Any], source: str) -> None:
     shown = ask(cubes[source], words, MONTHS, all_members=MONTHS)
     assert_same(ask(cubes[source], words, [], where={"year": 2024, "month": 5}), {(): shown[2024, 5]})
+
+
+@pytest.mark.parametrize(("words", "source"), list_cases(ALONG, SELECTABLE))
+def test_a_later_day_is_the_same_when_it_is_selected(cubes: Cubes, words: list[Any], source: str) -> None:
+    levels, day = [*MONTHS, "date"], date(2024, 5, 9)
+    shown = ask(cubes[source], words, levels, all_members=levels)
+    assert_same(ask(cubes[source], words, [], where={"date": day}), {(): shown[2024, 5, day]})
+
+
+@pytest.mark.parametrize(
+    "source", ["rows", *(pytest.param(e, marks=pytest.mark.slow) for e in ("aggregates", "nodes"))]
+)
+def test_a_window_over_a_shift_is_the_shift_of_the_window(cubes: Cubes, source: str) -> None:
+    words, more = [WORDS["window"], WORDS["date_shift"]], {"where": {"year": 2024, "month": [2, 3]}, "totals": "all"}
+    assert_same(*(ask(cubes[source], each, [*MONTHS, "date", "shop"], **more) for each in (words, words[::-1])))
+
+
+def test_a_running_target_has_the_months_without_rows(cubes: Cubes) -> None:
+    words = [{"cumulative": "target", "level": "month", "partition": "year"}]
+    assert ask(cubes["rows"], words, [], where={"year": 2024, "month": 6, "shop": 2}) == {(): 2024 * 21}
+
+
+@pytest.mark.parametrize("by", ["P1M", {"month": 1}], ids=str)
+@pytest.mark.parametrize("names", [[], ["share of all days"], ["date_shift", "share of the year"]], ids=str)
+def test_february_reads_all_of_january(cubes: Cubes, by: object, names: list[str]) -> None:
+    words, shift = [WORDS[name] for name in names], {"date_shift": OF, "level": "date", "by": by}
+    own, moved = (ask(cubes["rows"], each, MONTHS, totals="grand") for each in (words, [shift, *words]))
+    assert [moved[2024, 1], moved[2024, 2]] == pytest.approx([own[2023, 12], own[2024, 1]])
 
 
 @pytest.mark.parametrize(("words", "source"), list_cases(ALONG, WORDS))

@@ -8,13 +8,7 @@ Output origin, busiest, leaf
             Aggregate flights = count(*), delay = avg(dep_delay) by Origin.Origin.origin, Carrier.Carrier.carrier
               Scan flights
 */
-WITH cells AS (
-  SELECT
-    "flights"."origin" AS "origin",
-    0 AS "#grouping"
-  FROM "flights"
-  GROUP BY "flights"."origin"
-), cells_2 AS (
+WITH cells AS MATERIALIZED (
   SELECT
     "flights"."origin" AS "origin",
     "flights"."carrier" AS "#Carrier.Carrier.carrier",
@@ -23,17 +17,19 @@ WITH cells AS (
     0 AS "#grouping"
   FROM "flights"
   GROUP BY "flights"."origin", "flights"."carrier"
+), cells_2 AS (
+  SELECT f."origin" AS "origin", 0 AS "#grouping" FROM cells AS f WHERE f."#grouping" = 0 GROUP BY ALL
 ), step AS MATERIALIZED (
   SELECT
     *,
     (flights * delay) AS "product"
-  FROM cells_2
+  FROM cells
 ), step_2 AS (
   SELECT
     c.*,
     j1."#value" AS "busiest",
     j2."#value" AS "leaf"
-  FROM cells AS c
+  FROM cells_2 AS c
   LEFT JOIN (
     SELECT up."#cell" AS "#grouping", "origin", first("#Carrier.Carrier.carrier" ORDER BY "flights" DESC, "#Carrier.Carrier.carrier" NULLS LAST) FILTER (WHERE "flights" IS NOT NULL) AS "#value"
     FROM step

@@ -1,0 +1,51 @@
+"""Cells without aggregates, listed from finer cells of the same rows, which saves a scan. It is pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from app_framework.database.model.quoting import quote
+from app_framework.olap.planner.cells import sort_key
+from app_framework.olap.planner.cuboids import GROUPING, Cuboid
+from app_framework.olap.planner.requirements import CalculationPlan
+
+
+def find_finer(plan: CalculationPlan, cuboid: Cuboid) -> Cuboid | None:
+    """Return a cuboid that the statement computes anyway, and whose cells have all members of another one."""
+    if plan.cuboids[cuboid].aggregates or not cuboid.keys or not _has_all_rows(cuboid):
+        return None
+    levels = {key.level for key in cuboid.keys}
+    # Each cuboid is listed only from later ones, so that no two wait for each other.
+    ordered = sorted(plan.cuboids, key=lambda each: (bool(plan.cuboids[each].aggregates), len(each.keys)))
+    computed = {view.cuboid for view in plan.views}
+    for other in ordered[ordered.index(cuboid) + 1 :]:
+        is_finer = other in computed and _has_all_rows(other) and levels <= {key.level for key in other.keys}
+        if is_finer and _name_rows(plan, other) == _name_rows(plan, cuboid):
+            # Cells that are listed from single days wait for these and for a calendar, which is made from cells apart.
+            twin = plan.find_moved_twin(other)
+            if twin is None or (cuboid.apart <= other.apart and plan.needs(plan.rows_of(twin)).aggregates):
+                return other
+    return None
+
+
+def _name_rows(plan: CalculationPlan, cuboid: Cuboid) -> object:
+    """Return a value that is equal for cuboids of the same rows."""
+    return {*cuboid.held(plan.filters)}, {*cuboid.holding}, cuboid.everything
+
+
+def _has_all_rows(cuboid: Cuboid) -> bool:
+    """Return whether the cells of a cuboid are those of all rows that pass its conditions."""
+    return not (cuboid.members or cuboid.applications or (cuboid.ends is not None and cuboid.ends[1].alone))
+
+
+def write_listed(cuboid: Cuboid, groupings: Iterable[int], finer: Cuboid, cells: str) -> str:
+    """Write the cells of a cuboid, given the table with those of a finer one. There is always a grand total."""
+    names, parts = {key.level: key.name for key in finer.keys}, []
+    for grouping in groupings:
+        keys = [key for _, key in cuboid.shown(grouping)]
+        columns = [f"f.{quote(names[key.level])} AS {quote(key.name)}" for key in keys]
+        ordered = (key for key in keys if key.level.order.key)
+        columns += [f"min(f.{quote(sort_key(names[key.level]))}) AS {quote(sort_key(key.name))}" for key in ordered]
+        source = f" FROM {cells} AS f WHERE f.{quote(GROUPING)} = 0 GROUP BY ALL" if keys else ""
+        parts.append(f"SELECT {', '.join([*columns, f'{grouping} AS {quote(GROUPING)}'])}{source}")
+    return "\nUNION ALL BY NAME\n".join(parts)
