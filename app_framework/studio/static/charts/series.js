@@ -1,5 +1,6 @@
 // Reads the series of a chart from a shown table: its innermost visible cells, and never a total. Notes say what is left out.
 import { isNumeric, writerOf } from "../pivot/model/format.js";
+import { nameOfTop } from "../pivot/model/layout.js";
 import { findTime } from "./time_axis.js";
 
 const SERIES_MAX = 12;
@@ -62,7 +63,7 @@ const describeTop = ({ rows, layout, fields, grid }, measure) => {
   const cut = rows.filter(({ isMore }) => isMore);
   if (!cut.length) return [];
   const by = fields.get(layout.sort?.by ?? "");
-  const which = `${by ? (layout.sort.descending ? "Top" : "Bottom") : "First"} ${layout.top}${by ? ` by ${by.caption}` : ""}${layout.rows.length > 1 ? " in each group" : ""}.`;
+  const which = `${nameOfTop(layout.sort)} ${layout.top}${by ? ` by ${by.caption}` : ""}${layout.rows.length > 1 ? " in each group" : ""}.`;
   const field = fields.get(layout.values[measure]);
   const rest = cut.length === 1 && cut[0].others ? grid.value(cut[0].others, { member: grid.columns, measure }) ?? null : null;
   return [`${which} Others${rest === null ? "" : ` (${field.caption}: ${writerOf(field)(rest)})`} are not shown.`];

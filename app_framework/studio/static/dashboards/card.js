@@ -10,12 +10,16 @@ import { LiveLoader } from "../overview/live.js";
 import { el } from "../pivot/dom.js";
 import { baseOf } from "../pivot/model/derived.js";
 import { cubeFor } from "../pivot/model/fields.js";
-import { isNumeric } from "../pivot/model/format.js";
-import { CHARTS, fromHash } from "../pivot/model/layout.js";
+import { isNumeric, writeDays } from "../pivot/model/format.js";
+import { CHARTS, EMPTY, fromHash, withRanking } from "../pivot/model/layout.js";
 import { dateOf } from "../pivot/period/period.js";
 import { answerOf, describeAway, describeLeftOut, describeMissing, describePeriods } from "../pivot/query/answer.js";
 import { printWhole } from "../pivot/table/print.js";
 import { Table } from "../pivot/table/table.js";
+import { fingerprintOf } from "../pivot/views/views.js";
+
+const isSame = (one, other) => JSON.stringify([one].flat().sort()) === JSON.stringify([other].flat().sort());
+const writeRange = (range) => (typeof range === "string" ? range : writeDays(range));
 
 export class Card {
   // `source` is the promise of {cube, view}, and `openMenu(button)` shows what can be done with the card.
@@ -43,7 +47,7 @@ export class Card {
     const { cube, view } = await source;
     this.own = view.old ? await (await import("../pivot/model/perspective.js")).converted(cube, view.old) : fromHash(view.layout);
     if (!this.own?.values.length) throw new Error("This view has no values.");
-    Object.assign(this, { cube, name: view.name ?? null });
+    Object.assign(this, { cube, own: withRanking(this.own), saved: view.name ? { view: view.name, base: fingerprintOf(view) } : {} });
     if (!this.isClosed) this.loader = new LiveLoader(cube, this.element, { load: (...given) => this.#load(...given), fail: (error) => this.#fail(error), tellAway });
   }
 
@@ -74,14 +78,24 @@ export class Card {
     return { layout, rest, hasOwnPeriod: !hasRange, lacking: ignored.length ? `Not filtered by ${ignored.join(" or ")}, which this cube does not have.` : "" };
   }
 
+  // The title of a card may name a filter that no longer applies.
+  #describeReplaced(layout) {
+    const { own } = this;
+    const { fields } = cubeFor(this.cube, layout);
+    const levels = Object.keys(own.where).filter((level) => !isSame(own.where[level], layout.where[level]));
+    const pairs = levels.map((level) => [layout, own].map(({ where }) => describeFilters({ ...EMPTY, where: { [level]: where[level] } }, fields)[0]));
+    if (own.period?.range && !isSame(own.period.range, layout.period.range)) pairs.push([layout, own].map(({ period }) => writeRange(period.range)));
+    return pairs.map(([shared, replaced]) => `The dashboard\u2019s \u201c${shared}\u201d replaces this card\u2019s \u201c${replaced}\u201d.`);
+  }
+
   async #load(signal, hasNewData) {
     const { layout, rest, hasOwnPeriod, lacking } = this.#merge();
-    this.link.href = addressOfPivot(this.cube.name, { ...layout, view: this.name });
+    this.link.href = addressOfPivot(this.cube.name, { ...layout, ...this.saved });
     const shown = await (this.display === "figure" ? this.#loadFigure(layout, signal, hasNewData) : this.#loadTable(layout, signal));
     const [answer] = shown.answers;
     const filters = describeFilters(this.display === "figure" ? { ...rest, having: {} } : rest, cubeFor(this.cube, layout).fields);
     this.about.textContent = [shown.caption, ...filters, ...(hasOwnPeriod ? describePeriods(shown) : [])].filter(Boolean).join(" \u00b7 ");
-    this.note.textContent = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, describeLeftOut(answer), lacking].filter(Boolean).join(" ");
+    this.note.textContent = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, describeLeftOut(answer), ...this.#describeReplaced(layout), lacking].filter(Boolean).join(" ");
     this.days = hasOwnPeriod ? null : shown.days;
     this.earlierDays = this.days && this.display === "figure" ? shown.earlierDays : null;
     this.element.dispatchEvent(new Event("loaded", { bubbles: true }));

@@ -6,7 +6,7 @@ import { isNumeric, writeDays } from "../pivot/model/format.js";
 import { EMPTY, toHash } from "../pivot/model/layout.js";
 import { PeriodControl } from "../pivot/period/control.js";
 import { OpenView } from "../pivot/views/open_view.js";
-import { DASHBOARDS, listViews } from "../pivot/views/views.js";
+import { DASHBOARDS, fingerprintOf, listViews } from "../pivot/views/views.js";
 import { addressOfPath } from "../request.js";
 import { Card } from "./card.js";
 import { BLANK, CARDS_MAX, DISPLAYS, readDashboard, writeDashboard } from "./state.js";
@@ -35,10 +35,10 @@ const listCubes = async () => {
 const views = listViews(node, node.cubes, say);
 
 const stored = new OpenView(node, {
-  show: (view) => change({ ...readDashboard(view.layout), name: view.name }),
-  name: (name) => change({ ...state, name }, { isStep: false }),
+  show: (view, base) => change({ ...readDashboard(view.layout), name: view.name, base }),
+  name: (name, base) => change({ ...state, name, base }, { isStep: false }),
   say,
-}, { read: readDashboard, write: (each) => writeDashboard({ ...each, name: null }) });
+}, { read: readDashboard, write: (each) => writeDashboard({ ...each, name: null, base: null }) });
 const filters = new FilterBar(one("filters"), listCubes, (where) => change({ ...state, where }));
 
 // ---- the cards ------------------------------------------------------------------------------------------------------------
@@ -166,7 +166,7 @@ const change = (next, { isStep = true, keepAddress = false } = {}) => {
 
 const copyLink = async () => {
   // A link to an unchanged dashboard has only its name, so it shows later changes too.
-  const isSaved = stored.view?.isShared && stored.view.layout === writeDashboard({ ...state, name: null });
+  const isSaved = stored.view?.isShared && stored.view.layout === writeDashboard({ ...state, name: null, base: null });
   await copyText(new URL(writeDashboard(isSaved ? { ...BLANK, name: state.name } : state), location.href).href);
   say("Link copied.");
 };
@@ -196,7 +196,7 @@ const open = async () => {
     if (found.name !== null && !found.cards.length) {
       const view = (await stored.list()).find(({ name }) => name === found.name);
       if (!view) problem = `There is no dashboard \u201c${found.name}\u201d.`;
-      found = view ? { ...readDashboard(view.layout), name: view.name } : BLANK;
+      found = view ? { ...readDashboard(view.layout), name: view.name, base: fingerprintOf(view) } : BLANK;
     }
   } catch {
     [found, problem] = [BLANK, "The dashboard in this link cannot be read."];

@@ -3,12 +3,13 @@
 //   #cards=[{"cube":"flights","view":"Delays","as":"chart"}]&where={"month":[1,2]}&period={"range":"last month"}&name="Monday"
 //
 // A card shows a saved `view`, or has a `layout` and a `title` of its own. `as` is one of DISPLAYS, and `wide` gives it twice the room.
+// `base` is the version of the stored dashboard that the address began from, see open_view.js.
 // An address with nothing but a name opens the stored dashboard. Earlier releases wrote `#show=flights/Delays,flights/By%20month`.
 import { COMPARED, isObject, readState, writeState } from "../overview/address.js";
 
 export const CARDS_MAX = 24;
 export const DISPLAYS = { figure: "key figure", chart: "chart", table: "table", both: "chart and table" };
-export const BLANK = { cards: [], where: {}, period: COMPARED, name: null };
+export const BLANK = { cards: [], where: {}, period: COMPARED, name: null, base: null };
 
 const isText = (value) => typeof value === "string";
 const isCard = (card) => isObject(card) && isText(card.cube) && (isText(card.view) || (isText(card.layout) && isText(card.title))) && (card.as === undefined || Object.hasOwn(DISPLAYS, card.as));

@@ -2,7 +2,7 @@
 import { request } from "../request.js";
 import { copyText, one, openMenu, rove, select } from "./dom.js";
 import { Questions } from "./drill/questions.js";
-import { CHARTS, EMPTY, fromHash, toHash, withFilter } from "./model/layout.js";
+import { CHARTS, EMPTY, fromHash, nameOfTop, toHash, withFilter } from "./model/layout.js";
 import { FieldPanel } from "./panel/fields.js";
 import { PeriodControl } from "./period/control.js";
 import { periodOf, withPeriod } from "./period/in_layout.js";
@@ -35,8 +35,8 @@ export class Controls {
     this.period = new PeriodControl(cube, (next) => change(withPeriod(page.layout, next, cube)));
     one("time").replaceWith(this.period.element);
     this.openView = new OpenView(cube, {
-      show: async (view) => change({ ...(view.old ? await page.fromPerspective(view.old) : fromHash(view.layout)), view: view.name }),
-      name: (view) => change({ ...page.layout, view }, { isStep: false }),
+      show: async (view, base) => change({ ...(view.old ? await page.fromPerspective(view.old) : fromHash(view.layout)), view: view.name, base }),
+      name: (view, base) => change({ ...page.layout, view, base }, { isStep: false }),
       say: tell,
     });
     this.lastSeen = new Date();
@@ -50,7 +50,8 @@ export class Controls {
     this.period.update(periodOf(layout, this.page.cube), layout);
     this.openView.update(layout);
     one("to-overview").hash = toHash({ ...EMPTY, where: layout.where, period: layout.period && { compare: "previous", ...layout.period } });
-    select(one("top"), layout.top ?? "", `Top ${layout.top}`);
+    select(one("top"), layout.top ?? "", "");
+    for (const option of one("top").options) if (option.value) option.text = `${nameOfTop(layout.top && layout.sort)} ${option.value}`;
     one("charts").value = layout.chart ?? "";
     select(one("branch"), layout.branch ?? "", `Branch: ${layout.branch}`);
     one("branch").hidden = one("branch").length < 2;
@@ -130,7 +131,7 @@ export class Controls {
       }
     });
     const onChoice = (name, changed) => one(name).addEventListener("change", ({ target }) => change({ ...page.layout, ...changed(target.value || null, page.layout) }));
-    onChoice("top", (top, { sort, values }) => ({ top: top && Number(top), sort: top && !sort && values.length ? { by: values[0], at: [], descending: true } : sort }));
+    onChoice("top", (top, { sort, top: before }) => ({ top: top && Number(top), sort: before !== null ? sort : sort?.by ? { ...sort, descending: true } : null }));
     onChoice("charts", (chart) => ({ chart }));
     onChoice("branch", (branch) => ({ branch }));
     one("branch").append(...cube.branches.map((name) => new Option(`Branch: ${name}`, name)));

@@ -2,7 +2,7 @@
 // The controls around the table are loaded while its first query runs.
 import { el, one, select } from "./dom.js";
 import { fieldsOf } from "./model/fields.js";
-import { CHARTS, EMPTY, UnreadableLayoutError, fromHash, remove, toHash, withFilter } from "./model/layout.js";
+import { CHARTS, EMPTY, UnreadableLayoutError, fromHash, remove, toHash, withFilter, withRanking } from "./model/layout.js";
 import { OF_LATEST, PeriodError } from "./period/period.js";
 import { answerOf, describeAway, describeLeftOut, describeMissing, describePeriods } from "./query/answer.js";
 import { RefusedError, keyOf } from "./query/queries.js";
@@ -47,7 +47,7 @@ const table = new Table(sheet, {
 
 // Shows another layout. A step can be taken back with the Back button.
 const change = (next, { isStep = true, keepAddress = false, about = "" } = {}) => {
-  [layout, remark] = [next, about];
+  [layout, remark] = [withRanking(next), about];
   cube.fields = shown?.key === keyOf(layout) ? shown.grid.fields : fieldsOf(cube, layout.define);
   const address = toHash(layout);
   if (!keepAddress && address !== location.hash) history[isStep ? "pushState" : "replaceState"](null, "", address);
@@ -186,7 +186,7 @@ const refuse = (error) => {
   if (error instanceof PeriodError) help.push(action("Show all time", () => change({ ...refused, period: null })));
   if (error.code === "TOO_LARGE") {
     const last = layout.columns.at(-1) ?? layout.rows.at(-1);
-    if (layout.top === null && layout.rows.length && !layout.columns.length) help.push(action("Show the top 10 of each group", () => change({ ...refused, top: 10, sort: refused.sort ?? { by: refused.values[0], at: [], descending: true } })));
+    if (layout.top === null && layout.rows.length && !layout.columns.length) help.push(action("Show the top 10 of each group", () => change({ ...refused, top: 10 })));
     if (last) help.push(action(`Remove ${cube.fields.get(last)?.caption ?? last}`, () => change(remove(refused, last))));
   }
   if (before && toHash(before) !== toHash(refused)) help.push(action("Back to the last table", () => change(before)));

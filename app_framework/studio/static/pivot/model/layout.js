@@ -36,6 +36,7 @@ export const EMPTY = {
   chart: null, // the kind of chart above the table
   partial: false, // whether an answer without the unavailable nodes is welcome
   view: null, // the name of the saved view that is open
+  base: null, // the fingerprint of the version of this view that the layout began from
 };
 
 export class UnreadableLayoutError extends Error {}
@@ -52,6 +53,7 @@ export const toHash = (layout) => {
   if (!layout.totals) parts.push("totals=no");
   if (layout.partial) parts.push("partial=yes");
   if (layout.view !== null) parts.push(`view=${escaped(layout.view)}`);
+  if (layout.base) parts.push(`base=${escaped(layout.base)}`);
   return `#${parts.join("&")}`;
 };
 
@@ -74,7 +76,7 @@ export const fromHash = (hash) => {
       else if (name === "branch") layout.branch = unescaped(text) || null;
       else if (name === "chart" && /^[a-z]{1,10}$/.test(text)) layout.chart = text;
       else if (name === "totals") layout.totals = text !== "no";
-      else if (name === "view") layout.view = unescaped(text);
+      else if (name === "view" || name === "base") layout[name] = unescaped(text);
       else if (name === "partial") layout.partial = text === "yes";
       else throw new UnreadableLayoutError(name);
     }
@@ -134,7 +136,13 @@ const settled = (next, before) => {
   const same = (name) => next[name].join("\n") === before[name].join("\n");
   if (!same("rows")) Object.assign(next, { toggled: [], opened: [], depth: null });
   if (next.sort && ((next.sort.by !== null && !next.values.includes(versusOf(next.sort.by)?.base ?? next.sort.by)) || (!same("columns") && next.sort.at?.length))) next.sort = null;
-  return next;
+  return withRanking(next, before.sort?.descending);
 };
+
+// A top N without an order would be the first N of the alphabet, so it follows the first value.
+export const withRanking = (layout, descending = true) => (layout.top === null || layout.sort || !layout.values.length ? layout : { ...layout, sort: { by: layout.values[0], at: [], descending } });
+
+// Returns the word for the rows that a top N keeps in an order.
+export const nameOfTop = (sort) => (!sort ? "Top" : sort.by === null ? (sort.descending ? "Last" : "First") : sort.descending ? "Top" : "Bottom");
 
 export const placeOf = (layout, name) => ["rows", "columns", "values"].find((place) => layout[place].includes(name));

@@ -5,7 +5,7 @@ import { describeLeftOut, describeMissing, describePeriods } from "../query/answ
 import { measuresOf } from "../model/derived.js";
 import { describeFilter, describeOnly } from "../model/filter.js";
 import { NOT_AVAILABLE, writerOf } from "../model/format.js";
-import { toHash } from "../model/layout.js";
+import { nameOfTop, toHash } from "../model/layout.js";
 import { withoutComparison } from "../period/comparison.js";
 import { rowsQuery, wholeQuery } from "../query/flat_query.js";
 import { RefusedError, post, toJson } from "../query/queries.js";
@@ -63,7 +63,7 @@ const aboutOf = ({ cube, layout, answers, at, fields }) => [
   ...describePeriods(answers[0]).map((text, number) => [number ? `period ${number + 1}` : "period", text]),
   ...Object.entries(layout.define).filter(([, { formula }]) => formula).map(([name, { formula }]) => [`formula: ${name}`, formula]),
   ...(layout.branch ? [["branch", layout.branch]] : []),
-  ...(layout.top === null ? [] : [["rows", `the top ${layout.top} of each group`]]),
+  ...(layout.top === null ? [] : [["rows", `the ${nameOfTop(layout.sort).toLowerCase()} ${layout.top} of each group`]]),
   ...(layout.zone ? [["times in", layout.zone]] : []),
   ["read at", at.toISOString()],
   ...Object.entries(answers[0].versions).map(([node, version]) => [`version of ${node}`, String(version)]),

@@ -24,6 +24,10 @@ const write = (key, views) => (Object.keys(views).length ? localStorage.setItem(
 
 // Thrown instead of replacing a view that the reader has not seen.
 export class TakenError extends Error {}
+export const changedMeanwhile = ({ cube, name }) => new TakenError(`Someone else has changed the ${nounOf(cube)} \u201c${name}\u201d meanwhile.`);
+
+// Returns a short text that tells the versions of a view apart, wherever it is kept: the FNV-1a hash of its layout.
+export const fingerprintOf = ({ layout = "" }) => new TextEncoder().encode(layout).reduce((hash, byte) => BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n), 0xcbf29ce484222325n).toString(36);
 
 const ofNode = async (cube) => {
   const body = JSON.stringify({ collection: COLLECTION, ...(cube === null ? {} : { where: { Cube: cube } }), limit: 500 });
@@ -63,6 +67,7 @@ export const saveView = async (node, { name, cube, layout }, known) => {
     const key = keyOf(node.application, cube);
     const isTaken = name in read(key) || name in read(oldKeyOf(node.application, cube));
     if (known === null && isTaken) throw new TakenError(`This browser has a ${noun} \u201c${name}\u201d already.`);
+    if (known?.isShared === false && read(key)[name] !== known.layout) throw changedMeanwhile(known); // in another tab
     write(key, { ...read(key), [name]: layout });
     return { name, cube, layout, isShared: false, about };
   };
@@ -76,7 +81,7 @@ export const saveView = async (node, { name, cube, layout }, known) => {
     node.has_views = true;
     return { name, cube, layout, version: document["@change-vector"], isShared: true, about: node.has_views_file && node.inferred?.length ? "It will be here when you open the same files again." : cube === DASHBOARDS ? "Others can open it too." : "Everyone who sees this cube can open this view." };
   }
-  if (answer.status === 409) throw new TakenError(known ? `Someone else has changed the ${noun} \u201c${name}\u201d meanwhile.` : `There is a ${noun} \u201c${name}\u201d already.`);
+  if (answer.status === 409) throw known ? changedMeanwhile(known) : new TakenError(`There is a ${noun} \u201c${name}\u201d already.`);
   if (answer.status >= 500) throw new Error(document.detail); // soon it will work
   return inBrowser(`Only you can see this ${noun}, in this browser: ${document.detail}`);
 };
