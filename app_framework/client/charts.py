@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import date, datetime, timedelta
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, get_args
 
 from app_framework.client.errors import MissingLibraryError
@@ -220,6 +221,7 @@ class _Chart:
             each.color = _color_at(at)
         point, value = "yx" if is_horizontal else "xy"
         places = [self._date_of(each) for each in self._points] if self._is_time else _make_labels(self._names)
+        gaps = _find_gaps([*map(str, places)], self._parts[-1] if self._parts else "") if self._is_time else []
         along = {"type": "date"} if self._is_time else _category_axis(places, is_reversed=is_horizontal)
         layout: Settings = {
             f"{point}axis": {**along, "anchor": value if is_horizontal or len(panels) == 1 else f"y{len(panels)}"},
@@ -249,7 +251,7 @@ class _Chart:
                     continue
                 trace |= {point: places, value: each.values, "hovertext": self._hover_texts(each), "hoverinfo": "text"}
                 if self._kind in ("line", "area"):
-                    data.append(trace | self._line_style(each, is_stacked=is_stacked))
+                    data.append(_with_gaps(trace | self._line_style(each, is_stacked=is_stacked), gaps))
                     continue
                 if len(panel) == 1 and not each.path and any((one or 0) < 0 for one in each.values):
                     trace["marker"] = {"color": [LOSS if (one or 0) < 0 else each.color for one in each.values]}
@@ -303,6 +305,34 @@ class _Chart:
             "colorbar": {"tickformat": _value_axis(series[0].measure, "").get("tickformat")},
         }
         return [trace], {"xaxis": _category_axis(x), "yaxis": _category_axis(y, is_reversed=True)}
+
+
+def _find_gaps(places: Sequence[str], part: str) -> list[str]:
+    """Return the first and the last place of each gap between ascending dates. Times have no regular steps."""
+    if not all(re.fullmatch(r"[1-8]\d{3}-\d\d-\d\d", place) for place in places):
+        return []
+    dates = [*map(date.fromisoformat, places)]
+    shift = timedelta(all((each + timedelta(1)).day == 1 for each in dates))  # the ends of months
+    dates = [each + shift for each in dates]
+    fitting = (count for count in (12, 3, 1) if all(each.day == 1 and (each.month - 1) % count == 0 for each in dates))
+    months = {"quarter": 3, "month": 1}.get(part) or next(fitting, 0)
+    days = 7 if len({each.weekday() for each in dates}) == 1 else 1
+
+    def step(day: date, by: int) -> date:
+        year, month = divmod(day.year * 12 + day.month - 1 + by * months, 12)
+        return (date(year, month + 1, 1) if months else day + timedelta(by * days)) - shift
+
+    ends = ((step(before, 1), step(after, -1)) for before, after in pairwise(dates))
+    return sorted({str(day) for first, last in ends if first <= last for day in (first, last)})
+
+
+def _with_gaps(line: Settings, gaps: Sequence[str]) -> Settings:
+    """Return a line that is interrupted at some dates. A point between two gaps needs a marker to be seen."""
+    if not gaps:
+        return line
+    points = [*zip(line["x"], line["y"], line["hovertext"], strict=True), *((gap, None, "") for gap in gaps)]
+    x, y, texts = map(list, zip(*sorted(points, key=lambda point: point[0]), strict=True))
+    return line | {"x": x, "y": y, "hovertext": texts} | ({} if "stackgroup" in line else {"mode": "lines+markers"})
 
 
 def _escape(text: str) -> str:

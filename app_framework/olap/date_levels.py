@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from app_framework.olap.model.dimension import Hierarchy, Level
 
 _MONTH_NAMES, _DAY_NAMES = PARTS["month_name"].members, PARTS["weekday_name"].members
-_VALUES: Mapping[str, Callable[[date], object]] = {
+PART_VALUES: Mapping[str, Callable[[date], object]] = {
     "year": lambda day: day.year,
     "quarter": lambda day: (day.month + 2) // 3,
     "month": lambda day: day.month,
@@ -93,7 +93,7 @@ class DayLevels:
             for length, (_, unit) in enumerate(self.parts, 1):
                 start, end = _span(day, unit)
                 if start == day and end <= last:
-                    yield tuple(_VALUES[part](day) for part, _ in self.parts[:length])
+                    yield tuple(PART_VALUES[part](day) for part, _ in self.parts[:length])
                     break
             day = end + timedelta(1)
 
@@ -198,7 +198,7 @@ class DateLevels:
         part = _SAME.get(part, part)
         is_text = part.endswith("name")
         # Columns number their weeks and name their months in many ways.
-        is_known = part in _VALUES if of else part in ("year", "quarter", "month", "day")
+        is_known = part in PART_VALUES if of else part in ("year", "quarter", "month", "day")
         return (part, of) if is_known and level.type.family == ("text" if is_text else "integer") else None
 
     def _read_date(self, level: Level) -> str:

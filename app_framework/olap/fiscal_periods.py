@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.model.dimension import Level
 
-_LENGTHS: Mapping[str, tuple[int, int]] = {"week": (7, 7), "month": (28, 42), "quarter": (84, 119), "year": (360, 371)}
+LENGTHS: Mapping[str, tuple[int, int]] = {"week": (7, 7), "month": (28, 42), "quarter": (84, 119), "year": (360, 371)}
 """The fewest and the most days of each unit. A retail quarter may have 17 weeks, and a year 53."""
 
 Span = tuple[date, date]
@@ -54,7 +54,7 @@ class FiscalCalendar:
 
     def filter_around(self, period: RelativePeriod, day: date) -> Mapping[str, object]:
         """Return the filter for all days that a period may have, and for more than a year around them."""
-        longest, day = _LENGTHS[period.unit][1], min(max(period.move_back(day), FIRST_DAY), LAST_DAY)
+        longest, day = LENGTHS[period.unit][1], min(max(period.move_back(day), FIRST_DAY), LAST_DAY)
         back = period.back[0] if period.is_back_fiscal else 0
         low = max(day - timedelta(longest * (back + max(0, -period.first) + 1) + 400), FIRST_DAY)
         high = min(day + timedelta(longest * (max(0, period.last) + 1) + 400), LAST_DAY)
@@ -75,7 +75,7 @@ class FiscalCalendar:
             raise FilterShapeError(f"{name} has no period for {day}. Extend its calendar table, or use `as of`.")
         if own[0] == span_of(day, "year"):
             raise FilterShapeError(f"{name} has calendar years. Leave out 'fiscal', or filter the fiscal hierarchy.")
-        shortest, longest = _LENGTHS[period.unit]
+        shortest, longest = LENGTHS[period.unit]
         found = (i for i, spans in enumerate(members) if own[i] and shortest <= max(map(_length, spans)) <= longest)
         if (depth := next(found, None)) is None:
             raise FilterShapeError(f"{name} has no level whose members are {period.unit}s around {day}.")

@@ -15,6 +15,8 @@ LATEST: Final = "latest data"
 """The words for the last day that has rows."""
 YEARS_MAX = 200
 """The longest period, and the longest way back."""
+FIXED_YEARS_MAX = 500
+"""The longest period between two dates."""
 WORDS_CHARS_MAX = 100
 EXAMPLES = (
     *("today", "yesterday", "last 7 days", "this week", "last complete week", "this month", "last month"),
@@ -33,6 +35,7 @@ _SHORT = {
     "fytd": "fiscal year to date",
 }
 _FOUND = re.compile(r"(?P<text>.*?) \(from (?P<first>[0-9-]{10}) to (?P<last>[0-9-]{10})\)")
+_FIXED = re.compile(r"(?P<first>[0-9-]{10}) to (?P<last>[0-9-]{10})")
 _WHOLE = re.compile(rf"(?P<period>.*?)(?:(?:^|,? )(?P<back>[0-9]+) (?P<by>{_UNIT})s? ago)?(?:,? as of (?P<day>.+))?")
 _PERIOD = re.compile(
     rf"(?P<way>this|last|previous|next|rolling)(?: (?P<count>[0-9]+))?(?P<complete> complete)? (?P<unit>{_UNIT})s?"
@@ -57,7 +60,7 @@ class RelativePeriod:
     as_of: date | Literal["latest data"] | None = None  # the day; None for today
     is_fiscal: bool = False  # whether the units are members of a hierarchy, see `fiscal_periods.py`
     is_back_fiscal: bool = False  # whether the distance into the past is a number of these members, too
-    found: tuple[date, date] | None = None  # the first and the last day of a fiscal period, once they are known
+    found: tuple[date, date] | None = None  # the first and the last day of a fixed period, or of a counted fiscal one
 
     @classmethod
     def parse(cls, text: str) -> RelativePeriod:
@@ -72,6 +75,11 @@ class RelativePeriod:
         words = " ".join(text.lower().split()) if len(text) <= WORDS_CHARS_MAX else ""
         whole = _WHOLE.fullmatch(words)
         assert whole is not None, "every text matches, at least as a period"
+        if (fixed := _FIXED.fullmatch(whole["period"])) and not whole["back"]:
+            first, last = date.fromisoformat(fixed["first"]), date.fromisoformat(fixed["last"])
+            if not 0 <= _count_years((last - first).days, "day") <= FIXED_YEARS_MAX:
+                raise ValueError(f"a period names its first day first, and has at most {FIXED_YEARS_MAX} years.")
+            return cls(fixed[0], "day", 0, 0, as_of=_read_day(whole["day"] or "today"), found=(first, last))
         named = whole["period"] or f"this {whole['by']}"
         period = _PERIOD.fullmatch(_SHORT.get(named, named))
         if period is None or (units := _read_units(period)) is None:
@@ -92,6 +100,11 @@ class RelativePeriod:
         as_of = _read_day(whole["day"]) if whole["day"] else None
         return cls(shown, unit, *units, back, as_of, is_fiscal, is_back_fiscal)
 
+    @property
+    def is_fixed(self) -> bool:
+        """Whether the words name the first and the last day."""
+        return self.found is not None and not self.is_fiscal
+
     def move_back(self, day: date) -> date:
         """Return the day from which the units are counted, unless that is some fiscal units earlier."""
         return day if self.is_back_fiscal else add_units(day, -self.back[0], self.back[1])
@@ -102,7 +115,7 @@ class RelativePeriod:
         Raises:
             ValueError, OverflowError: they are not between the years 1 and 9999.
         """
-        if self.is_fiscal and self.found:
+        if self.found:
             return self.found
         day = self.move_back(day)
         if self.cut == "rolling":
@@ -113,13 +126,15 @@ class RelativePeriod:
 
     def consists_of(self, unit: str) -> bool:
         """Return whether the period is counted in whole units of this kind, on whichever day."""
+        if self.is_fixed:  # it is widened to whole units
+            return True
         if unit == "day" or self.cut == "rolling":
             return unit == "day"
         return unit == self.unit or _MONTHS.get(self.unit, 0) > _MONTHS.get(unit, 12)
 
     def to_json(self) -> object:
         """Return the filter as JSON writes it."""
-        found = f" (from {self.found[0]} to {self.found[1]})" if self.found else ""
+        found = f" (from {self.found[0]} to {self.found[1]})" if self.found and self.is_fiscal else ""
         return {RELATIVE: (self.words if self.as_of is None else f"{self.words} as of {self.as_of}") + found}
 
 

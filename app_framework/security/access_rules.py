@@ -203,7 +203,7 @@ VIEWS_DATABASE = "Studio"
 """The document database with the named views of the Studio, whose filters contain members of all cubes."""
 _CONTENT_DEPTH = len(["", "databases", "*", "docs", "**"]) - 1
 _WRITES = frozenset({"DELETE", "PATCH", "POST", "PUT"})
-_NUMBERS = frozenset({"query", "stream", "drillthrough", "explain-change", "export", "prove", "verify"})
+_NUMBERS = frozenset({"query", "stream", "drillthrough", "explain-change", "export", "period", "prove", "verify"})
 """The last steps of the routes that return values or rows of a cube."""
 _BELOW = (
     (re.compile(r"/cubes/(?!(?:query|explain)\Z)[^/]+\Z"), "query", frozenset({"GET", "POST"})),

@@ -35,6 +35,7 @@ MANAGER = "app_framework.olap:Manager"
 ACCESS_RULES = (
     AccessRule("/studio/cubes/*/queries", Role.READER, frozenset({"POST"})),
     AccessRule("/studio/cubes/*/export", Role.READER, frozenset({"POST"})),
+    AccessRule("/studio/cubes/*/period", Role.READER, frozenset({"POST"})),
     AccessRule("/studio/cubes/*/workbook", Role.READER, frozenset({"POST"})),
     AccessRule("/studio/cubes/*/application", Role.ADMIN),  # it writes a file on the node
 )
@@ -45,6 +46,7 @@ DATA_USE = {
         "GET /studio/cubes/{cube}",
         "POST /studio/cubes/{cube}/export",
         "GET /studio/cubes/{cube}/overview",
+        "POST /studio/cubes/{cube}/period",
         "POST /studio/cubes/{cube}/queries",
         "GET /studio/dashboards",
         "GET /studio/views",

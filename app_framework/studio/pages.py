@@ -31,6 +31,7 @@ from app_framework.olap.model.level_names import level_names, named_levels
 from app_framework.security.access_rules import VIEWS_DATABASE
 from app_framework.studio.field_traits import FieldTraits, find_traits, list_branches
 from app_framework.studio.overview import choose_fields, find_spans
+from app_framework.studio.periods.plan import PeriodRequest, plan_period
 from app_framework.studio.perspective_layout import describe_columns, read_queries
 from app_framework.studio.properties import StudioProperties
 from app_framework.studio.saving import ApplicationToSave
@@ -166,6 +167,13 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
         """Return the queries of a layout of Perspective in the form of ``POST /cubes/{cube}/query``."""
         queries = read_queries(manager.describe(cube), layout)
         return json_page({"cube": cube, "queries": [query.to_dict() for query in queries]})
+
+    @router.post(CUBES_PAGE + "/{cube}/period")
+    async def show_period(
+        cube: str, wanted: JsonBody[PeriodRequest], request: Request, manager: Autowired[Manager]
+    ) -> Response:
+        """Return the days of a period, those that it is compared with, and its incomplete members."""
+        return json_page(await while_connected(request, plan_period(manager, cube, wanted, access_of(request))))
 
     @router.post(CUBES_PAGE + "/{cube}/export")
     async def export(

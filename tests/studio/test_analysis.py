@@ -157,8 +157,8 @@ def compared(measure: str, now: list[Order], before: list[Order]) -> list[str]:
 
 
 @pytest.mark.parametrize("cube", ["orders", "columns", "parts"])
-def test_a_month_is_compared_with_all_days_of_an_earlier_one(page: Page, url: str, cube: str) -> None:
-    """Across the end of a year, however the cube has its dates, and although the orders end on 4 February."""
+def test_a_month_is_compared_with_the_same_days_of_an_earlier_one(page: Page, url: str, cube: str) -> None:
+    """Across the end of a year, however the cube has its dates. The orders end on 4 February."""
     pivot, grain = Pivot(page, url, cube), "date" if cube == "orders" else "day"
     january, december = ("2026-01-01", "2026-01-31"), ("2025-12-01", "2025-12-31")
     pivot.open(rows=["channel"], values=["amount"], period={"range": "last month", "compare": "previous"}).shows(
@@ -169,13 +169,13 @@ def test_a_month_is_compared_with_all_days_of_an_earlier_one(page: Page, url: st
         ),
     )
     pivot.open(rows=["year", "month"], values=["amount"], period={"range": "this month", "compare": "year"})
-    february = compared("amount", between("2026-02-01", "2026-02-28"), between("2025-02-01", "2025-02-28"))
+    february = compared("amount", between("2026-02-01", "2026-02-28"), between("2025-02-01", "2025-02-04"))
     pivot.shows(["Total", *february], ["2026", *february], ["February", *february])
     # February lacks the last days of January, which count in the total only.
-    pivot.open(rows=[f"{grain}_by_day"], values=["orders"], period={"range": "this month", "compare": "previous"})
-    assert pivot.rows[0][2] == str(len(between(*january)))
+    pivot.open(rows=[f"{grain}_by_day"], values=["orders"], period={"range": "12 months ago", "compare": "previous"})
+    assert pivot.rows[0][2] == str(len(between("2025-01-01", "2025-01-31")))
     assert [row[2] for row in pivot.rows[1:]] == [
-        str(len(between(day, day))) for day in (f"2026-01-{number:02}" for number in range(1, 29))
+        str(len(between(day, day))) for day in (f"2025-01-{number:02}" for number in range(1, 29))
     ]
 
 

@@ -156,7 +156,6 @@ def test_numbers_that_a_browser_would_round_are_exact(others: str, page: Page) -
     """As values, in their order, as members and in filters."""
     pivot = Pivot(page, others, "numbers").open(rows=["id"], values=["most"], top=2)
     rows = [(str(LARGE_ID + 1), f"{LARGE_ID + 1:,}.00"), (str(LARGE_ID), f"{LARGE_ID:,}.00"), ("Others", "3.00")]
-    pivot.head("most").click()
     pivot.shows(("Total", f"{LARGE_ID + 1:,}.00"), *rows)
     pivot.place("Rows").get_by_role("button", name="id", exact=True).click()
     page.get_by_role("menuitem", name="Filter").click()
@@ -735,6 +734,8 @@ def test_rows_are_filtered_by_a_measure(pivot: Pivot) -> None:
 def test_the_menus_show_their_whole_text_in_a_small_window(url: str, page: Page, width: int) -> None:
     page.set_viewport_size({"width": width, "height": 800})
     Pivot(page, url).open(rows=["item"], values=["amount"])
+    if width == 390:
+        page.get_by_role("button", name="Options").click()
     lacking = """menu => {
         const shown = menu.offsetWidth;
         Object.assign(menu.style, {fieldSizing: "content", maxWidth: "none"});

@@ -74,7 +74,8 @@ def test_a_time_axis_has_every_day_in_its_order_whatever_the_table_sorts_by(page
     figure = draw(page, url, rows=["day"], values=["amount"], chart=chart, sort={"by": "amount", "descending": True})
     (trace,) = figure["data"]
     assert figure["layout"]["xaxis"]["type"] == "date"
-    assert list(zip(trace["x"], trace["y"], strict=True)) == sorted(amounts.items())
+    gap = dict.fromkeys(["2024-06-01", "2024-06-30"] if chart == "line" else [])
+    assert list(zip(trace["x"], trace["y"], strict=True)) == sorted({**amounts, **gap}.items())
 
 
 @pytest.mark.slow
@@ -148,7 +149,12 @@ def test_a_notebook_has_the_same_chart(
         keys = ("type", "name", "x", "y", "z", "yaxis", "offsetgroup")
         return [[trace.get("marker", {}).get("color"), *map(trace.get, keys)] for trace in traces]
 
-    drawn = draw(page, url, rows=rows, columns=columns, values=values, chart=chart)["data"]
+    drawn: list[Any] = []
+    for trace in draw(page, url, rows=rows, columns=columns, values=values, chart=chart)["data"]:
+        if "dash" in trace.get("line", {}):  # only the Studio knows which periods are incomplete
+            drawn[-1]["y"] = [b if a is None else a for a, b in zip(drawn[-1]["y"], trace["y"], strict=True)]
+        else:
+            drawn.append(trace)
     with Client(url, cache=TopologyCache(tmp_path)) as client:
         figure = client.cubes["sales"].query(values, [*rows, *columns]).plot(chart, columns=columns)
     assert essence(json.loads(figure.to_json())["data"]) == essence(drawn)

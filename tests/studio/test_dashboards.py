@@ -78,6 +78,30 @@ def test_a_dashboard_is_built_named_found_again_and_deleted(page: Page, url: str
     expect(page.get_by_role("link", name=name)).to_have_count(0)
 
 
+def test_a_reload_shows_the_changes_of_a_colleague(page: Page, chromium: Browser, url: str) -> None:
+    def change(person: Page, choice: str) -> None:
+        choose(person, "Options of A", choice)
+        person.get_by_role("button", name="Save", exact=True).click()
+
+    open_dashboard(page, url, cards=[{"cube": "timeless", "title": "A", "layout": "#values=lines"}])
+    page.get_by_role("button", name="Save", exact=True).click()
+    page.get_by_label("Enter its name").fill("Shared")
+    page.keyboard.press("Enter")
+    expect(page.get_by_test_id("told")).to_contain_text("Saved")
+    with window(chromium) as theirs:
+        open_dashboard(theirs, url, name="Shared")
+        change(theirs, "Make wider")
+        expect(theirs.get_by_test_id("told")).to_contain_text("Saved")
+        page.reload()
+        expect(card(page, "A")).to_have_attribute("data-wide", "true")
+        change(page, "Show as key figure")
+        expect(page.get_by_test_id("told")).to_contain_text("Saved")
+        choose(theirs, "Options of A", "Make narrower")
+        theirs.reload()
+        theirs.get_by_role("button", name="Save", exact=True).click()
+        expect(theirs.get_by_role("button", name="Replace it")).to_be_visible()
+
+
 def test_a_link_of_an_earlier_release_shows_its_views(page: Page, url: str) -> None:
     page.goto(f"{url}/studio/views#show=sales/By%20item%2C%202025%2FI,sales/Gone&where=%7B%22year%22%3A2024%7D")
     total = sum(sale.amount for sale in SALES if sale.day.year == 2024)

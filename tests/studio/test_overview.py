@@ -98,12 +98,18 @@ def test_a_click_filters_everything_else_and_the_pivot_table_has_the_same_number
     expect(tile(page, "amount").get_by_test_id("number")).to_have_text(f"{amount(bool):,}")
 
 
-@pytest.mark.parametrize(("compare", "earlier"), [("previous", (2024, 12)), ("year", (2024, 1))])
+def test_a_period_is_not_compared_with_days_before_the_data(page: Page, url: str) -> None:
+    open_overview(page, url, period={"range": {"from": "2025-01-01", "to": "2025-01-31"}, "compare": "year"})
+    expect(tile(page, "amount")).to_contain_text("Not compared. Data begins on Jan 10, 2024")
+
+
+@pytest.mark.parametrize(("compare", "month", "earlier"), [("previous", 1, 12), ("year", 3, 3)])
 def test_a_period_is_compared_across_the_end_of_a_year(
-    page: Page, url: str, compare: str, earlier: tuple[int, int]
+    page: Page, url: str, compare: str, month: int, earlier: int
 ) -> None:
-    open_overview(page, url, period={"range": {"from": "2025-01-01", "to": "2025-01-31"}, "compare": compare})
-    now, before = amount(in_month(2025, 1)), amount(in_month(*earlier))
+    days = {"from": f"2025-{month:02}-01", "to": f"2025-{month:02}-31"}
+    open_overview(page, url, period={"range": days, "compare": compare})
+    now, before = amount(in_month(2025, month)), amount(in_month(2024, earlier))
     expect(tile(page, "amount")).to_contain_text(f"{now:,}{now / before - 1:+.1%} vs. {before:,}")
 
 

@@ -9,7 +9,7 @@ import httpx
 import pytest
 
 from app_framework.olap.model import cube_model
-from app_framework.studio.overview import describe_span
+from app_framework.studio.periods.coverage import Coverage
 from app_framework.testing import ContextRunner
 from tests.studio.shop import AUTO
 
@@ -88,9 +88,9 @@ def test_browsers_on_other_machines_get_the_chart_library_compressed(runner: Con
     ],
 )
 def test_the_grain_suits_the_days_with_data(days: list[int], grain: str) -> None:
-    assert describe_span([START + timedelta(each) for each in days], "day", TODAY)["grain"] == grain
+    assert Coverage.of([START + timedelta(each) for each in days], "day", TODAY).grain == grain
 
 
 def test_today_is_not_complete() -> None:
     days = [START + timedelta(each) for each in range(31)]
-    assert describe_span(days, "day", days[-1])["complete"] == {"from": "2024-01-01", "to": "2024-01-30"}
+    assert Coverage.of(days, "day", days[-1]).describe()["complete"] == {"from": "2024-01-01", "to": "2024-01-30"}

@@ -101,6 +101,11 @@ class Person:
         if self.way == "phone":
             self.button("Fields")
 
+    def options(self) -> None:
+        """Show the controls that a phone folds."""
+        if self.way == "phone" and self.page.get_by_test_id("top").is_hidden():
+            self.button("Options")
+
     def save(self, name: str) -> None:
         """Save the table as a view."""
         self.choose("Views", "Save this view\N{HORIZONTAL ELLIPSIS}")
@@ -150,6 +155,7 @@ def test_delays_by_airline_and_month(person: Person) -> None:
 def test_the_top_five_with_the_others(person: Person) -> None:
     """Planes of several airlines count once."""
     person.pivot.open(rows=["airline"], values=["planes", "flights"])
+    person.options()
     person.page.get_by_test_id("top").select_option("Top 5")
     others = person.pivot.table.locator("tbody tr").last
     expect(others).to_contain_text("Others")
@@ -237,6 +243,7 @@ def test_why_a_number_is_high(person: Person) -> None:
 @ON_A_PHONE
 def test_a_chart_for_a_slide(person: Person) -> None:
     person.pivot.open(rows=["airline"], values=["delay"])
+    person.options()
     person.page.get_by_test_id("charts").select_option("Bars")
     expect(person.page.get_by_test_id("chart").get_by_role("img")).to_be_visible()
     with person.page.expect_download() as download:
@@ -256,6 +263,7 @@ def test_a_table_for_excel(person: Person) -> None:
 @WITH_THE_KEYBOARD
 def test_a_link(person: Person) -> None:
     page = person.pivot.open(rows=["airport"], values=["flights"]).page
+    person.options()
     person.button("Copy link")
     expect(page.get_by_test_id("told")).to_contain_text("copied")
     assert page.evaluate("navigator.clipboard.readText()") == page.url

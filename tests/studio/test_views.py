@@ -133,3 +133,30 @@ def test_nobody_replaces_the_view_of_somebody_else_unasked(tmp_path: Path, chrom
             second.open()
             choose(theirs, "Views", "Report")
             expect(second.place("Rows").get_by_role("listitem")).to_have_text(["city\u00d7"])
+
+
+@pytest.mark.parametrize("place", ["documents", "file", "browser"])
+def test_a_reload_does_not_hide_the_changes_of_a_colleague(tmp_path: Path, chromium: Browser, place: str) -> None:
+    """An address without changes of its own shows the latest version. With some, or without a version, Save asks."""
+    runner = shop(tmp_path, *[DocumentsAutoConfiguration] * (place == "documents"))
+    runner = runner.properties({"studio.views-file": tmp_path / "views.json"} if place == "file" else {})
+    with runner.run() as context, window(chromium) as page:
+        pivot = Pivot(page, context.addresses["http"]).open(rows=["item"], values=["lines"])
+        told, button = page.get_by_test_id("told"), page.get_by_role("button", name="Save", exact=True)
+        save(pivot, "Report")
+        unchanged = page.url
+        pivot.field("version").click()
+        changed = page.url
+        page.reload()
+        pivot.field("city").click()
+        button.click()
+        expect(told).to_contain_text("Saved")
+        for address in (changed, changed.partition("&base=")[0], unchanged):
+            page.goto("about:blank")
+            page.goto(address)
+            if address != unchanged:
+                button.click()
+                expect(told.get_by_role("button", name="Replace it")).to_be_visible()
+                told.get_by_role("button", name="Open the latest version").click()
+            expect(pivot.place("Rows")).to_contain_text("city")
+            expect(button).to_be_disabled()

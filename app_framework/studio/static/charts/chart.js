@@ -27,7 +27,7 @@ class Chart {
   async draw(kind, table, { cube, shown, hasTitle = true }) {
     const [{ layout, fields }, [answer]] = [table, shown.answers];
     const remarks = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, describeLeftOut(answer)].filter(Boolean);
-    const about = [...describeFilters(layout, fields), ...describePeriods(shown)].join(" \u00b7 ");
+    const about = [...describeFilters(layout, fields), ...describePeriods(answer)].join(" \u00b7 ");
     const content = { kind, series: readSeries(kind, table), title: describeTitle(layout, fields), about, remarks };
     this.content = content;
     this.place.setAttribute("aria-busy", "true");
@@ -51,7 +51,8 @@ class Chart {
 
   async #show({ kind, series }) {
     // The legend and the notes take their room first.
-    const { legend, notes } = buildFigure(kind, { ...series }, this.place.clientWidth, 0);
+    const { legend, notes, panels = 1 } = buildFigure(kind, { ...series }, this.place.clientWidth, 0);
+    this.place.style.setProperty("--panels", panels);
     this.legend.replaceChildren(...legend.map(({ name, color }) => {
       const key = el("span");
       key.style.background = color;

@@ -8,7 +8,7 @@ const SCALE_RATIO_MAX = 5; // between the largest numbers of measures that share
 const MARKERS_MAX = 40;
 const LABELS_MAX = 30; // bars that show their numbers
 const LETTER_PX = 6.6;
-const [PANEL_PX, GAP_PX, BAR_PX] = [62, 26, 22];
+const [PANEL_PX, GAP_PX, BAR_PX] = [48, 26, 22];
 const [GRID, EDGE] = [withAlpha(NEUTRAL, 0.22), withAlpha(NEUTRAL, 0.7)];
 
 export class UndrawableError extends Error {}
@@ -79,9 +79,9 @@ const splitIntoPanels = (kind, { series, levels }) => {
   return panels;
 };
 
-const hoverTexts = ({ names, levels }, { name, field, exact }) => {
+const hoverTexts = ({ names, levels }, { name, field, exact, incomplete }) => {
   const write = writerOf(field);
-  return exact.map((value, at) => (value === null ? "" : [names[at], levels.length ? name : "", `${field.caption}: ${write(value)}`].filter(Boolean).map(escapeText).join("<br>")));
+  return exact.map((value, at) => (value === null ? "" : [names[at] + (incomplete[at] ? " (incomplete)" : ""), levels.length ? name : "", `${field.caption}: ${write(value)}`].filter(Boolean).map(escapeText).join("<br>")));
 };
 
 const lineTrace = (kind, series, isStacked) => {
@@ -93,12 +93,24 @@ const lineTrace = (kind, series, isStacked) => {
   return { type: "scatter", mode, line: { color, width: values.length > 200 ? 1.5 : 2 }, marker: { color, size: values.length > MARKERS_MAX ? 4 : 6 }, cliponaxis: false, ...(kind === "area" ? area : {}) };
 };
 
+// A line leads to an incomplete period with dashes, and ends in a ring. A stack cannot be split, so it only gets the rings.
+const splitIncomplete = (trace, series) => {
+  const { incomplete, values, color } = series;
+  if (trace.type !== "scatter" || !incomplete.includes(true) || isEarlier(series)) return [trace];
+  const marker = { color, symbol: "circle-open", opacity: 1, size: incomplete.map((each) => (each ? 8 : 0)), line: { width: 1.5 } };
+  if (trace.stackgroup) return [{ ...trace, mode: "lines+markers", marker }];
+  const keep = (isKept) => values.map((value, at) => (isKept(at) ? value : null));
+  const dashed = { ...trace, y: keep((at) => incomplete[at - 1] || incomplete[at] || incomplete[at + 1]), mode: "lines+markers", fill: "none", marker, line: { color, width: 1.5, dash: "4px,4px" }, opacity: 0.7 };
+  return [{ ...trace, y: keep((at) => !incomplete[at]) }, dashed];
+};
+
 const barTrace = (series, panel, isStacked, room) => {
   const { values, exact, field, color, path } = series;
   const texts = !isStacked && values.length * panel.length <= LABELS_MAX ? exact.map(writerOf(field)) : [];
   const fits = texts.length && texts.every(({ length }) => length * LETTER_PX <= room);
   const colors = panel.length === 1 && !path.length && values.some((value) => value < 0) ? values.map((value) => (value < 0 ? LOSS : color)) : color;
-  return { type: "bar", marker: { color: colors, opacity: isEarlier(series) ? 0.35 : 1 }, ...(fits ? { text: texts.map(escapeText), textposition: "outside", textfont: { size: 11 }, constraintext: "none", cliponaxis: false } : {}) };
+  const hatched = series.incomplete.includes(true) ? { pattern: { shape: series.incomplete.map((each) => (each ? "/" : "")), solidity: 0.45, size: 7 } } : {};
+  return { type: "bar", marker: { color: colors, ...hatched, opacity: isEarlier(series) ? 0.35 : 1 }, ...(fits ? { text: texts.map(escapeText), textposition: "outside", textfont: { size: 11 }, constraintext: "none", cliponaxis: false } : {}) };
 };
 
 // The numbers at the ends of bars need a share of the axis.
@@ -151,12 +163,14 @@ const drawPanels = (kind, chart, width, least) => {
       name: escapeText(each.name), [point]: places, [value]: each.values, [`${value}axis`]: `${value}${id}`, hovertext: hoverTexts(chart, each), hoverinfo: "text",
     }));
     layout[`${value}axis${id}`] = { ...valueAxis(panel[0].field, all), anchor: point, domain, nticks, ...(traces.some(({ text }) => text) ? { range: rangeWithLabels(all, isHorizontal ? 0.3 : 20 / (size * height)) } : {}) };
-    return traces;
+    return traces.flatMap((trace, index) => splitIncomplete(trace, panel[index]));
   });
   if (along) layout[`${point}axis`] = { ...along, anchor: isHorizontal || !hasTitles ? value : `y${panels.length}`, ...(chart.numbers ? { title: titleOf(chart.axis) } : {}) };
+  // Panels that need scrolling have their axis at the top, where it is in view.
+  if (along && !isHorizontal && hasTitles && height > least) Object.assign(layout.xaxis, { anchor: "y", side: "top", ticks: "outside", ticklen: 22, tickcolor: "rgba(0,0,0,0)" });
   if (chart.dates) layout.dragmode = "zoom";
   if (kind === "line" || kind === "area") layout.hoverdistance = 60;
-  return { data, layout, notes, legend: chart.levels.length || isShared ? series : [] };
+  return { data, layout, notes, panels: isHorizontal ? 1 : panels.length, legend: chart.levels.length || isShared ? series : [] };
 };
 
 // The first value runs across and the second one up. With one value, its first two columns do.

@@ -1,7 +1,7 @@
 // Reads the series of a chart from a shown table: its innermost visible cells, and never a total. Notes say what is left out.
 import { isNumeric, writerOf } from "../pivot/model/format.js";
 import { nameOfTop } from "../pivot/model/layout.js";
-import { findTime } from "./time_axis.js";
+import { findGaps, findTime } from "./time_axis.js";
 
 const SERIES_MAX = 12;
 const PANELS_MAX = 8;
@@ -36,7 +36,7 @@ const collect = ({ grid }, rows, columns, places, others) => {
   const find = (known, path, at) => {
     const members = at.filter((place) => place < path.length).map((place) => path[place]);
     const key = JSON.stringify(members);
-    return known.get(key) ?? known.set(key, { path: members, cells: new Map(), size: 0 }).get(key);
+    return known.get(key) ?? known.set(key, { path: members, cells: new Map(), incomplete: new Set(), size: 0 }).get(key);
   };
   const depth = rows.reduce((most, row) => Math.max(most, row.depth), 0);
   const paths = columns.map(({ member }) => member.path);
@@ -48,6 +48,7 @@ const collect = ({ grid }, rows, columns, places, others) => {
       const value = grid.value(row, column) ?? null;
       const group = find(groups, path, others);
       if (value === null) return;
+      if (grid.marks?.isIncomplete(row, column.member)) group.incomplete.add(point);
       if (!group.cells.has(column.measure)) group.cells.set(column.measure, new Map());
       group.cells.get(column.measure).set(point, value);
       if (column.measure === columns[0].measure) group.size += Math.abs(value);
@@ -94,7 +95,7 @@ const keepGroups = (groups, kind, levels, notes) => {
 };
 
 // Returns {axis, names, dates, numbers, levels, series, notes}. `axis` is the caption of the axis, `names` has the name of each point,
-// and `dates` or `numbers` its place on a continuous axis. `levels` tell the series apart: {name, path, field, base, exact, values, addsUp}.
+// and `dates` or `numbers` its place on a continuous axis. `levels` tell the series apart: {name, path, field, base, exact, incomplete, values, addsUp}.
 // `base` is the measure whose earlier numbers a series has, or its own field.
 export const readSeries = (kind, table) => {
   const { layout, fields } = table;
@@ -115,14 +116,17 @@ export const readSeries = (kind, table) => {
   const left = layout.values.filter((_, at) => !measures.includes(at) && (!comparisons[at] || comparisons[at] === "before")).map((name) => fields.get(name).caption);
   if (left.length) notes.push(`Not shown: ${left.join("; ")}.`);
   const [found, groups] = collect(table, rows, columns, axis.places, others);
-  const points = keepPoints(found, kind, axis, along, notes);
+  const filled = keepPoints(found, kind, axis, along, notes);
+  const gaps = axis.dateOf && /line|area/.test(kind) ? findGaps(filled.map(({ date }) => date), along.at(-1)) : [];
+  const points = gaps.length ? [...filled, ...gaps.map((date) => ({ date, path: [] }))].sort((a, b) => a.date - b.date) : filled;
+  notes.push(...(table.grid.marks?.notes ?? []));
   const [nameOfGroup, kept] = [namerOf(levels), keepGroups(groups, kind, levels, notes)];
   const series = measures.flatMap((measure) => {
     const field = fields.get(layout.values[measure]);
     const base = comparisons[measure] ? fields.get(layout.values[measure - 1]) : field;
-    return kept.filter(({ cells }) => cells.has(measure)).map(({ path, cells }) => {
+    return kept.filter(({ cells }) => cells.has(measure)).map(({ path, cells, incomplete }) => {
       const exact = points.map((point) => cells.get(measure).get(point) ?? null);
-      return { name: nameOfGroup(path) || field.caption, path, field, base, exact, values: exact.map((value) => (value === null ? null : Number(value))), addsUp: addsUp(base, levels) };
+      return { name: nameOfGroup(path) || field.caption, path, field, base, exact, incomplete: points.map((point) => incomplete.has(point)), values: exact.map((value) => (value === null ? null : Number(value))), addsUp: addsUp(base, levels) };
     });
   });
   const nameOfPoint = namerOf(along);

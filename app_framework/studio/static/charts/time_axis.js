@@ -48,12 +48,30 @@ const unitOf = (dates) => {
   return all((date) => date.getUTCMonth() === 0) ? "year" : all((date) => date.getUTCMonth() % 3 === 0) ? "quarter" : "month";
 };
 
+const STEPS = { day: [0, 1], week: [0, 7], month: [1, 0], quarter: [3, 0], year: [12, 0] }; // months and days
+const areWeekly = (dates) => dates.every((date) => (date - dates[0]) % (7 * DAY_MS) === 0);
+
+// Returns the first and the last place of each gap between ascending dates of a level, so that no line is drawn across it.
+export const findGaps = (dates, { grain, span, part }) => {
+  const shift = unitOf(dates) === "day" && unitOf(dates.map((date) => date + DAY_MS)) !== "day" ? DAY_MS : 0; // the ends of months
+  const found = unitOf(dates.map((date) => date + shift));
+  const own = grain ?? [span, part?.replace("name", "")].find((unit) => unit in STEPS && unit !== "day");
+  if (found === "time" || part === "isoyear") return [];
+  const [months, days] = STEPS[own ?? (found === "day" && areWeekly(dates) ? "week" : found)];
+  const step = (date, by) => {
+    const at = new Date(date + shift);
+    return at.setUTCMonth(at.getUTCMonth() + by * months, at.getUTCDate() + by * days) - shift;
+  };
+  return dates.slice(1).flatMap((date, at) => (step(dates[at], 1) <= step(date, -1) ? [...new Set([step(dates[at], 1), step(date, -1)])] : []));
+};
+
 export const toAxisDate = (date) => new Date(date).toISOString().replace(/(T00:00:00)?\.000Z$|Z$/, "");
 
 // Returns the settings of an axis for ascending dates, with at most `ticks` labels. No label is finer than the dates.
 export const timeAxis = (dates, ticks) => {
   const [unit, days] = [unitOf(dates), (dates.at(-1) - dates[0]) / DAY_MS];
   if (unit === "time") return { type: "date", nticks: ticks };
+  if (unit === "day" && areWeekly(dates) && days) return { type: "date", tick0: toAxisDate(dates[0]), dtick: Math.ceil(days / 7 / ticks) * 7 * DAY_MS, tickformat: "%b %-d\n%Y" };
   if (unit === "day") return { type: "date", ...(days < ticks ? { dtick: DAY_MS } : { nticks: ticks }) };
   const least = Math.max({ month: 1, quarter: 3, year: 12 }[unit], days / 30.4 / ticks);
   const months = [1, 2, 3, 6].find((each) => each >= least) ?? Math.ceil(least / 12) * 12;

@@ -3,8 +3,7 @@ import { describeFilters } from "../charts/caption.js";
 import { drawChart } from "../charts/chart.js";
 import { addressOfPivot } from "../overview/address.js";
 import { askAll } from "../overview/batch.js";
-import { refreshSpans } from "../overview/cubes.js";
-import { planFigures } from "../overview/figures.js";
+import { askForTrend, planFigures } from "../overview/figures.js";
 import { KeyFigure } from "../overview/key_figure.js";
 import { LiveLoader } from "../overview/live.js";
 import { el } from "../pivot/dom.js";
@@ -88,35 +87,36 @@ export class Card {
     return pairs.map(([shared, replaced]) => `The dashboard\u2019s \u201c${shared}\u201d replaces this card\u2019s \u201c${replaced}\u201d.`);
   }
 
-  async #load(signal, hasNewData) {
+  async #load(signal) {
     const { layout, rest, hasOwnPeriod, lacking } = this.#merge();
     this.link.href = addressOfPivot(this.cube.name, { ...layout, ...this.saved });
-    const shown = await (this.display === "figure" ? this.#loadFigure(layout, signal, hasNewData) : this.#loadTable(layout, signal));
+    const shown = await (this.display === "figure" ? this.#loadFigure(layout, signal) : this.#loadTable(layout, signal));
     const [answer] = shown.answers;
     const filters = describeFilters(this.display === "figure" ? { ...rest, having: {} } : rest, cubeFor(this.cube, layout).fields);
-    this.about.textContent = [shown.caption, ...filters, ...(hasOwnPeriod ? describePeriods(shown) : [])].filter(Boolean).join(" \u00b7 ");
+    const notes = shown.notes ?? (this.display === "table" ? shown.grid.marks?.notes : null) ?? []; // a chart has them below it
+    this.about.textContent = [shown.caption, ...filters, ...(hasOwnPeriod || shown.grid?.earlier ? describePeriods(answer) : []), ...notes].filter(Boolean).join(" \u00b7 ");
     this.note.textContent = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, describeLeftOut(answer), ...this.#describeReplaced(layout), lacking].filter(Boolean).join(" ");
     this.days = hasOwnPeriod ? null : shown.days;
     this.earlierDays = this.days && this.display === "figure" ? shown.earlierDays : null;
     this.element.dispatchEvent(new Event("loaded", { bubbles: true }));
-    return { layout: shown.layout, versions: answer.versions };
+    return { layout: shown.layout, versions: shown.versions };
   }
 
-  async #loadFigure(layout, signal, hasNewData) {
+  async #loadFigure(layout, signal) {
     const { fields } = cubeFor(this.cube, layout);
     const measure = layout.values.map(baseOf).find((name) => isNumeric(fields.get(name)?.type ?? "int"));
     if (!measure) throw new Error("A key figure needs a number among the values.");
-    if (hasNewData) await refreshSpans(this.cube, signal);
     const compare = layout.period?.compare ?? this.shared.period.compare;
     const period = this.cube.dates.length ? { ...layout.period, ...(compare ? { compare } : {}) } : {};
-    const { queries, read } = planFigures(this.cube, { ...layout, values: [measure] }, period);
+    const plan = await askForTrend(this.cube, layout, period, signal);
+    const { queries, read } = planFigures(this.cube, { ...layout, values: [measure] }, period, plan);
     const answers = await askAll(queries, signal);
     signal.throwIfAborted();
-    const { figures: [figure], days, earlierDays } = read(answers);
+    const { figures: [figure], days, earlierDays, notes } = read(answers);
     this.shown = null;
     this.figure.show(figure);
     const { caption } = figure.field;
-    return { answers, days, earlierDays, layout: { ...layout, period: period.range ? period : null }, caption: caption === this.link.textContent ? "" : caption };
+    return { answers, days, earlierDays, notes, versions: { ...answers[0].versions, ...plan?.versions }, layout: { ...layout, period: period.range ? period : null }, caption: caption === this.link.textContent ? "" : caption };
   }
 
   async #loadTable(layout, signal) {

@@ -14,10 +14,5 @@ export const readCube = async (name, signal) => {
   return withFields(cube);
 };
 
-// New data may have new days.
-export const refreshSpans = async (cube, signal) => {
-  if (cube.dates.length) cube.spans = (await readCube(cube.name, signal)).spans;
-};
-
 // Relative periods over old data count from its last day, because those until today would be empty.
 export const isHistoric = ({ dates, spans }) => Date.now() - Date.parse(spans[dates[0]?.name]?.to) > 31 * 86_400_000;

@@ -7,7 +7,8 @@ const TENTHS = { minimumFractionDigits: 1, maximumFractionDigits: 1, signDisplay
 const [PERCENT, POINTS] = [{ ...TENTHS, style: "percent" }, TENTHS].map((options) => new Intl.NumberFormat(undefined, options));
 
 // A percentage changes by points. From -100 to 50 is +150%, and from 0 only the difference can be told.
-const describeChange = ({ now, before, name, earlierName }, field) => {
+const describeChange = ({ now, before, name, earlierName, reason }, field) => {
+  if (reason) return [el("span", {}, reason)];
   const write = writerOf(field);
   if (now === null || before === null) return [el("span", {}, `No data for ${now === null ? name ?? "this period" : earlierName}`)];
   const difference = subtract(now, before);

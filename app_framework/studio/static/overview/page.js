@@ -3,13 +3,13 @@ import { copyText, el, one, openForm, openMenu } from "../pivot/dom.js";
 import { isNumeric, writeDays } from "../pivot/model/format.js";
 import { EMPTY, toHash } from "../pivot/model/layout.js";
 import { PeriodControl } from "../pivot/period/control.js";
-import { PeriodError, dateOf } from "../pivot/period/period.js";
+import { PeriodError } from "../pivot/period/period.js";
 import { describeAway, describeLeftOut, describeMissing } from "../pivot/query/answer.js";
 import { addressOfPath } from "../request.js";
 import { COMPARED, addressOfPivot, pageOf, readState, writeState } from "./address.js";
 import { areOfOneVersion, askAll } from "./batch.js";
-import { isHistoric, refreshSpans, withFields } from "./cubes.js";
-import { planFigures, withTrend } from "./figures.js";
+import { isHistoric, withFields } from "./cubes.js";
+import { askForTrend, planFigures, withTrend } from "./figures.js";
 import { FilterBar } from "./filter_bar.js";
 import { KeyFigure } from "./key_figure.js";
 import { LiveLoader } from "./live.js";
@@ -26,6 +26,7 @@ const levels = [...cube.fields.values()].filter(({ role, visible, slicing, measu
 const [figures, rankings] = [new Map(), new Map()];
 const known = new Map(); // the answers on the page
 let state = DEFAULTS;
+let [plan, planned] = [null, null]; // the plan of the period, and the state that it is for
 let isSlow = false;
 
 const say = (name, text, ...more) => {
@@ -40,16 +41,14 @@ const layoutOf = (values, more = {}) => {
   return { ...EMPTY, values, where: state.where, period: Object.keys(period).length ? period : null, ...more };
 };
 const overTime = (values) => {
-  const layout = withTrend(cube, layoutOf(values), state.period);
+  const layout = withTrend(cube, layoutOf(values), state.period, state.period.grain ?? plan?.trend.grain);
   return layout.rows.length ? { ...layout, chart: "line" } : { ...layout, rows: state.levels.slice(0, 1) };
 };
 const byLevel = (level) => layoutOf([rankedBy()], { rows: [level], sort: { by: rankedBy(), at: [], descending: true } });
 
-const describeDates = ({ days, earlierDays }) => {
-  const span = cube.spans[dateOf(cube, state.period)?.name];
+const describeDates = ({ days, earlierDays, notes }) => {
   const fixed = [...cube.fields.values()].filter(({ slicing, id }, _, all) => slicing && !all.some((each) => each.id === id && each.name in state.where));
-  const end = span && days && days.to > span.to ? `Data ends on ${writeDays({ from: span.to, to: span.to })}` : "";
-  return [[days ?? span, earlierDays].filter(Boolean).map(writeDays).join(" vs. "), end, ...new Set(fixed.map(({ hierarchy }) => `${hierarchy}: default member`))].filter(Boolean).join(" \u00b7 ");
+  return [[days ?? plan?.data, earlierDays].filter(Boolean).map(writeDays).join(" vs. "), ...notes, ...new Set(fixed.map(({ hierarchy }) => `${hierarchy}: default member`))].filter(Boolean).join(" \u00b7 ");
 };
 
 const showFigures = (found) => {
@@ -58,12 +57,16 @@ const showFigures = (found) => {
 };
 
 const load = async (signal, hasNewData) => {
-  if (hasNewData) {
-    known.clear();
-    await refreshSpans(cube, signal);
+  if (hasNewData) known.clear();
+  const key = JSON.stringify([state.period, Object.entries(state.where).filter(([level]) => cube.fields.get(level)?.date)]);
+  if (hasNewData || key !== planned) {
+    const found = await askForTrend(cube, layoutOf([]), state.period, signal);
+    signal.throwIfAborted();
+    [plan, planned] = [found, key];
+    showLinks();
   }
   const [layout, ranked, lists] = [layoutOf(state.measures), layoutOf([rankedBy()]), [...rankings.values()]];
-  const { queries, read } = planFigures(cube, layout, state.period);
+  const { queries, read } = planFigures(cube, layout, state.period, plan);
   const ofLists = lists.map((each) => ({ cube, query: each.queryFor(ranked) }));
   let answers = [];
   // On a large cube, the key figures of a click do not wait for the lists.
@@ -82,7 +85,7 @@ const load = async (signal, hasNewData) => {
   const marked = answers.find(({ partial }) => partial);
   say("problem", [marked && `These numbers are partial. ${describeMissing(marked)}`, describeLeftOut(answers[0])].filter(Boolean).join(" "));
   root.dataset.ready = "";
-  return { layout: withTrend(cube, layout, state.period), versions: answers[0].versions };
+  return { layout: withTrend(cube, layout, state.period), versions: { ...answers[0].versions, ...plan?.versions } };
 };
 
 const fail = (error) => {
@@ -128,6 +131,10 @@ const change = (next, { keepAddress = false } = {}) => {
   one("by").replaceChildren(...state.measures.map((name) => new Option(cube.fields.get(name).caption, name, false, name === rankedBy())));
   one("figures").classList.remove("fresh");
   loader.run();
+  showLinks();
+};
+
+const showLinks = () => {
   try {
     for (const [name, { link }] of figures) link.href = addressOfPivot(cube.name, overTime([name]));
     for (const [level, each] of rankings) each.linkTo(addressOfPivot(cube.name, byLevel(level)));

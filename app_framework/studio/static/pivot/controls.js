@@ -32,7 +32,7 @@ export class Controls {
       ranges: async (name) => (await import("./own/ranges_dialog.js")).editRanges(cube, page.layout, name, change),
       deleteField: (name) => import("./own/changes.js").then(({ deleteField }) => change(deleteField(page.layout, name))).catch((error) => tell(error.message)),
     });
-    this.period = new PeriodControl(cube, (next) => change(withPeriod(page.layout, next, cube)));
+    this.period = new PeriodControl(cube, (next) => change(withPeriod(page.layout, next, cube)), { hasFold: false });
     one("time").replaceWith(this.period.element);
     this.openView = new OpenView(cube, {
       show: async (view, base) => change({ ...(view.old ? await page.fromPerspective(view.old) : fromHash(view.layout)), view: view.name, base }),
@@ -85,7 +85,7 @@ export class Controls {
     away.hidden = !isAway || this.follower.isOpen;
     const { layout, shown, refresh } = this.page;
     if (isAway || !layout.values.length) return;
-    if (isBack || problem || !shown || Object.entries(versions).some(([node, version]) => !(shown.answers[0].versions[node] >= version))) refresh();
+    if (isBack || problem || !shown || Object.entries(versions).some(([node, version]) => !(shown.versions[node] >= version))) refresh();
   }
 
   #openMore(button) {
@@ -117,6 +117,7 @@ export class Controls {
         table.refresh();
       },
       fields: (button) => button.setAttribute("aria-expanded", button.closest("[data-pivot]").classList.toggle("open-fields")),
+      fold: (button) => button.setAttribute("aria-expanded", button.ariaExpanded !== "true"),
       link: async () => {
         await copyText(new URL(toHash(page.layout), location.href).href);
         tell("Link copied.");

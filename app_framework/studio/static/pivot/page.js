@@ -68,6 +68,7 @@ const run = async ({ isQuiet = false } = {}) => {
     table.clear();
     showChart();
     say("");
+    one("incomplete").textContent = "";
     status.textContent = "Choose a measure to get started.";
     return;
   }
@@ -108,6 +109,7 @@ const draw = () => {
   if (!hasRows && isFiltered) status.append(" ", action("Remove the filters", () => change({ ...layout, where: {}, only: [], having: {}, period: null })));
   const range = layout.period?.range;
   if (!hasRows && typeof range === "string" && !range.includes(" as of ")) status.append(" ", action("Count from the latest data", () => change({ ...layout, period: { ...layout.period, range: range + OF_LATEST } })));
+  one("incomplete").textContent = shown.grid.marks?.notes.join(" ") ?? "";
   showZone();
   showMissing(answers[0]);
   showChart();
@@ -174,7 +176,7 @@ const refuse = (error) => {
   const refused = layout;
   shown = null;
   table.clear();
-  status.textContent = "";
+  status.textContent = one("incomplete").textContent = "";
   partial.hidden = true;
   showChart();
   if (controls) root.dataset.ready = "";

@@ -3,7 +3,8 @@ import { openMenu } from "../dom.js";
 import { baseOf, comparisonOf, isTime, versusOf } from "../model/derived.js";
 import { isNumeric, nameOf, nameOfMembers, writerOf } from "../model/format.js";
 import { withoutComparison } from "../period/comparison.js";
-import { COMPARISONS, dateOf, earlierOf, filterOf } from "../period/period.js";
+import { COMPARISONS, dateOf, filterOf } from "../period/period.js";
+import { askForPlan } from "../period/plan.js";
 import { cohortsIn, levelsIn, scopeOf } from "../query/scope.js";
 import { Cell, membersOf, narrow } from "./cell.js";
 import { neighboursOf } from "./neighbours.js";
@@ -123,8 +124,10 @@ export class Questions {
     if (!place) {
       const { period } = layout;
       const isPlain = period?.range && !cohortsIn(layout, cube).length && !levelsIn(layout).some((level) => cube.fields.get(level)?.date && !layout.rows.includes(level) && !layout.columns.includes(level));
-      return (isPlain ? Object.entries(COMPARISONS) : []).map(([compare, name]) => [`The ${name}`, () => {
-        const [from, to] = [earlierOf(cube, { ...period, compare }), period].map((each) => filterOf(cube, each));
+      return (isPlain ? Object.entries(COMPARISONS) : []).map(([compare, name]) => [`The ${name}`, async () => {
+        const plan = await askForPlan(cube, { ...layout, period: { ...period, compare } }).catch(({ message }) => this.act.say(message));
+        if (!plan) return;
+        const [from, to] = [{ ...period, range: plan.earlier.days }, period].map((each) => filterOf(cube, each));
         this.act.explain(cell, { names: [name[0].toUpperCase() + name.slice(1), "This period"], from, to, ...scope({ ...layout, period: null }, []) });
       }]);
     }

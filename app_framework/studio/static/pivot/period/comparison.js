@@ -1,10 +1,9 @@
 // A table that is compared with an earlier period. The earlier numbers are the answer to a layout of their own, whose levels
 // of time have the members of the later period. So they are right for every measure, and have their own rows.
 import { VERSUS_PERIOD, versusOf } from "../model/derived.js";
+import { listsMembers } from "../model/filter.js";
 import { isNumeric } from "../model/format.js";
-import { PeriodError, UNITS, dateOf, earlierOf, moveDay, moveLevel, shiftOf } from "./period.js";
-
-const UNIT_OF_PART = { monthname: "month", dayofyear: "day", isoyear: "year" };
+import { PeriodError, dateOf } from "./period.js";
 
 // Returns a layout without the values that its comparison adds.
 export const withoutComparison = (layout) => ({ ...layout, values: layout.values.filter((name) => !versusOf(name)) });
@@ -18,31 +17,28 @@ export const withComparison = (layout, fields) => {
 };
 
 // Returns the layout of the earlier numbers; null if there are none. `moved` has its levels that stand for others.
-export const earlierLayoutOf = (layout, cube) => {
+// `earlier` is that part of the period's plan.
+export const earlierLayoutOf = (layout, cube, earlier) => {
   const { fields } = cube;
   const values = [...new Set(withComparison(layout, fields).values.map((name) => versusOf(name)?.base).filter(Boolean))];
   if (!values.length) return null;
   const date = dateOf(cube, layout.period);
-  if (!date) throw new PeriodError("This cube has no dates to compare.");
-  const filtered = [layout.where, ...layout.only].flatMap(Object.keys);
-  const own = [...layout.rows, ...layout.columns, ...filtered].map((name) => fields.get(name)).filter((field) => field?.date === date.name);
-  const grain = UNITS.find((unit) => own.some(({ span, part }) => (span ?? UNIT_OF_PART[part] ?? part) === unit));
-  const period = { ...layout.period, grain };
-  const shift = shiftOf(cube, period);
   const [define, moved] = [{ ...layout.define }, []];
   const rename = (name, filter) => {
     const field = fields.get(name);
     if (filter?.path) throw new PeriodError(`Remove the filter by ${field?.caption ?? name} to compare periods.`);
     if (field?.date !== date.name) return name;
-    const isRelative = filter?.relative !== undefined;
-    const expression = isRelative ? moveDay(date.day, shift) : moveLevel(date, field, shift);
-    if (expression === null) return name;
-    const later = `${isRelative ? "days of " : ""}${name.replaceAll(".", " ")} later`;
+    // A range of days also keeps those that the later month lacks.
+    const isDays = filter?.relative !== undefined || (filter !== undefined && !listsMembers(filter) && field.type === "date" && earlier.dayLevels.includes(name));
+    const expression = isDays ? earlier.movedDay : earlier.moved[name];
+    if (expression === null) throw new PeriodError(`Remove the filter by ${field.caption} to compare fiscal periods.`);
+    if (expression === undefined) return name;
+    const later = `${isDays ? "days of " : ""}${name.replaceAll(".", " ")} later`;
     define[later] = { expression, like: name };
     moved.push(later);
     return later;
   };
   const renamed = (filters) => Object.fromEntries(Object.entries(filters).map(([name, filter]) => [rename(name, filter), filter]));
   const [rows, columns] = [layout.rows, layout.columns].map((names) => names.map((name) => rename(name)));
-  return { ...layout, values, rows, columns, where: renamed(layout.where), only: layout.only.map(renamed), having: {}, all: [], sort: null, top: null, period: earlierOf(cube, period), define, moved };
+  return { ...layout, values, rows, columns, where: renamed(layout.where), only: layout.only.map(renamed), having: {}, all: [], sort: null, top: null, period: { date: date.name, range: earlier.days }, define, moved };
 };

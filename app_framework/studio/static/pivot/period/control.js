@@ -15,7 +15,8 @@ const fill = (select, options, value) => {
 export class PeriodControl {
   // `change(period)` gets the next state; the control shows it after `update`. `cube` needs its `fields`. `withoutGrain` names
   // the choice of no grain, and `hasGrain: false` hides the grains. A cube without dates has a hidden control.
-  constructor(cube, change, { hasGrain = true, withoutGrain = "No time grain" } = {}) {
+  // On a phone it folds into one button, unless `hasFold: false` leaves that to the page.
+  constructor(cube, change, { hasGrain = true, hasFold = true, withoutGrain = "No time grain" } = {}) {
     Object.assign(this, { cube, withoutGrain, period: {} });
     this.set = (part) => change(Object.fromEntries(Object.entries({ ...this.period, ...part }).filter(([, value]) => value)));
     const select = (label, choose) => el("select", { "aria-label": label, title: label, onchange: ({ target }) => choose(target.value) });
@@ -27,7 +28,8 @@ export class PeriodControl {
     this.anchor = el("label", { title: "Count the period from the last day with data instead of today" }, this.latest, " As of latest data");
     this.grain.hidden = !hasGrain;
     this.date.hidden = cube.dates.length < 2;
-    this.element = el("div", { class: "period", role: "group", "aria-label": "Time", hidden: !cube.dates.length, "data-testid": "period" }, this.date, this.range, this.grain, this.compare, this.anchor);
+    this.fold = el("button", { type: "button", class: "only-small fold", "aria-expanded": false, onclick: () => this.fold.setAttribute("aria-expanded", this.fold.ariaExpanded !== "true") });
+    this.element = el("div", { class: "period", role: "group", "aria-label": "Time", hidden: !cube.dates.length, "data-testid": "period" }, hasFold && this.fold, this.date, this.range, this.grain, this.compare, this.anchor);
     this.update({});
   }
 
@@ -43,6 +45,7 @@ export class PeriodControl {
     fill(this.range, [["", "All time"], ...presets.map((words) => [words, capitalized(words)]), ...own, [CUSTOM, "Custom\u2026"]], own.length ? OWN : this.#words);
     fill(this.grain, [["", this.withoutGrain], ...grainsOf(date).map((each) => [each, `By ${each}`])], grain);
     fill(this.compare, [["", "No comparison"], ...Object.entries(COMPARISONS).map(([kind, name]) => [kind, `vs. ${name}`])], compare);
+    this.fold.textContent = [this.range, ...(compare ? [this.compare] : [])].map(({ selectedOptions }) => selectedOptions[0].text).join(" ");
     this.date.classList.remove("chosen");
     this.anchor.hidden = !this.#words;
     if (this.#words) this.latest.checked = range.endsWith(OF_LATEST);

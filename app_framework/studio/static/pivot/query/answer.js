@@ -2,7 +2,6 @@
 import { comparisonOf, measuresOf, versusOf } from "../model/derived.js";
 import { cubeFor } from "../model/fields.js";
 import { describeDays } from "../model/filter.js";
-import { COMPARISONS, daysIn } from "../period/period.js";
 import { Grid } from "./grid.js";
 import { RefusedError, ask, keyOf, queriesOf } from "./queries.js";
 
@@ -19,27 +18,32 @@ const learnTypes = ({ fields }, { columns }) => {
   for (const { name, type } of columns) if (fields.hasPlain(name) && fields.get(name).isOwn && fields.get(name).formula) fields.get(name).type = type;
 };
 
-// Returns {layout, key, answers, grid, elapsed, days, earlierDays}. The days are those of the period and of the one that it is
-// compared with. The grid has the fields of the layout, and its values with those of the comparison.
+// Returns {layout, key, answers, grid, elapsed, days, versions}. The days are those of the period, and the versions the oldest
+// that were read. The grid has the fields of the layout, and its values with those of the comparison.
 export const answerOf = async (model, wanted, signal) => {
   const started = performance.now();
   const cube = cubeFor(model, wanted);
+  const hasTime = wanted.period?.range || wanted.period?.compare || [...wanted.rows, ...wanted.columns].some((name) => cube.fields.get(name)?.date);
+  const planner = hasTime ? import("../period/plan.js") : null;
+  const planned = planner?.then(({ askForPlans }) => askForPlans(cube, wanted, signal));
+  planned?.catch(() => {}); // it is awaited below, unless a query fails first
   const comparison = wanted.period?.compare ? await import("../period/comparison.js") : null;
   const layout = comparison?.withComparison(wanted, cube.fields) ?? { ...wanted, values: wanted.values.filter((name) => !versusOf(name)) };
-  const earlier = comparison?.earlierLayoutOf(layout, cube) ?? null;
+  const earlier = comparison?.earlierLayoutOf(layout, cube, (await planned)[0].earlier) ?? null;
   const earlierCube = earlier && cubeFor(model, earlier);
   const [queries, earlierQueries] = [queriesOf(layout, cube), earlier ? queriesOf(earlier, earlierCube).map((each) => ({ ...each, cube: earlierCube })) : []];
   const all = await ask(cube, [...queries, ...earlierQueries], signal);
   const [answers, earlierAnswers] = [all.slice(0, queries.length), all.slice(queries.length)];
   learnTypes(cube, answers.at(-1));
   const grid = new Grid(layout, queries, answers, measuresOf(layout, cube), cube.fields);
+  const plans = (await planned) ?? [];
+  if (planner) grid.marks = new (await planner).PeriodMarks(plans, grid);
   if (earlier) grid.compareWith(new Grid(earlier, earlierQueries, earlierAnswers, measuresOf(earlier, earlierCube), earlierCube.fields));
   check(cube, layout, grid, answers);
   if (layout.top !== null) await (await import("./others.js")).addOthers(cube, grid, answers[0], signal);
-  const [days, earlierDays] = [daysIn(answers[0], cube, layout.period, layout.where), earlier && daysIn(earlierAnswers[0], cube, earlier.period, earlier.where)];
-  if (days && typeof layout.period.range !== "string") days.relative = "period";
-  if (earlierDays) answers[0].periods.push({ ...earlierDays, relative: COMPARISONS[layout.period.compare] });
-  return { layout: wanted, key: keyOf(wanted), answers, grid, elapsed: performance.now() - started, days, earlierDays };
+  const [{ days, versions, earlier: partner } = {}] = plans;
+  if (earlier && days) answers[0].periods.push({ ...partner.days, relative: (await planner).nameOfEarlier(partner, layout.period.compare) });
+  return { layout: wanted, key: keyOf(wanted), answers, grid, elapsed: performance.now() - started, days, versions: { ...answers[0].versions, ...versions } };
 };
 
 // The documents that an answer lacks because they are in conflict, as a sentence; empty if there are none.
@@ -49,7 +53,7 @@ export const describeLeftOut = ({ leftOut = {} }) => {
 };
 
 // The days that each period of an answer stood for.
-export const describePeriods = ({ periods = [] }) => periods.map((period) => `${period.relative}: ${describeDays(period)}`);
+export const describePeriods = ({ periods = [] }) => periods.map((period) => `${/^\d+-/.test(period.relative) ? "period" : period.relative}: ${describeDays(period)}`);
 
 const nodesOf = ({ missing }) => (missing ?? []).map(({ node, members }) => {
   const which = Object.entries(members ?? {}).map(([level, names]) => `${level} ${names.map((name) => name ?? "N/A").join(", ")}`);

@@ -35,6 +35,7 @@ export class Grid {
     this.fields = fields;
     this.versus = layout.values.map(versusOf);
     this.earlier = null; // the grid of the period that this one is compared with
+    this.marks = null; // its `PeriodMarks`, if it has periods
     this.measures = layout.values.length;
     this.places = places;
     this.queried = names.length;
@@ -82,7 +83,7 @@ export class Grid {
   // have numbers only there, so that a lost customer is seen. Without a range, only times have partners.
   compareWith(earlier) {
     this.earlier = earlier;
-    const { period, where, only, moved } = earlier.layout;
+    const [{ period }, { where, only, moved }] = [this.layout, earlier.layout];
     const link = (member, partner, levels, create) => {
       member.partner = partner;
       member.hasTime = member.parent?.hasTime || moved.includes(levels[member.depth - 1]);
@@ -127,6 +128,7 @@ export class Grid {
     if (!this.rows.hasTime && !earlier) return undefined;
     const [now, before] = [this.#own(row, column) ?? null, (earlier && this.earlier.value(...earlier)) ?? null];
     if (versus.kind === "before") return before;
+    if (!this.marks.isComparable(row, column.member)) return null;
     // A sum without rows is 0, a mean without rows is none.
     if (this.fields.get(versus.base).additive ? now === null && before === null : now === null || before === null) return null;
     const change = subtract(now ?? 0, before ?? 0);

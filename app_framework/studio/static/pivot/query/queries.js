@@ -75,8 +75,8 @@ export const toJson = (query, cube) => {
   return JSON.stringify({ ...query, ...Object.fromEntries(parts) }).replace(/"\\u0000number:([-\d.]+)"/g, "$1");
 };
 
-export const post = async (cube, what, query, { signal, accept = EXACT } = {}) => {
-  const address = `/cubes/${encodeURIComponent(cube.name)}/${what}`;
+export const post = async (cube, what, query, { signal, accept = EXACT, below = "" } = {}) => {
+  const address = `${below}/cubes/${encodeURIComponent(cube.name)}/${what}`;
   const headers = { "Content-Type": "application/json", Accept: accept };
   const answer = await request(address, { method: "POST", headers, body: toJson(query, cube), signal }).catch((error) => {
     throw error.name === "AbortError" ? error : new RefusedError({ detail: "The node cannot be reached.", retryable: true }, 0);

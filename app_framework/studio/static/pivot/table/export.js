@@ -53,9 +53,11 @@ const headsOf = ({ columns, layout, fields }) => {
 };
 
 // What an answer lacks, as a sentence; empty if it lacks nothing.
-const remarkOf = (answer) => [answer.partial && `Partial. ${describeMissing(answer)}`, describeLeftOut(answer)].filter(Boolean).join(" ");
+const remarkOf = (answer, { marks } = {}) => [answer.partial && `Partial. ${describeMissing(answer)}`, describeLeftOut(answer), ...(marks?.notes ?? [])].filter(Boolean).join(" ");
+// Programs read plain cells, so these have a line about periods only if it explains a comparison.
+const lastLineOf = (answer, { grid }) => remarkOf(answer, grid.earlier ? grid : {});
 
-const aboutOf = ({ cube, layout, answers, at, fields }) => [
+const aboutOf = ({ cube, grid, layout, answers, at, fields }) => [
   ["cube", cube.caption],
   ["values", layout.values.map((name) => fields.get(name).caption).join("; ")],
   ...Object.entries({ ...layout.where, ...layout.having }).map(([name, filter]) => [`filter: ${fields.get(name)?.caption ?? name}`, describeFilter(filter, fields.get(name) ?? {}, Infinity, fields.get(name)?.ranges ? undefined : exact)]),
@@ -67,7 +69,7 @@ const aboutOf = ({ cube, layout, answers, at, fields }) => [
   ...(layout.zone ? [["times in", layout.zone]] : []),
   ["read at", at.toISOString()],
   ...Object.entries(answers[0].versions).map(([node, version]) => [`version of ${node}`, String(version)]),
-  ...(remarkOf(answers[0]) ? [["incomplete", remarkOf(answers[0])]] : []),
+  ...(remarkOf(answers[0], grid) ? [["incomplete", remarkOf(answers[0], grid)]] : []),
   ["link", new URL(toHash(withoutComparison(layout)), location.href).href],
 ];
 
@@ -95,7 +97,7 @@ export const cellsOf = (table, answer) => {
   const names = columns.map((column) => [...(layout.columns.length ? path(column) : []), ...(isPlain ? [] : [fields.get(layout.values[column.measure]).caption])].join(" / "));
   const isNumber = [...layout.rows.map(() => false), ...columns.map(({ measure }) => numeric[measure])];
   const lines = valuesOf(table).map(({ values }) => values.map((value, at) => (isNumber[at] ? String(value ?? "") : textCell(value ?? ""))));
-  return [[...heads.at(-1).slice(0, layout.rows.length), ...names].map(textCell), ...lines, ...(remarkOf(answer) ? [[remarkOf(answer)]] : [])];
+  return [[...heads.at(-1).slice(0, layout.rows.length), ...names].map(textCell), ...lines, ...(lastLineOf(answer, table) ? [[lastLineOf(answer, table)]] : [])];
 };
 
 const quoted = (cell) => (/[",\r\n]/.test(cell) ? `"${cell.replaceAll('"', '""')}"` : cell);
@@ -129,7 +131,7 @@ export const addressOf = (cube, { layout, rows }, format) => {
 
 export const copyTable = (table, answer) => {
   const lines = valuesOf(table).map(({ values }) => values.map((value, at) => (value !== null && at >= table.layout.rows.length && table.numeric[table.columns[at - table.layout.rows.length].measure] ? { number: value } : value)));
-  const remark = remarkOf(answer);
+  const remark = lastLineOf(answer, table);
   const put = (event) => putOnClipboard(event, [...headsOf(table), ...lines, ...(remark ? [[remark]] : [])]);
   document.addEventListener("copy", put, { capture: true, once: true });
   if (!document.execCommand("copy")) throw new Error("This browser does not allow access to the clipboard.");

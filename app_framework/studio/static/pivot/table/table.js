@@ -232,6 +232,7 @@ export class Table {
       class: isTotal ? "total" : shown.member === null ? "missing" : null,
     }, isTotal ? "Total" : nameInOutline(shown, this.name[1][level](shown.member)));
     const isLast = isTotal || level === levels.length - 1;
+    if (!isTotal && this.grid.marks?.isMarked("columns", shown)) head.classList.add("incomplete");
     if (!isTotal) head.dataset.path = JSON.stringify(shown.path);
     line.append(!hasMeasures && isLast ? this.#sortable(head, at) : head);
   }
@@ -269,6 +270,7 @@ export class Table {
     }
     const name = this.rowName(row);
     head.append(row.depth && row.member === null ? el("span", { class: "missing" }, name) : name === "" ? el("span", { class: "missing" }, "(empty)") : name);
+    if (this.grid.marks?.isMarked("rows", row)) head.classList.add("incomplete");
     if (name.length > LONG_NAME) head.title = name;
     this.#reach(head, at, -1);
     line.append(head);

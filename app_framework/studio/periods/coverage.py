@@ -1,0 +1,100 @@
+"""The days that the data of a cube covers."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import date, timedelta
+from itertools import pairwise
+from typing import NamedTuple
+
+from app_framework.olap.fiscal_periods import LENGTHS
+from app_framework.olap.relative_period import span_of
+
+DAY = timedelta(1)
+PERIODS_MAX = {"day": 92, "week": 26, "month": 72, "quarter": 60, "year": math.inf}
+"""The most periods in a trend, for each grain that it may have by default."""
+FILLED_MIN = 0.7
+"""The share of a trend's periods that have rows. Working days are five of seven."""
+
+
+class DayRange(NamedTuple):
+    """The days from one to another, with both."""
+
+    first: date
+    last: date
+
+    @property
+    def length(self) -> int:
+        """The number of days."""
+        return max(0, (self.last - self.first).days + 1)
+
+    def intersect(self, other: DayRange | None) -> DayRange:
+        """Return the days that another range has too. None stands for all time."""
+        return self if other is None else DayRange(max(self.first, other.first), min(self.last, other.last))
+
+    def list_days(self) -> Iterator[date]:
+        """Yield the days in their order."""
+        return map(date.fromordinal, range(self.first.toordinal(), self.last.toordinal() + 1))
+
+    def describe(self) -> dict[str, str]:
+        """Return the range as JSON."""
+        return {"from": self.first.isoformat(), "to": self.last.isoformat()}
+
+
+@dataclass(frozen=True, slots=True)
+class Coverage:
+    """The days with rows, and those that they stand for.
+
+    If rows are a month apart, a row on the first stands for its whole month:
+
+    >>> Coverage.of([date(2025, month, 1) for month in (1, 2, 3)], "day", date(2026, 1, 1)).covered.describe()
+    {'from': '2025-01-01', 'to': '2025-03-31'}
+    """
+
+    days: Sequence[date]  # the days with rows, ascending
+    unit: str  # the unit that each of them stands for
+    rows: DayRange  # from the first of them to the end of the last
+    covered: DayRange  # the days on which no rows mean that nothing happened
+    complete: DayRange  # the same without today, which may still get rows
+
+    @classmethod
+    def of(cls, days: Sequence[date], unit: str, today: date) -> Coverage:
+        """Return the coverage of some ascending days, each of which is in another `unit`."""
+        rows = DayRange(days[0], span_of(days[-1], unit)[1])
+        gaps = sorted(after - before for before, after in pairwise(days)) or [DAY]
+        usual, long = gaps[len(gaps) // 2], gaps[len(gaps) * 19 // 20]
+        if unit == "day":
+            unit = next((each for each in ("year", "quarter", "month") if usual.days >= LENGTHS[each][0]), unit)
+        if unit == "day":  # a year that begins with a weekend lacks nothing, but a week that ends on Wednesday does
+            covered = DayRange(
+                rows.first - min(long, 4 * usual) + DAY, min(rows.last + usual - DAY, max(today, rows.last))
+            )
+        else:
+            covered = DayRange(span_of(rows.first, unit)[0], span_of(rows.last, unit)[1])
+        end = min(covered.last, today - DAY) if days[-1] <= today else covered.last
+        return cls(days, unit, rows, covered, DayRange(covered.first, end))
+
+    @property
+    def grain(self) -> str:
+        """The grain of a trend over all the data."""
+        return _choose_grain(self.days)
+
+    def describe(self) -> dict[str, object]:
+        """Return the coverage as JSON."""
+        return {**self.rows.describe(), "complete": self.complete.describe(), "grain": self.grain}
+
+
+def _choose_grain(days: Sequence[date]) -> str:
+    """Return the finest grain whose periods are few and mostly have rows. One period is no trend."""
+    chosen = "day"
+    for grain, most in PERIODS_MAX.items():
+        starts = {span_of(day, grain)[0] for day in days}
+        if len(starts) == 1:
+            break
+        chosen, (start, end) = grain, span_of(days[0], grain)
+        periods = round((max(starts) - start).days / ((end - start).days + 1)) + 1
+        if len(starts) <= most and len(starts) >= FILLED_MIN * periods:
+            break
+    return chosen

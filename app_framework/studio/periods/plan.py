@@ -1,0 +1,228 @@
+"""The plan of a period: all that a page needs to query it, to compare it, and to say what it lacks."""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from datetime import date
+from typing import TYPE_CHECKING, Any, Literal, cast
+
+from pydantic import Field
+
+from app_framework.database.expressions.parser import TEXT_MAX
+from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
+from app_framework.olap.fiscal_periods import LENGTHS
+from app_framework.olap.query import LEVELS_MAX
+from app_framework.olap.relative_period import RELATIVE, RelativePeriod
+from app_framework.studio.field_traits import find_traits
+from app_framework.studio.periods.coverage import DAY, Coverage, DayRange
+from app_framework.studio.periods.levels import UNIT_DAYS, GregorianLevel, TimeLevel
+from app_framework.studio.periods.reader import CalendarReader, refuse
+from app_framework.studio.periods.shifts import (
+    Shift,
+    UnitShift,
+    choose_between,
+    choose_for_levels,
+    choose_for_range,
+    move_range,
+    write_moved,
+)
+from app_framework.studio.periods.trend import choose_grain, describe_trend
+from app_framework.web.request_body import RequestBody
+
+if TYPE_CHECKING:
+    from app_framework.olap import Manager
+    from app_framework.web.access import AccessCheck
+
+Grain = Literal["day", "week", "month", "quarter", "year"]
+TREND = "trend"
+"""The name of a trend's level in a plan."""
+
+
+class UsedLevel(RequestBody):
+    """A level of the date that a table shows or filters."""
+
+    name: str
+    grain: Grain | None = Field(None, description="Its unit, if the page defines it.")
+    is_shown: bool = True
+
+
+class PeriodRequest(RequestBody):
+    """The period of a page, and the levels that divide it."""
+
+    date: str | None = Field(None, description="A date of the cube; by default the first.")
+    range: str | None = Field(None, description="The words of a relative filter; by default all time.")
+    compare: Literal["previous", "year"] | None = None
+    levels: list[UsedLevel] = Field([], max_length=2 * LEVELS_MAX)
+    trend: Grain | Literal["auto"] | None = Field(None, description="The grain of a key figure's trend.")
+    scope: dict[str, Any] = Field({}, description="Branch, time zone, and filters by this date, as in a query.")
+
+
+async def plan_period(manager: Manager, cube: str, wanted: PeriodRequest, access: AccessCheck) -> dict[str, object]:
+    """Return the plan of a period as JSON. The script `pivot/period/plan.js` lists its keys.
+
+    Raises:
+        QueryError: the period has a mistake, or the calendar does not have its partner.
+    """
+    reader = CalendarReader(manager.cube(cube), find_traits(manager, cube), wanted.date, wanted.scope, access)
+    coverage = await reader.read_coverage()
+    period, days = await reader.resolve({RELATIVE: wanted.range}) if wanted.range else (None, None)
+    shown: list[TimeLevel] = []
+    filtered: list[TimeLevel] = []
+    for each in wanted.levels:
+        level = GregorianLevel(each.name, each.grain) if each.grain else await reader.read_level(each.name, coverage)
+        (shown if each.is_shown else filtered).extend([level] if level else [])
+    trend = (
+        GregorianLevel(TREND, choose_grain(wanted.trend, reader.date.unit, days, coverage)) if wanted.trend else None
+    )
+    shown = [trend] if trend else shown
+    if coverage and reader.has_times and any(level.length == 1 for level in shown):  # they may end in mid-day
+        coverage = replace(coverage, complete=coverage.complete.intersect(DayRange(date.min, coverage.rows.last - DAY)))
+    fiscal = None
+    if wanted.compare and period and period.is_fiscal and days:
+        fiscal = await _find_fiscal_partner(reader, period, days, wanted.compare)
+    kept = await reader.read_filtered_days() if coverage else None
+    planner = _PeriodPlanner(reader, coverage, period, days, fiscal, kept, shown, filtered)
+    try:
+        return await asyncio.to_thread(planner.describe, wanted.compare, trend)
+    except (OverflowError, ValueError):
+        raise refuse("compare", "the earlier period is not within the years 1 to 9998.") from None
+
+
+async def _find_fiscal_partner(
+    reader: CalendarReader, period: RelativePeriod, days: DayRange, compare: str
+) -> DayRange:
+    """Return the days of as many members before a fiscal period as it has, or of those a fiscal year before it."""
+    day, back = period.move_back(cast("date", period.as_of)), period.back[0] if period.is_back_fiscal else 0
+    count = period.last - period.first + 1
+    counts, least = [count], count * LENGTHS[period.unit][0]
+    if compare == "year":
+        count = round(UNIT_DAYS["year"] / UNIT_DAYS[period.unit])
+        counts, least = [count, count + 1], LENGTHS["year"][0]  # a year may have 13 periods
+    for each in counts:
+        moved = replace(period, as_of=day, back=(back + each, period.unit), is_back_fiscal=True, found=None)
+        _, earlier = await reader.resolve(replace(moved, words=f"the period before {period.words}"))
+        if (days.first - earlier.first).days >= least:
+            return earlier
+    raise refuse("compare", f"the calendar does not reach to the period before {period.words!r}. Extend its table.")
+
+
+@dataclass(frozen=True, slots=True)
+class _PeriodPlanner:
+    """Works out a plan from what the cube has answered."""
+
+    reader: CalendarReader
+    coverage: Coverage | None
+    period: RelativePeriod | None
+    days: DayRange | None  # None for all time
+    fiscal: DayRange | None  # the partner of a fiscal period
+    kept: Sequence[date] | None  # the days with rows that pass the filters; None without filters
+    shown: Sequence[TimeLevel]
+    filtered: Sequence[TimeLevel]
+
+    def describe(self, compare: str | None, trend: GregorianLevel | None) -> dict[str, object]:
+        """Return the plan."""
+        coverage, days = self.coverage, self.days
+        plan: dict[str, object] = {
+            "days": days and days.describe(),
+            "data": coverage and coverage.rows.describe(),
+            "endsEarly": bool(coverage and days and days.last > coverage.covered.last),
+            "levels": [level.name for level in self.shown],
+            "incomplete": self._list_incomplete(coverage) if coverage else [],
+            "versions": self.reader.versions,
+        }
+        if compare and (days or not trend):
+            plan["earlier"] = self._describe_earlier(compare)
+        if trend:
+            plan[TREND] = describe_trend(trend, days, coverage, compare)
+            if compare and days:  # a key figure does not depend on the grain of its trend
+                plan["earlierTotal"] = replace(self, shown=[])._describe_earlier(compare)
+        return plan
+
+    def _list_incomplete(self, coverage: Coverage) -> list[dict[str, object]]:
+        """Return the members that the data, the range or a filter cuts: each has a day inside and one outside."""
+        inside = coverage.covered.intersect(self.days)
+        if self.kept is not None and not self.kept:
+            return []
+        cuts = [(inside.first, inside.first - DAY), (inside.last, inside.last + DAY)]
+        if self.kept:
+            before, after = bisect_left(coverage.days, self.kept[0]), bisect_right(coverage.days, self.kept[-1])
+            if before and self.kept[0] > inside.first:
+                cuts[0] = self.kept[0], coverage.days[before - 1]
+            if after < len(coverage.days) and self.kept[-1] < inside.last:
+                cuts[1] = self.kept[-1], coverage.days[after]
+        if (last := cuts[1][0]) > coverage.complete.last:
+            cuts[1] = last, last
+        found: list[dict[str, object]] = []
+        for side, (day, other) in zip(("from", "to"), cuts, strict=True):
+            members = {
+                level.name: member
+                for level in self.shown
+                if (member := level.find_member(day)) == level.find_member(other)
+            }
+            if members and inside.length:
+                is_running = day == other and coverage.unit != "day"
+                known = (
+                    coverage.complete.last + DAY
+                    if is_running
+                    else min(max(day, coverage.rows.first), coverage.rows.last)
+                )
+                found.append({"members": members, side: known})
+        return found
+
+    def _choose_shift(self, compare: str) -> tuple[Shift, bool]:
+        """Return the shift, and whether it differs from that of the range so that weeks meet weeks."""
+        if self.period is None or self.days is None:
+            return choose_for_levels(compare, self.shown or self.filtered), False
+        levels = [*self.shown, *self.filtered]
+        if self.fiscal:
+            shift = choose_between(self.fiscal, self.days, levels)
+        else:
+            shift = choose_for_range(compare, self.period, self.days, self.reader.date.unit)
+        if isinstance(shift, UnitShift) and any(level.has_weeks for level in levels):
+            is_uneven = shift.unit == "month" or (shift.unit == "day" and compare == "year" and not self.fiscal)
+            return (shift.round_to_weeks(), True) if is_uneven else (shift, False)
+        return shift, False
+
+    def _describe_earlier(self, compare: str) -> dict[str, object]:
+        (shift, is_rounded), day = self._choose_shift(compare), self.reader.day
+        covered = self.coverage.covered if self.coverage else DayRange(FIRST_DAY, LAST_DAY)
+        inside = covered.intersect(self.days)
+        earlier = self._move(shift, self.days or covered, covered.last, None if is_rounded else self.fiscal)
+        moved = {level.name: write_moved(level, day, shift, inside) for level in (*self.shown, *self.filtered)}
+        if long := [name for name, text in moved.items() if len(text) > TEXT_MAX]:
+            raise refuse("compare", f"{long[0]!r} has too many members to compare them. Choose a shorter period.")
+        days = self.kept or (self.coverage.days if self.coverage else ())
+        partners = {each: shift.find_partner(each) for each in days if inside.first <= each <= inside.last}
+        day_levels = [level.name for level in (*self.shown, *self.filtered) if level.length == 1]
+        early = (each for each, partner in partners.items() if (partner or shift.move_end(each)) < covered.first)
+        # Without days, the present month cannot be compared with the same part of another.
+        is_open = self.coverage and self.reader.date.unit != "day" and inside.last > self.coverage.complete.last
+        running = [each for each in partners if is_open and self.coverage and each == self.coverage.days[-1]]
+        lone = (each for each, partner in partners.items() if partner is None or partner > earlier.last)
+        return {
+            "days": earlier.describe(),
+            "weeks": shift.count if is_rounded else None,
+            "moved": moved,
+            "movedDay": f"CAST({shift.write_later(day)} AS DATE)" if isinstance(shift, UnitShift) else None,
+            "hasData": bool(inside.length),
+            "uncovered": self._list_members(early),
+            "running": self._list_members(running),
+            "unpaired": self._list_members(lone) if day_levels else [],
+            "dayLevels": day_levels,
+        }
+
+    def _move(self, shift: Shift, days: DayRange, end: date, fiscal: DayRange | None) -> DayRange:
+        """Return the earlier days. If the data ends on 9 June, that month is compared with nine days of May."""
+        is_cut = days.first <= end < days.last
+        earlier = move_range(shift, DayRange(days.first, end) if is_cut else days)
+        is_counted = isinstance(shift, UnitShift) and shift.unit == "day"
+        if fiscal and is_counted and not any(level.length > 1 for level in self.shown):  # 4 weeks may meet 5
+            return earlier.intersect(fiscal) if is_cut else fiscal
+        return earlier
+
+    def _list_members(self, days: Iterable[date]) -> list[dict[str, object]]:
+        paths = dict.fromkeys(tuple((level.name, level.find_member(day)) for level in self.shown) for day in days)
+        return [*map(dict, paths)]

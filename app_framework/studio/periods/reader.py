@@ -1,0 +1,169 @@
+"""Reads one date of a cube with ordinary queries, so that rules, query cubes and engines need nothing of their own."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from datetime import date
+from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
+
+from app_framework._internal.recent import RecentValues
+from app_framework.database.model.quoting import quote
+from app_framework.errors import ServiceUnavailableError, UserError
+from app_framework.olap import CubeQuery
+from app_framework.olap.calendars.placeholders import is_placeholder
+from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.query import read_period
+from app_framework.olap.relative_dates import RelativeDates, dates_of
+from app_framework.studio.periods.coverage import DAY, Coverage, DayRange
+from app_framework.studio.periods.levels import PART_UNITS, GregorianLevel, ListedLevel, TimeLevel
+
+if TYPE_CHECKING:
+    from app_framework.database.model.rows import Row
+    from app_framework.olap import CellSet, Queryable
+    from app_framework.olap.relative_period import RelativePeriod
+    from app_framework.studio.field_traits import FieldTraits
+    from app_framework.web.access import AccessCheck
+
+ANSWERS_KEPT = 16
+MARGIN = 800 * DAY
+"""The part of a calendar that is read on each side of the data. It has a whole year wherever that begins."""
+
+_DAY, _ROWS = "day of the period", "rows of the period"
+_TYPES = {"date": "DATE", "timestamp": "TIMESTAMP", "zoned": "TIMESTAMPTZ"}
+_kept: WeakKeyDictionary[RelativeDates, RecentValues[str, CellSet]] = WeakKeyDictionary()
+"""The last answers of each cube as some users see it. They are valid until its next commit."""
+
+
+class CalendarReader:
+    """One date of a cube, as a user sees it.
+
+    Args:
+        cube: the cube.
+        traits: the traits of its fields.
+        name: a name of the date; None for the first date.
+        scope: the fields of a query that choose the data, such as its branch, and its filters by this date.
+        access: the rights of the user.
+
+    Attributes:
+        day: the day of a row, as an expression over levels.
+        versions: the oldest versions of the data that were read.
+    """
+
+    def __init__(
+        self, cube: Queryable, traits: FieldTraits, name: str | None, scope: Mapping[str, Any], access: AccessCheck
+    ) -> None:
+        dates, found = dates_of(cube), next((each for each in traits.dates if name in (None, *each.names)), None)
+        if dates is None or found is None:
+            raise refuse("date", f"this cube has no date {name!r}." if name else "this cube has no dates.")
+        self._cube, self._dates, self._traits, self._access = cube, dates, traits, access
+        self._scope = CubeQuery.parse({**scope, "measures": [_ROWS]})
+        self._levels = dates.read_levels()
+        self._family = self._levels.model.find_levels(found.level)[0].type.family
+        self.date = found
+        self.day = quote(min(found.names, key=len)) if self._family == "date" else found.day
+        self.has_times = self._family in ("timestamp", "zoned") and found.unit == "day"
+        self.versions: dict[str, int] = {}
+        access.check_branch(self._scope.branch)
+
+    async def resolve(self, period: object) -> tuple[RelativePeriod, DayRange]:
+        """Return a relative filter with the day from which it counts, and its days."""
+        name = self.date.names[0]
+        pinned = await self._dates.pin(replace(self._scope, where={name: period}, any=(), define={}))
+        plain = self._dates.expand(pinned)
+        if plain.problems:
+            raise QueryError.of(plain.problems)
+        days = (date.fromisoformat(plain.periods[0][end]) for end in ("from", "to"))
+        return read_period(pinned.where[name]), DayRange(*days)
+
+    async def read_coverage(self) -> Coverage | None:
+        """Return the days with data, whatever the filters are; None if there are none, or if they cannot be read."""
+        with suppress(ServiceUnavailableError, UserError):  # the page reports it with its query
+            if days := await self._read_days({}):
+                return Coverage.of(days, self.date.unit, self._dates.today(self._scope))
+        return None
+
+    async def read_filtered_days(self) -> list[date] | None:
+        """Return the days with rows that the filters keep; None without filters."""
+        return await self._read_days(self._scope.where) if self._scope.where else None
+
+    async def read_level(self, name: str, coverage: Coverage | None) -> TimeLevel | None:
+        """Return a level of the model; None if its members are not periods."""
+        found = self._levels.model.find_levels(name)
+        if len(found) != 1 or self._traits.levels[found[0].full_name].get("date") != self.date.level:
+            raise refuse("levels", f"{name!r} is not a level of the date {self.date.level!r}.")
+        (level,) = found
+        text, span = self._levels.expression_of(level).lower(), self._levels.find_span(level)
+        part, of = self._levels.read_part(level) or ("", "")
+        usual = GregorianLevel(name, PART_UNITS[part], part) if part in PART_UNITS else None
+        if span:
+            usual = GregorianLevel(name, span, type=_TYPES[level.type.family], is_last_day="last_day" in text)
+        if span == "day" and level.type.family == "date" and coverage and coverage.unit == "month":
+            for each in (GregorianLevel(name, "month"), GregorianLevel(name, "month", is_last_day=True)):
+                if all(each.find_member(day) == day for day in coverage.days):  # the dates are names of months
+                    return each
+        is_certain = of or level.full_name == self.date.level or self._family not in _TYPES
+        if is_certain or coverage is None or (span and level.type.family != "date") or level.timed:
+            return usual
+        # A column `month` of a calendar table may be a fiscal one, so its members decide.
+        members = await self._read_members(level.full_name, coverage)
+        if usual and all(usual.find_member(day) == member for day, member in members.items()):
+            return usual
+        return ListedLevel.of(name, members)
+
+    async def _read_days(self, where: Mapping[str, object]) -> list[date]:
+        rows = await self._count_rows([_DAY], where)
+        return sorted({day for day, *_ in rows if isinstance(day, date) and not is_placeholder(day)})
+
+    async def _read_members(self, level: str, coverage: Coverage) -> dict[date, object]:
+        if self._family == "date":
+            around = DayRange(coverage.rows.first - MARGIN, coverage.rows.last + MARGIN).describe()
+            rows = await self._count_rows([level, self.date.level], {self.date.level: around}, has_all=True)
+        else:
+            rows = await self._count_rows([level, _DAY], {})
+        return {
+            day: member
+            for member, day, *_ in rows
+            if isinstance(day, date) and member is not None and not is_placeholder(day)
+        }
+
+    async def _count_rows(
+        self, levels: Sequence[str], where: Mapping[str, object], *, has_all: bool = False
+    ) -> Sequence[Row]:
+        # Without their first levels, slicing hierarchies would show only the rows of their default members.
+        slicing = [each.levels[0].full_name for each in self._levels.model.hierarchies if each.slicing and each.levels]
+        define = {name: body for name, body in self._scope.definitions.items() if name in where}
+        define |= {_ROWS: {"count": "*"}} | ({_DAY: {"expression": self.date.day}} if _DAY in levels else {})
+        query = CubeQuery(
+            [_ROWS],
+            [*dict.fromkeys([*levels, *slicing])],
+            where=where,
+            define=define,
+            all_members=levels if has_all else (),
+            branch=self._scope.branch,
+            time_zone=self._scope.time_zone,
+            timeout=self._scope.timeout,
+            unavailable="partial",  # the filters of the page may not need the node that is away
+        )
+        read = self._access.check_query(self._cube.name, query)
+        cells = await self._answer(await self._dates.pin(query))
+        read.note(len(cells))
+        self.versions = {**cells.versions, **self.versions}
+        return cells.rows
+
+    async def _answer(self, query: CubeQuery) -> CellSet:
+        kept = _kept.setdefault(self._dates, RecentValues(ANSWERS_KEPT))
+        key = f"{self._cube.fingerprint} {json.dumps(query.to_dict(), default=str)}"
+        with suppress(ServiceUnavailableError):
+            if (known := kept.get(key)) is not None and known.versions == self._cube.versions(query):
+                return known
+        cells = await self._cube.query(query)
+        return cells if cells.partial else kept.keep(key, cells)
+
+
+def refuse(field: str, reason: str) -> QueryError:
+    """Return the error for a mistake in a period."""
+    return QueryError.of([QueryProblem(INVALID_QUERY, field, reason)])

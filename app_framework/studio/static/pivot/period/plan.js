@@ -1,0 +1,106 @@
+// Asks the node for the plan of a period, and reads it. The node knows the calendar of the cube, so no script counts days.
+//
+//   days, data    the range, and the days with rows; each is {from, to} or null. `endsEarly`: the data ends before the range
+//   levels        the shown levels whose members are periods
+//   incomplete    [{members, from or to}]: the members of which some days are missing
+//   earlier       the `days` to compare with, and how many `weeks` earlier they are if the grain has decided that. `moved` and
+//                 `movedDay` are the expressions that give their rows the later members. The partners of `uncovered` members
+//                 begin before the data, and `unpaired` members of the `dayLevels` have none. `hasData`: the range meets the data.
+//                 `running` members are not over, in a cube without days at which their partners could end
+//   trend         {grain, points, latest} for key figures, whose totals are compared as `earlierTotal` says
+import { nameOfMembers } from "../model/format.js";
+import { post } from "../query/queries.js";
+import { levelsIn, sharedBy } from "../query/scope.js";
+import { COMPARISONS, PeriodError, dateOf, wordsOf } from "./period.js";
+
+// `trend` is the grain of a key figure, or "auto".
+export const askForPlan = async (cube, layout, signal, trend) => {
+  const { fields } = cube;
+  const { date: name, range, compare } = layout.period ?? {};
+  const date = dateOf(cube, layout.period)?.name;
+  if (!date) throw new PeriodError(name ? `This cube has no date \u201c${name}\u201d.` : "This cube has no dates.");
+  const isOwn = (level) => fields.get(level)?.date === date;
+  const shown = [...layout.rows, ...layout.columns];
+  const levels = levelsIn(layout).filter(isOwn).map((level) => ({ name: level, grain: fields.get(level).grain, isShown: shown.includes(level) }));
+  const where = Object.fromEntries(Object.entries(layout.where).filter(([level]) => isOwn(level)));
+  const scope = sharedBy({ where, zone: layout.zone, branch: layout.branch, partial: layout.partial }, cube);
+  const options = { signal, below: "/studio", accept: "application/json" };
+  return (await post(cube, "period", { date, range: range ? wordsOf(range) : null, compare, levels, trend, scope }, options)).json();
+};
+
+// Returns the plans of a table: that of its period first, then those of the other dates that it shows.
+export const askForPlans = (cube, layout, signal) => {
+  const own = layout.period?.range || layout.period?.compare ? [layout.period] : [];
+  const dates = new Set([...layout.rows, ...layout.columns].map((level) => cube.fields.get(level)?.date));
+  const others = [...dates].filter((date) => date && !own.some((period) => dateOf(cube, period)?.name === date));
+  return Promise.all([...own, ...others.map((date) => ({ date }))].map((period) => askForPlan(cube, { ...layout, period }, signal)));
+};
+
+export const nameOfEarlier = ({ weeks }, compare) => (weeks ? `${weeks} weeks earlier` : COMPARISONS[compare]);
+
+const membersOf = (levels, { path }) => Object.fromEntries(path.map((member, at) => [levels[at], member]));
+
+// Returns the test of whether a list has an entry with the same members of some levels. A plan names times by their dates.
+const matcherOf = (list, fields) => {
+  const known = new Map();
+  const keyOf = (levels, members) => JSON.stringify(levels.map((level) => (level in members ? [fields.get(level).span ? members[level]?.slice(0, 10) : members[level]] : [])));
+  return (levels, members) => {
+    const id = JSON.stringify(levels);
+    if (!known.has(id)) known.set(id, new Set(list.map((each) => keyOf(levels, each))));
+    return known.get(id).has(keyOf(levels, members));
+  };
+};
+
+// The marks of a grid: its incomplete periods, and the cells whose change would mislead.
+export class PeriodMarks {
+  constructor(plans, grid) {
+    const { earlier } = plans[0];
+    this.grid = grid;
+    this.plans = plans.map((plan) => ({ ...plan, isCut: matcherOf(plan.incomplete.map(({ members }) => members), grid.fields) }));
+    this.isUncovered = matcherOf(earlier ? [...earlier.uncovered, ...earlier.running] : [], grid.fields);
+    this.isUnpaired = matcherOf(earlier?.unpaired ?? [], grid.fields);
+  }
+
+  #membersOf(row, column) {
+    return { ...membersOf(this.grid.layout.rows, row), ...membersOf(this.grid.layout.columns, column) };
+  }
+
+  // Whether some days of a cell are missing.
+  isIncomplete(row, column) {
+    const members = this.#membersOf(row, column);
+    return this.plans.some(({ levels, isCut }) => {
+      const own = levels.filter((level) => level in members);
+      return own.length > 0 && isCut(own, members);
+    });
+  }
+
+  // Whether a heading of the "rows" or the "columns" names an incomplete period.
+  isMarked(place, member) {
+    const { layout, rows, columns } = this.grid;
+    const isPeriod = this.plans.some(({ levels }) => levels.includes(layout[place][member.depth - 1]));
+    return isPeriod && (place === "rows" ? this.isIncomplete(member, columns) : this.isIncomplete(rows, member));
+  }
+
+  // Whether a cell has a partner that the data covers. The row of the others has no member of its own level.
+  isComparable(row, column) {
+    const [{ levels, earlier }] = this.plans;
+    const members = this.#membersOf(row.parent?.others === row ? row.parent : row, column);
+    const own = levels.filter((level) => level in members);
+    const isDay = earlier.dayLevels.some((level) => level in members);
+    return earlier.hasData && !this.isUncovered(own, members) && !(isDay && this.isUnpaired(own, members));
+  }
+
+  // The same in sentences.
+  get notes() {
+    const [{ days, data, endsEarly, earlier }] = this.plans;
+    const cut = this.plans.flatMap(({ incomplete }) => incomplete).map(({ members, from, to }) => `${nameOfMembers(this.grid.fields, members)} (${from ? `from ${from}` : `until ${to}`})`);
+    const isShortened = earlier?.hasData && !earlier.running.length && (endsEarly || this.plans[0].incomplete.some(({ to }) => to));
+    return [
+      cut.length && `Incomplete: ${cut.join("; ")}.`,
+      endsEarly && `Data ends on ${data.to}.`,
+      isShortened && "The earlier period ends at the same point.",
+      earlier?.running.length && "The latest period is not over, so its change is left out.",
+      days && earlier?.uncovered.length && `Data begins on ${data.from}, so changes since earlier days are left out.`,
+    ].filter(Boolean);
+  }
+}
