@@ -139,6 +139,7 @@ def test_every_follow_up_reproduces_the_number_of_its_cell(pivot: Pivot, seed: i
     row = cell.place.locator("xpath=..")
     name, total = row.locator("th").inner_text(), row.locator("td").first.inner_text()
     cell.choose("Compare with", of=row.locator("th"))
+    expect(page.get_by_role("menu", name="Compare").or_(page.get_by_text("no other member"))).to_be_visible()
     if page.get_by_role("menuitem", name=re.compile("^(?!The previous)")).count():
         with pivot.changing():
             page.get_by_role("menuitem", name=re.compile("^(?!The previous)")).first.click()

@@ -171,6 +171,20 @@ def test_incomplete_fiscal_periods_are_marked(js: Evaluate) -> None:
     assert compare(js, "fiscal", "year quarter", "last fiscal year", None)["marked"] == []
 
 
+@pytest.mark.parametrize(
+    ("cube", "members", "partners"),
+    [
+        ("retail", {"year": 2025, "period": 1}, [[2024, 12], [2024, 1]]),
+        ("sales", {"date": "2025-03-01"}, [["2025-02-28"], ["2025-02-22"], ["2024-03-01"]]),
+        ("sales", {"month": 1}, []),
+    ],
+)
+def test_a_time_has_likely_partners(url: str, cube: str, members: dict[str, object], partners: object) -> None:
+    body = {"levels": [{"name": name} for name in members], "members": members}
+    plan = httpx.post(f"{url}/studio/cubes/{cube}/period", json=body, timeout=60).json()
+    assert [[*each.values()] for each in plan["partners"]] == partners
+
+
 def test_a_plan_follows_the_commits_of_its_branch(js: Evaluate, url: str) -> None:
     httpx.post(f"{url}/database/branches", json={"name": "less"}, timeout=60).raise_for_status()
     assert compare(js, "sales", "", "this month", branch="less")["rows"][""] == [1_000, 1_000, 0, 0]

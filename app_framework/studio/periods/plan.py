@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import date
 from typing import TYPE_CHECKING, Any, Literal, cast
@@ -57,6 +57,7 @@ class PeriodRequest(RequestBody):
     compare: Literal["previous", "year"] | None = None
     levels: list[UsedLevel] = Field([], max_length=2 * LEVELS_MAX)
     trend: Grain | Literal["auto"] | None = Field(None, description="The grain of a key figure's trend.")
+    members: dict[str, Any] | None = Field(None, description="A time whose likely partners are wanted, by level.")
     scope: dict[str, Any] = Field({}, description="Branch, time zone, and filters by this date, as in a query.")
 
 
@@ -86,7 +87,7 @@ async def plan_period(manager: Manager, cube: str, wanted: PeriodRequest, access
     kept = await reader.read_filtered_days() if coverage else None
     planner = _PeriodPlanner(reader, coverage, period, days, fiscal, kept, shown, filtered)
     try:
-        return await asyncio.to_thread(planner.describe, wanted.compare, trend)
+        return await asyncio.to_thread(planner.describe, wanted, trend)
     except (OverflowError, ValueError):
         raise refuse("compare", "the earlier period is not within the years 1 to 9998.") from None
 
@@ -122,9 +123,9 @@ class _PeriodPlanner:
     shown: Sequence[TimeLevel]
     filtered: Sequence[TimeLevel]
 
-    def describe(self, compare: str | None, trend: GregorianLevel | None) -> dict[str, object]:
+    def describe(self, wanted: PeriodRequest, trend: GregorianLevel | None) -> dict[str, object]:
         """Return the plan."""
-        coverage, days = self.coverage, self.days
+        coverage, days, compare = self.coverage, self.days, wanted.compare
         plan: dict[str, object] = {
             "days": days and days.describe(),
             "data": coverage and coverage.rows.describe(),
@@ -135,6 +136,8 @@ class _PeriodPlanner:
         }
         if compare and (days or not trend):
             plan["earlier"] = self._describe_earlier(compare)
+        if wanted.members:
+            plan["partners"] = self._list_partners(wanted.members)
         if trend:
             plan[TREND] = describe_trend(trend, days, coverage, compare)
             if compare and days:  # a key figure does not depend on the grain of its trend
@@ -171,6 +174,19 @@ class _PeriodPlanner:
                 )
                 found.append({"members": members, side: known})
         return found
+
+    def _list_partners(self, members: Mapping[str, object]) -> list[dict[str, object]]:
+        """Return the time before some members and the same a year ago; for a day, also that of the week before."""
+        levels, days = self.shown, self.coverage.days if self.coverage else ()
+        own = (day for day in days if all(str(each.find_member(day)) == str(members.get(each.name)) for each in levels))
+        if len(levels) != len(members) or (day := next(own, None)) is None:
+            return []
+        if not any(each.length >= LENGTHS["year"][0] or isinstance(each.find_member(day), date) for each in levels):
+            return []  # a month without its year is not one time
+        week = [UnitShift(1, "week")] if any(each.length == 1 for each in levels) else []
+        shifts = choose_for_levels("previous", levels), *week, choose_for_levels("year", levels)
+        found = self._list_members(shift.find_partner(day) or shift.move_end(day) for shift in shifts)
+        return [each for each in found if None not in each.values()]
 
     def _choose_shift(self, compare: str) -> tuple[Shift, bool]:
         """Return the shift, and whether it differs from that of the range so that weeks meet weeks."""

@@ -10,7 +10,7 @@ import { askForPlan } from "../pivot/period/plan.js";
 import { queriesOf } from "../pivot/query/queries.js";
 
 // Returns the plan of the key figures of a layout in a period; null if the cube has no dates.
-export const askForTrend = async (cube, layout, period, signal) => (cube.dates.length ? askForPlan(cubeFor(cube, layout), { ...layout, rows: [], columns: [], period }, signal, period.grain ?? "auto") : null);
+export const askForTrend = async (cube, layout, period, signal) => (cube.dates.length ? askForPlan(cubeFor(cube, layout), { ...layout, rows: [], columns: [], period }, signal, { trend: period.grain ?? "auto" }) : null);
 
 // Returns the layout of a pivot table with the values of a layout over time. Its total row has the key figures.
 export const withTrend = (cube, layout, period, grain) => {

@@ -35,7 +35,7 @@ export class Questions {
       source && ["Show rows", () => this.act.showRows(cell)],
       Object.keys(members).length > 0 && [`Keep only ${this.#names(members)}`, () => this.#keep(members)],
       ["Split by\u2026", () => this.#split(place, members, value)],
-      since.length > 0 && ["Why did it change since\u2026", () => openMenu(place, "Since", since)],
+      since && ["Why did it change since\u2026", async () => openMenu(place, "Since", await since())],
       source && !versusOf(source.value) && ["Verify this number", () => this.act.prove(source)],
     ].filter(Boolean), { heading: cell.title });
   }
@@ -82,16 +82,17 @@ export class Questions {
   }
 
   // Returns the number that a row and a column have, as a hint beside a choice.
-  #hint(row, member, measure) {
-    const { grid, layout } = this.table;
+  #hint(grid, row, member, measure) {
+    const { layout } = grid;
     return row && member ? writerOf(grid.fields.get(layout.values[measure]))(grid.value(row, { member, measure })) : "";
   }
 
-  #compare(cell, place, path) {
+  async #compare(cell, place, path) {
     const { grid } = this.table;
     const layout = this.#layout;
     const own = membersOf(layout[place], path);
-    const { levels, others } = neighboursOf(grid, place, path);
+    const { levels, rank } = neighboursOf(grid, place, path);
+    const others = await rank(this.cube);
     const plain = [...new Set(layout.values.map(baseOf))].filter((name) => isNumeric(this.cube.fields.get(name).type));
     if (!plain.length) return this.act.say("Only numbers can be compared. Add a measure with numbers.");
     // Another time may be outside of the filters on its levels, which are then replaced. Cohorts and periods depend on them.
@@ -106,7 +107,7 @@ export class Questions {
       const { compare: _, ...period } = layout.period ?? {};
       this.act.change({ ...narrow(open, kept, this.cube), ...UNSORTED, values, having: {}, period: Object.keys(period).length ? period : null });
     };
-    const hintOf = (other) => (place === "rows" ? this.#hint(other.place, grid.columns, 0) : this.#hint(grid.rows, other.place, 0));
+    const hintOf = (other) => (place === "rows" ? this.#hint(grid, other.place, grid.columns, 0) : this.#hint(grid, grid.rows, other.place, 0));
     const choices = others.filter((other) => other.place || isOpen).map((other) => [this.#names(other.members), compare(other), () => hintOf(other)]);
     const { date } = this.cube.fields.get(levels.at(-1));
     const periods = date && !isOpen && date === dateOf(this.cube, layout.period)?.name ? Object.entries(COMPARISONS).map(([kind, name]) => [`The ${name}`, () => this.act.change({ ...layout, period: { ...layout.period, compare: kind } })]) : [];
@@ -114,33 +115,35 @@ export class Questions {
     return openMenu(cell, `Compare ${this.#names(own)} with`, [...periods, ...choices]);
   }
 
-  // Returns the choices of the times since which the number of a cell has changed.
+  // Returns the function that lists the times since which the number of a cell has changed; null if there are none.
   #earlierTimes(cell) {
     const { grid, layout, members, row, column, value, cube } = cell;
     const isTimed = (level) => level in members && isTime(cube.fields.get(level));
     const place = ["rows", "columns"].find((each) => layout[each].some(isTimed));
-    if ((value !== cell.measure.name && !versusOf(value)) || !isNumeric(cell.measure.type)) return [];
+    if ((value !== cell.measure.name && !versusOf(value)) || !isNumeric(cell.measure.type)) return null;
     const scope = (next, levels) => scopeOf({ ...narrow(next, [without(members, levels)], cube), values: [cell.measure.name], having: {} }, cube);
     if (!place) {
       const { period } = layout;
       const isPlain = period?.range && !cohortsIn(layout, cube).length && !levelsIn(layout).some((level) => cube.fields.get(level)?.date && !layout.rows.includes(level) && !layout.columns.includes(level));
-      return (isPlain ? Object.entries(COMPARISONS) : []).map(([compare, name]) => [`The ${name}`, async () => {
+      if (!isPlain) return null;
+      return () => Object.entries(COMPARISONS).map(([compare, name]) => [`The ${name}`, async () => {
         const plan = await askForPlan(cube, { ...layout, period: { ...period, compare } }).catch(({ message }) => this.act.say(message));
         if (!plan) return;
         const [from, to] = [{ ...period, range: plan.earlier.days }, period].map((each) => filterOf(cube, each));
         this.act.explain(cell, { names: [name[0].toUpperCase() + name.slice(1), "This period"], from, to, ...scope({ ...layout, period: null }, []) });
       }]);
     }
-    if (versusOf(value)) return [];
+    if (versusOf(value)) return null;
     const whole = (place === "rows" ? row : column.member).path;
     const path = whole.slice(0, layout[place].findLastIndex(isTimed) + 1);
-    const { levels, others } = neighboursOf(grid, place, path);
+    const { levels, others, rank } = neighboursOf(grid, place, path);
     const to = Object.fromEntries(levels.map((level) => [level, members[level]]));
     const hintOf = (other) => {
       const found = whole.slice(path.length).reduce((parent, member) => parent?.children.get(member), other.place);
-      return place === "rows" ? this.#hint(found, column.member, column.measure) : this.#hint(row, found, column.measure);
+      return place === "rows" ? this.#hint(grid, found, column.member, column.measure) : this.#hint(grid, row, found, column.measure);
     };
     const explain = ({ members: from }) => () => this.act.explain(cell, { names: [from, to].map((each) => this.#names(each)), from, to, ...scope(layout, levels) });
-    return others.filter((other) => other.place).map((other) => [this.#names(other.members), explain(other), () => hintOf(other)]);
+    if (!others.length) return null;
+    return async () => (await rank(cube)).filter((other) => other.place).map((other) => [this.#names(other.members), explain(other), () => hintOf(other)]);
   }
 }

@@ -8,13 +8,14 @@
 //                 begin before the data, and `unpaired` members of the `dayLevels` have none. `hasData`: the range meets the data.
 //                 `running` members are not over, in a cube without days at which their partners could end
 //   trend         {grain, points, latest} for key figures, whose totals are compared as `earlierTotal` says
+//   partners      the times with which a reader is likely to compare some members
 import { nameOfMembers } from "../model/format.js";
 import { post } from "../query/queries.js";
 import { levelsIn, sharedBy } from "../query/scope.js";
 import { COMPARISONS, PeriodError, dateOf, wordsOf } from "./period.js";
 
-// `trend` is the grain of a key figure, or "auto".
-export const askForPlan = async (cube, layout, signal, trend) => {
+// `more` has the grain of a `trend`, which may be "auto", or the `members` of a time.
+export const askForPlan = async (cube, layout, signal, more) => {
   const { fields } = cube;
   const { date: name, range, compare } = layout.period ?? {};
   const date = dateOf(cube, layout.period)?.name;
@@ -25,7 +26,7 @@ export const askForPlan = async (cube, layout, signal, trend) => {
   const where = Object.fromEntries(Object.entries(layout.where).filter(([level]) => isOwn(level)));
   const scope = sharedBy({ where, zone: layout.zone, branch: layout.branch, partial: layout.partial }, cube);
   const options = { signal, below: "/studio", accept: "application/json" };
-  return (await post(cube, "period", { date, range: range ? wordsOf(range) : null, compare, levels, trend, scope }, options)).json();
+  return (await post(cube, "period", { date, range: range ? wordsOf(range) : null, compare, levels, scope, ...more }, options)).json();
 };
 
 // Returns the plans of a table: that of its period first, then those of the other dates that it shows.
