@@ -227,6 +227,7 @@ SPADE = [
     ("GET /cubes/pay", ADMIN),
     ("POST /cubes/pay/query", ADMIN),
     ("POST /studio/cubes/pay/export", ADMIN),
+    ("POST /studio/cubes/pay/period", ADMIN),
     ("POST /cubes/flights/query", READER),
     ("GET /databases/Pitchfork/query", READER),
     ("GET /databases/Open/conflicts", READER),

@@ -153,7 +153,7 @@ def test_a_notebook_has_the_same_chart(
     for trace in draw(page, url, rows=rows, columns=columns, values=values, chart=chart)["data"]:
         if "dash" in trace.get("line", {}):  # only the Studio knows which periods are incomplete
             drawn[-1]["y"] = [b if a is None else a for a, b in zip(drawn[-1]["y"], trace["y"], strict=True)]
-        else:
+        elif trace.get("mode") != "none":  # the outline of an area
             drawn.append(trace)
     with Client(url, cache=TopologyCache(tmp_path)) as client:
         figure = client.cubes["sales"].query(values, [*rows, *columns]).plot(chart, columns=columns)

@@ -26,12 +26,13 @@ class Chart {
 
   async draw(kind, table, { cube, shown, hasTitle = true }) {
     const [{ layout, fields }, [answer]] = [table, shown.answers];
-    const remarks = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, describeLeftOut(answer)].filter(Boolean);
-    const about = [...describeFilters(layout, fields), ...describePeriods(answer)].join(" \u00b7 ");
+    const remarks = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, describeLeftOut(answer), ...(table.grid.marks?.notes ?? [])].filter(Boolean);
+    const filters = describeFilters(layout, fields); // the page names the periods above the chart
+    const about = [...filters, ...describePeriods(answer)].join(" \u00b7 ");
     const content = { kind, series: readSeries(kind, table), title: describeTitle(layout, fields), about, remarks };
     this.content = content;
     this.place.setAttribute("aria-busy", "true");
-    [this.title.textContent, this.about.textContent, this.heading.hidden] = [content.title, content.about, !hasTitle];
+    [this.title.textContent, this.about.textContent, this.heading.hidden] = [content.title, filters.join(" \u00b7 "), !hasTitle];
     this.picture.setAttribute("aria-label", `${CHARTS[kind]}: ${content.title}. The table has the same numbers.`);
     try {
       const { levels, series } = content.series;

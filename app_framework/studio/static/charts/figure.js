@@ -104,10 +104,19 @@ const splitIncomplete = (trace, series) => {
   return [{ ...trace, y: keep((at) => !incomplete[at]) }, dashed];
 };
 
+// plotly.js would fill an area across its gaps, so the area gets an outline of its own that drops to zero there.
+const splitArea = (trace) => {
+  const { x, y, yaxis, fill, fillcolor } = trace;
+  if (fill !== "tozeroy" || !y.includes(null)) return [trace];
+  const edge = (at, beside) => (y[beside] === null ? [[x[at], 0]] : []);
+  const outline = y.flatMap((value, at) => (value === null ? [] : [...edge(at, at - 1), [x[at], value], ...edge(at, at + 1)]));
+  return [{ type: "scatter", mode: "none", hoverinfo: "skip", x: outline.map(([place]) => place), y: outline.map(([, value]) => value), yaxis, fill, fillcolor }, { ...trace, fill: "none" }];
+};
+
 const barTrace = (series, panel, isStacked, room) => {
   const { values, exact, field, color, path } = series;
   const texts = !isStacked && values.length * panel.length <= LABELS_MAX ? exact.map(writerOf(field)) : [];
-  const fits = texts.length && texts.every(({ length }) => length * LETTER_PX <= room);
+  const fits = texts.length && texts.every(({ length }) => (length + (panel.length > 1 ? 1 : 0)) * LETTER_PX <= room);
   const colors = panel.length === 1 && !path.length && values.some((value) => value < 0) ? values.map((value) => (value < 0 ? LOSS : color)) : color;
   const hatched = series.incomplete.includes(true) ? { pattern: { shape: series.incomplete.map((each) => (each ? "/" : "")), solidity: 0.45, size: 7 } } : {};
   return { type: "bar", marker: { color: colors, ...hatched, opacity: isEarlier(series) ? 0.35 : 1 }, ...(fits ? { text: texts.map(escapeText), textposition: "outside", textfont: { size: 11 }, constraintext: "none", cliponaxis: false } : {}) };
@@ -163,7 +172,7 @@ const drawPanels = (kind, chart, width, least) => {
       name: escapeText(each.name), [point]: places, [value]: each.values, [`${value}axis`]: `${value}${id}`, hovertext: hoverTexts(chart, each), hoverinfo: "text",
     }));
     layout[`${value}axis${id}`] = { ...valueAxis(panel[0].field, all), anchor: point, domain, nticks, ...(traces.some(({ text }) => text) ? { range: rangeWithLabels(all, isHorizontal ? 0.3 : 20 / (size * height)) } : {}) };
-    return traces.flatMap((trace, index) => splitIncomplete(trace, panel[index]));
+    return traces.flatMap((trace, index) => splitIncomplete(trace, panel[index])).flatMap(splitArea);
   });
   if (along) layout[`${point}axis`] = { ...along, anchor: isHorizontal || !hasTitles ? value : `y${panels.length}`, ...(chart.numbers ? { title: titleOf(chart.axis) } : {}) };
   // Panels that need scrolling have their axis at the top, where it is in view.

@@ -119,7 +119,6 @@ export const readSeries = (kind, table) => {
   const filled = keepPoints(found, kind, axis, along, notes);
   const gaps = axis.dateOf && /line|area/.test(kind) ? findGaps(filled.map(({ date }) => date), along.at(-1)) : [];
   const points = gaps.length ? [...filled, ...gaps.map((date) => ({ date, path: [] }))].sort((a, b) => a.date - b.date) : filled;
-  notes.push(...(table.grid.marks?.notes ?? []));
   const [nameOfGroup, kept] = [namerOf(levels), keepGroups(groups, kind, levels, notes)];
   const series = measures.flatMap((measure) => {
     const field = fields.get(layout.values[measure]);

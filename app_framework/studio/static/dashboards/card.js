@@ -93,8 +93,8 @@ export class Card {
     const shown = await (this.display === "figure" ? this.#loadFigure(layout, signal) : this.#loadTable(layout, signal));
     const [answer] = shown.answers;
     const filters = describeFilters(this.display === "figure" ? { ...rest, having: {} } : rest, cubeFor(this.cube, layout).fields);
-    const notes = shown.notes ?? (this.display === "table" ? shown.grid.marks?.notes : null) ?? []; // a chart has them below it
-    this.about.textContent = [shown.caption, ...filters, ...(hasOwnPeriod || shown.grid?.earlier ? describePeriods(answer) : []), ...notes].filter(Boolean).join(" \u00b7 ");
+    const notes = shown.notes ?? shown.grid.marks?.notes ?? [];
+    this.about.textContent = [shown.caption, ...filters, ...(hasOwnPeriod || shown.grid?.earlier ? describePeriods(answer) : []), notes.join(" ")].filter(Boolean).join(" \u00b7 ");
     this.note.textContent = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, describeLeftOut(answer), ...this.#describeReplaced(layout), lacking].filter(Boolean).join(" ");
     this.days = hasOwnPeriod ? null : shown.days;
     this.earlierDays = this.days && this.display === "figure" ? shown.earlierDays : null;

@@ -93,12 +93,12 @@ export class PeriodMarks {
 
   // The same in sentences.
   get notes() {
-    const [{ days, data, endsEarly, earlier }] = this.plans;
-    const cut = this.plans.flatMap(({ incomplete }) => incomplete).map(({ members, from, to }) => `${nameOfMembers(this.grid.fields, members)} (${from ? `from ${from}` : `until ${to}`})`);
-    const isShortened = earlier?.hasData && !earlier.running.length && (endsEarly || this.plans[0].incomplete.some(({ to }) => to));
+    const [{ days, data, endsEarly, earlier, incomplete }] = this.plans;
+    const cut = this.plans.flatMap((plan) => plan.incomplete).map(({ members, from, to }) => `${nameOfMembers(this.grid.fields, members)} (${from ? `from ${from}` : `until ${to}`})`);
+    const isShortened = earlier?.hasData && !earlier.running.length && (endsEarly || incomplete.some(({ to }) => to));
     return [
       cut.length && `Incomplete: ${cut.join("; ")}.`,
-      endsEarly && `Data ends on ${data.to}.`,
+      endsEarly && !incomplete.some(({ to }) => to === data.to) && `Data ends on ${data.to}.`,
       isShortened && "The earlier period ends at the same point.",
       earlier?.running.length && "The latest period is not over, so its change is left out.",
       days && earlier?.uncovered.length && `Data begins on ${data.from}, so changes since earlier days are left out.`,
