@@ -229,11 +229,11 @@ def test_a_loss_that_shrinks_is_a_rise(pivot: Pivot) -> None:
 
 
 def test_a_monday_report_for_last_week(pivot: Pivot) -> None:
-    """The view keeps its period in words."""
+    """The view keeps its period in words. The orders end on Wednesday, and so does the earlier week."""
     page = pivot.open(rows=["channel"], values=["amount"]).page
     page.get_by_label("Period", exact=True).select_option("Last week")
     page.get_by_label("Compare with").select_option("vs. previous period")
-    week, before = ("2026-02-02", "2026-02-08"), ("2026-01-26", "2026-02-01")
+    week, before = ("2026-02-02", "2026-02-08"), ("2026-01-26", "2026-01-28")
     rows = [
         [name, *compared("amount", between(*week, **members), between(*before, **members))]
         for name, members in [("Total", {}), ("shop", {"channel": "shop"}), ("web", {"channel": "web"})]
