@@ -8,6 +8,8 @@ from datetime import UTC, date, datetime, timedelta
 from pathlib import Path
 
 from app_framework.boot import Clock
+from app_framework.distribution.autoconfigure import DistributionAutoConfiguration
+from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
 from app_framework.testing import ContextRunner
 from tests.olap.test_fiscal_periods import TABLE
 from tests.olap.test_relative_dates import SetClock
@@ -45,6 +47,9 @@ schemas:
           Weekend: {levels: {weekend: isodow(sold) > 5}}
         measures: *measures
   Rents: {base: rents, cubes: {rents: {dimensions: {Time: [date]}, measures: {amount: {sum: amount}}}}}
+distribution:
+  data-cubes: {retail: {application: shop}}
+  query-cubes: {world: {applications: {shop: {distributing-levels: [year]}}}}
 """
 """`first` and `last` are the ordinals of the days that a cell has counted."""
 
@@ -62,7 +67,11 @@ def run_steady_shop(folder: Path) -> Iterator[str]:
     (folder / "days.csv").write_text("d,y,q,p\n" + "".join("{d},{y},{q},{p}\n".format(**row) for row in TABLE))
     rents = (f"{day - timedelta(1)},100\n" for day in days[:-30] if day.day == 1)
     (folder / "rents.csv").write_text("date,amount\n" + "".join(rents))
-    runner = ContextRunner(AUTO).directory(folder).yaml(MODEL)
-    runner = runner.properties({"server.port": 0, "studio.views-file": folder / "views.json"})
+    runner = (
+        ContextRunner([*AUTO, MessagingAutoConfiguration, DistributionAutoConfiguration]).directory(folder).yaml(MODEL)
+    )
+    runner = runner.properties(
+        {"server.port": 0, "app.data-dir": folder / "data", "studio.views-file": folder / "views.json"}
+    )
     with runner.override(Clock, SetClock(datetime(2025, 6, 11, 8, tzinfo=UTC))).run() as context:
         yield context.addresses["http"]

@@ -155,6 +155,8 @@ def test_a_date_of_months_widens_fixed_days_and_marks_the_present_month(js: Eval
         ("retail", "year period", None, "year", "2025/5", [10, 10]),
         ("retail", "year quarter", "last month", "year", "2025/2", [28, 28]),
         ("retail", "date_by_week", "fytd", "year", "2025-06-02", [7, 7]),
+        ("world", "year period", None, "previous", "2025/2", [35, 28]),
+        ("world", "date_by_week", "this fiscal quarter", "year", "2025-06-09", [2, 2]),
         ("fiscal", "year quarter", None, "previous", "2024/4", [90, 92]),
         ("fiscal", "year", "this fiscal year", "year", "2025", [71, 71]),
         ("fiscal", "weekend", "last week", "previous", "true", [2, 2]),

@@ -157,6 +157,13 @@ def answers(node: ApplicationContext, client: httpx.Client, *cubes: str) -> Iter
                 break  # whatever is asked
 
 
+@pytest.mark.parametrize("cube", ["sales", "world"])
+def test_a_period_ends_with_the_rows_that_a_user_may_read(node: ApplicationContext, cube: str) -> None:
+    for user, last in (("ben", "2024-05-05"), ("ana", "2024-03-02"), ("ben", "2024-05-05")):
+        with as_user(node, user) as client:
+            assert client.post(f"/studio/cubes/{cube}/period", json={}, timeout=60).json()["data"]["to"] == last
+
+
 @pytest.mark.slow
 def test_no_route_shows_what_a_user_must_not_read(node: ApplicationContext) -> None:
     """Neither of a cube of this node, nor of one over the nodes of a cluster."""
