@@ -10,7 +10,9 @@ from benchmarks import cluster
 from benchmarks.aggregates import covered_queries
 from benchmarks.answers import drillthrough_memory, large_answers
 from benchmarks.applications.contexts import time_test_contexts
+from benchmarks.applications.development import compare_web_start, request_during_reloads
 from benchmarks.applications.listeners import compare_backlogs, compare_durable_events, compare_typed_messages
+from benchmarks.applications.probes import compare_probes, probe_during_description
 from benchmarks.applications.routes import compare_with_frameworks
 from benchmarks.applications.studio import time_first_page
 from benchmarks.calendar_table import compare_with_sums
@@ -101,6 +103,8 @@ launching the process to its first successful response.""",
             "routes": Comparison(lambda _: compare_with_frameworks(), 25),
             "request": Comparison(lambda _: autowired_request()),
             "session": Comparison(lambda _: relational_request()),
+            "liveness": Comparison(lambda _: compare_probes()),
+            "web-start": Comparison(lambda _: compare_web_start(), 18),
             "start": Comparison(lambda _: node_start(), 25),
             "small": Comparison(lambda _: small_start(), 18),
             "sql-start": Comparison(lambda _: relational_start()),
@@ -108,7 +112,9 @@ launching the process to its first successful response.""",
             "test-context": Comparison(lambda _: time_test_contexts()),
             "configuration": Comparison(lambda _: large_configuration()),
             "wiring": Comparison(lambda _: many_components()),
-            "small-memory": Experiment(memory_after_a_small_start),
+            "small-memory": Experiment(memory_after_a_small_start, 1),
+            "openapi": _without_facts(probe_during_description, 2),
+            "reload": _without_facts(request_during_reloads),
         },
     ),
     Section(
@@ -189,9 +195,9 @@ that it read.""",
         {
             "documents": Comparison(lambda _: documents(), 20),
             "tables": Comparison(lambda _: tables(), 20),
-            "idle-databases": _without_facts(idle_databases),
+            "idle-databases": _without_facts(idle_databases, 2),
             "replication-lag": _without_facts(replication_lag),
-            "table-recovery": _without_facts(table_recovery, 2),
+            "table-recovery": _without_facts(table_recovery, 1),
         },
     ),
     Section(
@@ -232,11 +238,11 @@ a machine, a node and its servers are killed at once. During a failover, both su
 `GET /api/cluster` every 4 ms, send each other messenger requests every 5 ms, and write by compare-and-set. A pause is
 the time between two successful responses. Idle load is measured for 20 s, with one sample for each node.""",
         {
-            "node-death": _without_facts(cluster.node_death, 5),
+            "node-death": _without_facts(cluster.node_death),
             "machine-death": _without_facts(cluster.machine_death),
             "alone": Comparison(lambda _: lone_node(), 18),
             "messenger": Comparison(lambda _: messenger_request()),
-            "formation": _without_facts(cluster.formation),
+            "formation": _without_facts(cluster.formation, 2),
             "handover": _without_facts(cluster.handover),
             "idle": _without_facts(cluster.idle, 1),
         },
