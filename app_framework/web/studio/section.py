@@ -99,7 +99,7 @@ _ENDPOINTS = {
     "configprops": "Bound configuration, with the origin of each value",
     "env": "All property sources",
     "loggers": "View and change log levels",
-    "logs": "The latest log lines",
+    "logs": "Recent log lines",
     "messages": "Backlogs and dead letters",
     "scheduledtasks": "Last and next runs of scheduled tasks",
     "metrics": "Application metrics",

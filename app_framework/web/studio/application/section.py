@@ -19,7 +19,7 @@ PAGES = (
     StudioItem("Routes", f"{BASE}/routes", "Handlers, and who may call them"),
     StudioItem("Tasks", f"{BASE}/tasks", "Last and next runs"),
     StudioItem("Messages", f"{BASE}/messages", "Backlogs and dead letters"),
-    StudioItem("Logs", f"{BASE}/logs", "The latest lines, and log levels"),
+    StudioItem("Logs", f"{BASE}/logs", "Recent lines, and log levels"),
 )
 
 
