@@ -24,6 +24,7 @@ from httpx._transports import default as transports
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
+from app_framework._internal.engine_reuse import reusing_engines
 from app_framework.security import properties as security
 from app_framework.security.password import Cost
 from tests.brief_report import BriefReport
@@ -59,6 +60,12 @@ httpx.create_ssl_context = transports.create_ssl_context = shared_ssl_context  #
 
 # Every start of an application hashes its plain passwords, which takes 40 ms each.
 security.QUICK = Cost(2, 8, 1)
+
+ENGINE_REUSE = {
+    **dict.fromkeys(("olap", "distribution", "sql_endpoint", "verify"), True),
+    **dict.fromkeys(("database", "backup"), False),
+}
+"""By folder. In all others, only the test tools reuse engines, as they do for users."""
 
 TOOLS_MUST_BE_HERE = os.environ.get("CI", "").lower() in {"1", "true", "yes"}
 
@@ -117,6 +124,14 @@ def _collected_garbage() -> Iterator[None]:
     yield
     gc.collect()
     gc.freeze()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _reused_engines(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Reuse engines where a database only holds the rows. Tests of the database itself open it as production does."""
+    folder = next((each.name for each in request.path.parents if each.parent == Path(__file__).parent), "")
+    with reusing_engines(enabled=ENGINE_REUSE[folder]) if folder in ENGINE_REUSE else nullcontext():
+        yield
 
 
 class DocstringExamples:

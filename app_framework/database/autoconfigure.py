@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
@@ -286,7 +287,7 @@ def _cure(error: DatabaseError, *, configured: bool) -> str:
 async def _opened(open_database: Callable[[], Database]) -> Database:
     """Open a database in a thread. If the start is cancelled in the meantime, close the database once it is open."""
     executor = ThreadPoolExecutor(1, thread_name_prefix="open-database")
-    opening = executor.submit(open_database)
+    opening = executor.submit(contextvars.copy_context().run, open_database)
     executor.shutdown(wait=False)
     try:
         return await asyncio.wrap_future(opening)

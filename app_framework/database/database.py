@@ -13,11 +13,13 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.engine_reuse import REUSES_ENGINES
 from app_framework.database.commits.commit_listener import CommitListener, CommitNews
 from app_framework.database.commits.integrity import ReferenceCheck, check_rows
 from app_framework.database.commits.writer import Writer
 from app_framework.database.engine.inline import InlinePool
-from app_framework.database.engine.query_pool import PendingResult, QueryPool, spare_engine
+from app_framework.database.engine.postponed import PostponedStatements
+from app_framework.database.engine.query_pool import PendingResult, QueryPool
 from app_framework.database.engine.stream import RowStream
 from app_framework.database.errors import (
     DatabaseError,
@@ -188,6 +190,7 @@ class Database:
             DatabaseError: the file cannot be opened.
         """
         # Importing DuckDB takes a tenth of a second, which only programs with a database should spend.
+        from app_framework.database.engine.deferred_engine import can_defer
         from app_framework.database.engine.duckdb import Engine
 
         limits, clock = limits or DatabaseLimits(), clock or SystemClock()
@@ -198,29 +201,41 @@ class Database:
             deferred = cls._open_later(limits, clock, rejects, copies)
             if deferred is not None:
                 return deferred
-        spare = spare_engine(str(path), tables) if inline else None
-        engine = spare or Engine(
-            str(path),
-            threads=limits.threads,
-            memory_limit=limits.memory_limit,
-            copies=Path(copies) if copies is not None else None,
-        )
-        try:
-            reports: list[str] = []
-            opened_ms = milliseconds(clock)
-            loaded = _load(engine, tables, references, clock, limits.versions_kept, reports, provisional=provisional)
-            engine.seal()
-            pool = InlinePool if inline else QueryPool
-            database = cls(engine, *loaded, limits, clock, Path(rejects) if rejects else None, pool)
-            database._writer.opened_ms = opened_ms
-            database._reports = reports
-            database._is_provisional = provisional
-            if not provisional:
-                database._log_loads()
-            return database
-        except BaseException:
-            engine.close()
-            raise
+        folder = Path(copies) if copies is not None else None
+        is_light = str(path) == ":memory:" and can_defer(limits.threads, limits.memory_limit)
+
+        def open_on(engine: Engine) -> Database:
+            try:
+                reports: list[str] = []
+                opened_ms = milliseconds(clock)
+                ledger = PostponedStatements(engine) if is_light else None
+                is_provisional = provisional and not engine.is_new  # tables in memory never see a next start
+                loaded = _load(
+                    engine, tables, references, clock, limits.versions_kept, reports, ledger, provisional=is_provisional
+                )
+                engine.seal()
+                pool = InlinePool if inline else QueryPool
+                database = cls(engine, *loaded, limits, clock, Path(rejects) if rejects else None, pool)
+                if ledger is not None:
+                    database._snapshots.prepare_ledger = ledger.run
+                database._writer.opened_ms = opened_ms
+                database._reports = reports
+                database._is_provisional = is_provisional
+                if not provisional:
+                    database._log_loads()
+                return database
+            except BaseException:
+                engine.close()
+                raise
+
+        if is_light and (spare := _take_spare_engine(tables, limits, folder, inline=inline)):
+            try:
+                return open_on(spare)
+            except ModelError as error:
+                # A spare engine reads copies of the files, but messages have to name the originals.
+                if all(problem.code != "SOURCE_UNREADABLE" for problem in error.problems):
+                    raise
+        return open_on(Engine(str(path), threads=limits.threads, memory_limit=limits.memory_limit, copies=folder))
 
     @classmethod
     def _open_later(
@@ -300,6 +315,7 @@ class Database:
         seconds = timeout_s or self.limits.query_timeout_s
 
         def job(cursor: Cursor) -> T:
+            self._snapshots.prepare_ledger()
             stream = RowStream(cursor, self._pool.limit_s(seconds))
             try:
                 result = opened(stream, self._snapshots.view(cursor, version, branch))
@@ -425,7 +441,13 @@ class Database:
         Args:
             path: a file in the folder that was given to `open` as `copies`.
         """
-        return self.submit_background(lambda cursor: write_copy(cursor, path))
+
+        def copy(cursor: Cursor) -> DatabaseCopy:
+            self._snapshots.prepare_ledger()
+            with self._engine.writable_path(path) as writable:
+                return write_copy(cursor, writable)
+
+        return self.submit_background(copy)
 
     def submit_background(self, job: Callable[[Cursor], T]) -> PendingResult[T]:
         """Put a job into the background queue. It runs one job at a time, and delays neither queries nor commits.
@@ -533,7 +555,12 @@ class Database:
 
     def receipts(self, source: str) -> PendingResult[list[Receipt]]:
         """Return the receipts of commits from a source. Wait for the result."""
-        return self.submit_job(lambda cursor: Receipts(cursor).of(source))
+
+        def read(cursor: Cursor) -> list[Receipt]:
+            self._snapshots.prepare_ledger()
+            return Receipts(cursor).of(source)
+
+        return self.submit_job(read)
 
     def exchange_promises(self, old: Set[ModelConstraint], new: Set[ModelConstraint], version: int) -> bool:
         """Replace constraints of the model. Commits that violate the new ones are refused from now on.
@@ -651,6 +678,8 @@ class Database:
         stream.when_closed(lambda: self._streams.discard(stream))
 
     def _confirm(self, cursor: Cursor) -> None:
+        if self._engine.is_new:
+            return
         with cursor.transaction():
             Ledger(cursor, self._clock).confirm_loads()
         self._is_provisional = False
@@ -719,6 +748,16 @@ class _StoppedClock:
         return self.at_s
 
 
+def _take_spare_engine(
+    tables: Sequence[Table], limits: DatabaseLimits, copies: Path | None, *, inline: bool
+) -> Engine | None:
+    if not (inline or REUSES_ENGINES.get(False)):
+        return None
+    from app_framework.database.engine.engine_pool import take_spare_engine  # only tests need it
+
+    return take_spare_engine(tables, limits, copies, inline=inline)
+
+
 def _load(
     engine: Engine,
     tables: Sequence[Table],
@@ -726,6 +765,7 @@ def _load(
     clock: Clock,
     keep: int,
     reports: list[str],
+    postponed: PostponedStatements | None = None,
     *,
     provisional: bool,
 ) -> tuple[Mapping[str, TableSchema], tuple[Reference, ...], tuple[int, ...], Mapping[str, Branch]]:
@@ -733,7 +773,7 @@ def _load(
     if not engine.is_new:
         with cursor.transaction():
             migrate(cursor, engine.path)
-    loader = TableLoader(engine, cursor, clock, fresh=engine.is_new, provisional=provisional)
+    loader = TableLoader(engine, cursor, clock, fresh=engine.is_new, provisional=provisional, postponed=postponed)
     try:
         with cursor.transaction():
             loaded = loader.load(tables)

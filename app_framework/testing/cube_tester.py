@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from app_framework._internal.clock import Clock
+from app_framework._internal.engine_reuse import reusing_engines
 from app_framework.database.database import Database, DatabaseLimits
 from app_framework.database.errors import EngineError
 from app_framework.database.model.changes import Change, Commit, Insert
@@ -276,7 +277,8 @@ def _is_plain(table: TableSchema, rows: Sequence[Mapping[str, object]]) -> bool:
 def open_inline(tables: Sequence[Table], references: Sequence[str | Reference], clock: Clock | None) -> Database:
     """Return a database that runs its work in the thread of the test."""
     limits = DatabaseLimits(threads=1, pool_size=1)
-    return Database.open(tables=tables, references=references, limits=limits, clock=clock, inline=True)
+    with reusing_engines():
+        return Database.open(tables=tables, references=references, limits=limits, clock=clock, inline=True)
 
 
 def definition_of(

@@ -40,7 +40,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeAlias, TypeVar, cast
 from app_framework.boot.config.properties import parse_duration
 from app_framework.cluster.state.links import DISTRUST_S
 from app_framework.cluster.store.sqlite import LocalConsensusStore
-from app_framework.database.engine.engine_pool import EnginePool
+from app_framework.database.engine.engine_pool import SHARED, EnginePool
 from app_framework.database.model.changes import Change, Commit, Insert
 from app_framework.database.model.schema import Reference
 from app_framework.database.versions.branches import MASTER
@@ -86,7 +86,7 @@ class DistributionTestHelper(NetworkFaults):
     Args:
         seed: the seed of all random choices.
         limits: the limits of all distributed cubes.
-        engines: database engines to reuse. A fixture can share them between tests.
+        engines: database engines to reuse, by default those of all tests of this process.
         faults: the numbers of the faults that `chaos` causes; None for all.
 
     Attributes:
@@ -113,7 +113,7 @@ class DistributionTestHelper(NetworkFaults):
         self.limits = limits or DistributionLimits()
         self.store = LocalConsensusStore(None)
         # Engines of killed processes are closed at the end of the test.
-        self._engines = EnginePool(engines)
+        self._engines = EnginePool(engines or SHARED)
         self._loop = ProcessLoop()
         self.clock = LoopClock(self._loop)
         super().__init__(MemoryNetwork(seed=seed))

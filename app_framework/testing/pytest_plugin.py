@@ -136,12 +136,11 @@ def pytest_assertrepr_compare(op: str, left: object, right: object) -> list[str]
 
 
 @pytest.fixture(scope="session")
-def _spare_engines() -> Generator[EnginePool]:
+def _spare_engines() -> EnginePool:
     """Share a few database engines between tests, because they take long to start."""
-    from app_framework.database.engine.engine_pool import EnginePool
+    from app_framework.database.engine.engine_pool import SHARED
 
-    with EnginePool() as engines:
-        yield engines
+    return SHARED
 
 
 @pytest.fixture

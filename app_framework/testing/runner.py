@@ -26,7 +26,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, TypeVar
 
+from typing_extensions import override
+
 from app_framework._internal.daemon_threads import DaemonThread
+from app_framework._internal.engine_reuse import REUSES_ENGINES, reusing_engines
 from app_framework.boot import Application, ApplicationContext, FailureReport, RunOptions
 from app_framework.boot.starters import discover_starters
 from app_framework.errors import did_you_mean, near_matches
@@ -219,14 +222,25 @@ class ContextRunner:
 def _context(options: RunOptions) -> ApplicationContext:
     """Return an application. If the test has not given it a folder for its data, it stores them in a new one."""
     if _NOWHERE not in (options.directory, options.data_dir):
-        return ApplicationContext(options)
+        return _TestContext(options)
     folder = Path(tempfile.mkdtemp(prefix="app-framework-test-"))
     needs_both = options.directory == _NOWHERE
-    context = ApplicationContext(
-        replace(options, directory=folder) if needs_both else replace(options, data_dir=folder)
-    )
+    context = _TestContext(replace(options, directory=folder) if needs_both else replace(options, data_dir=folder))
     weakref.finalize(context, shutil.rmtree, folder, ignore_errors=True)
     return context
+
+
+class _TestContext(ApplicationContext):
+    """An application whose databases in memory take the engines of earlier tests."""
+
+    def __init__(self, options: RunOptions) -> None:
+        super().__init__(options)
+        self._reuses_engines = REUSES_ENGINES.get(True)  # another thread may start it
+
+    @override
+    async def start(self) -> None:
+        with reusing_engines(enabled=self._reuses_engines):
+            await super().start()
 
 
 class _RunningContext:

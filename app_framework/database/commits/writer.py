@@ -262,6 +262,7 @@ class Writer:
 
         `work` receives the ledger and the names of the tables with a history, to which it adds new ones.
         """
+        self._snapshots.prepare_ledger()
         # After a failure, the next commit reads the state from the database.
         known, self._state = self._state, None
         try:

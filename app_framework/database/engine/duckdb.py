@@ -120,6 +120,11 @@ class Engine:
         return self.path == MEMORY
 
     @property
+    def is_sealed(self) -> bool:
+        """Whether SQL has no access to the files of users."""
+        return self._sealed
+
+    @property
     def version(self) -> str:
         """The version of DuckDB."""
         return str(duckdb.__version__)
@@ -133,7 +138,8 @@ class Engine:
         with self._lock:
             if self._failure:
                 self._reopen()
-            cursor = Cursor(self._root.cursor(), self.path, self._mark_lost, self._statements)
+            with _translated(self.path):
+                cursor = Cursor(self._root.cursor(), self.path, self._mark_lost, self._statements, self._notice)
             self._cursors.add(cursor)
             return cursor
 
@@ -144,6 +150,17 @@ class Engine:
                 self._root.execute(f"SET allowed_directories = [{literal(str(self._copies.absolute()))}]")
             self._root.execute("SET enable_external_access = false")
         self._sealed = True
+
+    @contextmanager
+    def temporary_folder(self) -> Iterator[Path]:
+        """Yield an empty folder for files that SQL reads while tables are loaded."""
+        with tempfile.TemporaryDirectory(prefix="app-framework-") as folder:
+            yield Path(folder)
+
+    @contextmanager
+    def writable_path(self, path: Path) -> Iterator[Path]:
+        """Yield the path at which SQL writes a new file of the folder `copies`."""
+        yield path
 
     def beside(self, share: int) -> Engine:
         """Return an engine in memory that takes a part of this one's memory, so that both stay within the limit."""
@@ -180,6 +197,9 @@ class Engine:
     def close(self) -> None:
         """Close the database and all its cursors."""
         self._root.close()
+
+    def _notice(self, sql: str) -> None:
+        """Take note of a statement that a cursor is about to run."""
 
     def _open(self) -> None:
         self._root = self._connect()
@@ -262,7 +282,9 @@ class Cursor:
         path: str,
         lost: Callable[[Cursor, str], None],
         statements: _ParsedStatements,
+        notice: Callable[[str], None],
     ) -> None:
+        self._notice = notice
         self._connection = connection
         self._path = path
         self._lost = lost
@@ -286,7 +308,7 @@ class Cursor:
 
     def execute(self, sql: str, parameters: Sequence[object] = ()) -> None:
         """Run a statement without a result."""
-        with self._guarded():
+        with self._guarded(sql):
             self._connection.execute(sql, parameters).fetchall()
 
     @contextmanager
@@ -328,7 +350,7 @@ class Cursor:
         Raises:
             ResultTooLargeError: there are more than `rows_max`.
         """
-        with self._guarded():
+        with self._guarded(sql):
             result = self._connection.execute(self._statements.get(self._connection, sql), parameters)
             rows: list[Row] = []
             while piece := cast("list[Row]", result.fetchmany(FETCHED_AT_ONCE)):
@@ -344,7 +366,7 @@ class Cursor:
 
     def arrow(self, sql: str, parameters: Sequence[object] = (), rows_max: int | None = None) -> ArrowTable:
         """Return all rows of a query as a `pyarrow.Table`. The query itself must limit them to about `rows_max`."""
-        with self._guarded():
+        with self._guarded(sql):
             table = self._connection.sql(sql, params=list(parameters)).to_arrow_table()
         if rows_max is not None and table.num_rows > rows_max:
             raise ResultTooLargeError(rows_max)
@@ -352,7 +374,7 @@ class Cursor:
 
     def stream(self, sql: str, parameters: Sequence[object] = ()) -> Generator[list[Row]]:
         """Yield the rows of a query in batches while they are computed. The cursor must not be used before the end."""
-        with self._guarded():
+        with self._guarded(sql):
             result = self._connection.execute(sql, parameters)
         while True:
             with self._guarded():
@@ -363,7 +385,7 @@ class Cursor:
 
     def stream_arrow(self, sql: str, parameters: Sequence[object], batch_rows: int) -> Generator[ArrowBatch]:
         """Yield the rows of a query as `pyarrow.RecordBatch`es of about `batch_rows` rows."""
-        with self._guarded():
+        with self._guarded(sql):
             reader = self._connection.sql(sql, params=list(parameters)).to_arrow_reader(batch_rows)
         batches = iter(reader)
         while True:
@@ -454,7 +476,7 @@ class Cursor:
 
     def lazy_rows(self, sql: str) -> ArrowStream:
         """Return the rows of a query as a stream for another engine. They are computed while that engine reads them."""
-        with self._guarded():
+        with self._guarded(sql):
             return _QueryStream(self._connection.sql(sql))
 
     @contextmanager
@@ -518,8 +540,10 @@ class Cursor:
             self.close()
 
     @contextmanager
-    def _guarded(self) -> Iterator[None]:
-        """Convert errors, and remember that one occurred."""
+    def _guarded(self, sql: str = "") -> Iterator[None]:
+        """Show a statement to the engine, convert errors, and remember that one occurred."""
+        if sql:
+            self._notice(sql)
         try:
             with self._working, _translated(self._path):
                 yield

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor, TimeoutError as FutureTimeoutError
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
@@ -15,7 +15,6 @@ from app_framework.errors import ServiceUnavailableError
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
-    from app_framework.database.model.schema import Table
 
 T = TypeVar("T")
 INTERRUPT_AGAIN_S = 0.05
@@ -139,15 +138,6 @@ class QueryPool:
         if cursor is None or not cursor.is_clean:
             cursor = self._local.cursor = self._engine.cursor()
         return cursor
-
-
-def spare_engine(path: str, tables: Sequence[Table]) -> Engine | None:
-    """Return an engine from the pool, None if there is no pool or the database cannot use such an engine."""
-    from app_framework.database.engine.engine_pool import SPARE
-
-    spare = SPARE.get()
-    # An engine whose access to files was disabled cannot load tables from files.
-    return spare.take() if spare and path == ":memory:" and not any(table.source for table in tables) else None
 
 
 class PendingResult(Generic[T]):

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 
 CATALOG = "#scratch"
+ATTACH_SCRATCH = f"ATTACH ':memory:' AS {quote(CATALOG)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +48,6 @@ class Scratch:
         """Return the name, as SQL, for a new table. Do not call this inside a transaction."""
         with self._lock:
             if not self._attached:
-                cursor.execute(f"ATTACH ':memory:' AS {quote(CATALOG)}")
+                cursor.execute(ATTACH_SCRATCH)
                 self._attached = True
             return f"{quote(CATALOG)}.main.{quote(f'#{next(self._numbers)}')}"

@@ -5,14 +5,13 @@
 from __future__ import annotations
 
 import logging
+import shutil
 import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
@@ -41,6 +40,7 @@ from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
+    from app_framework.database.engine.postponed import PostponedStatements
     from app_framework.database.reading.file_table import FileReader
 
 _logger = logging.getLogger("app_framework.database.table_loader")
@@ -62,6 +62,7 @@ class TableLoader:
         clock: the time of versions.
         fresh: whether the database is new, so that nothing has to be looked up.
         provisional: whether the next start loads the same tables again, unless this load is confirmed.
+        postponed: receives the statements for the ledger and the receipts of a new database.
 
     Attributes:
         problems: all problems so far. The caller commits only if there are none.
@@ -72,7 +73,14 @@ class TableLoader:
     """
 
     def __init__(
-        self, engine: Engine, cursor: Cursor, clock: Clock, *, fresh: bool = False, provisional: bool = False
+        self,
+        engine: Engine,
+        cursor: Cursor,
+        clock: Clock,
+        *,
+        fresh: bool = False,
+        provisional: bool = False,
+        postponed: PostponedStatements | None = None,
     ) -> None:
         self.problems: list[ModelProblem] = []
         self.changed = False
@@ -83,9 +91,9 @@ class TableLoader:
         self._cursor = cursor
         self._fresh = fresh
         self._provisional = provisional
-        self._ledger = Ledger(cursor, clock, NOTHING if fresh else None)
+        self._ledger = Ledger(cursor, clock, NOTHING if fresh else None, postponed)
         self._ledger.prepare()
-        self._receipts = Receipts(cursor)
+        self._receipts = Receipts(cursor, postponed)
         self._receipts.prepare()
         self._present = frozenset() if fresh else tables_of(cursor)
         self._with_history = frozenset() if fresh else tables_with_history(cursor)
@@ -240,7 +248,7 @@ class TableLoader:
         try:
             if source.format == "parquet":
                 files = tuple(check_parquet_files(source, files, partial(_warn, table.name)))
-            with self._progress.of(table.name, _describe_files(files)) as bar, _fetched(files) as local:
+            with self._progress.of(table.name, _describe_files(files)) as bar, _fetched(files, self._engine) as local:
                 if self._fill(table, source, types, local, bar):
                     self._ledger.set_load(table.name, now, is_first=self._fresh)
                     self.changed = True
@@ -484,18 +492,19 @@ def _describe_files(files: Sequence[SourceFile]) -> str:
 
 
 @contextmanager
-def _fetched(files: Sequence[SourceFile]) -> Iterator[Sequence[SourceFile]]:
-    """Yield the files, with copies of those on other machines in a local folder each."""
-    if all(file.remote is None for file in files):
+def _fetched(files: Sequence[SourceFile], engine: Engine) -> Iterator[Sequence[SourceFile]]:
+    """Yield the files, with copies of those that the engine cannot reach in a local folder each."""
+    if not engine.is_sealed and all(file.remote is None for file in files):
         yield files
         return
-    with TemporaryDirectory(prefix="app-framework-") as folder:
+    with engine.temporary_folder() as folder:
         here: list[SourceFile] = []
         for number, file in enumerate(files):
-            if file.remote is not None:
-                own = Path(folder, str(number))
+            if file.remote is not None or engine.is_sealed:
+                own = folder / str(number)
                 own.mkdir()
-                file = replace(file, path=file.remote.fetch(own))  # noqa: PLW2901
+                copy = file.remote.fetch(own) if file.remote else shutil.copyfile(file.path, own / file.path.name)
+                file = replace(file, path=copy)  # noqa: PLW2901
             here.append(file)
         yield here
 

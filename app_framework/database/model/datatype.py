@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, lru_cache
 from typing import Literal
 
 from app_framework.errors import near_matches
@@ -179,16 +179,20 @@ class UnknownTypeError(ValueError):
 
     Attributes:
         text: the text.
-        near: the types that were probably meant.
     """
 
     def __init__(self, text: str) -> None:
         super().__init__(f"there is no type {text!r}")
         self.text = text
+
+    @property
+    def near(self) -> tuple[str, ...]:
+        """The types that were probably meant. Finding them takes long, and many callers only try a name."""
+        text = self.text
         element = text.removesuffix("[]")
         names = [name for name in (*_KNOWN, *_ALIASES) if element == text or _KNOWN[_ALIASES.get(name, name)].numeric]
         near = near_matches(element, [name.lower() for name in names])
-        self.near = near if element == text else tuple(f"{name}[]" for name in near)
+        return near if element == text else tuple(f"{name}[]" for name in near)
 
 
 @cache
@@ -203,6 +207,7 @@ def _integer_range(name: str) -> tuple[int, int]:
     return (-(2 ** (bits - 1)), 2 ** (bits - 1) - 1) if signed else (0, 2**bits - 1)
 
 
+@lru_cache(maxsize=256)
 def _normal(text: str) -> str:
     return re.sub(r"\s*([(),])\s*", r"\1", re.sub(r"\s+", " ", text.strip())).upper()
 

@@ -184,7 +184,10 @@ def known_names(names: Iterable[str], columns: Iterable[str]) -> list[str]:
 
 def width(row: Sequence[str]) -> int:
     """Return the number of values in a row, without empty ones at the end."""
-    return next((place for place in range(len(row), 0, -1) if row[place - 1].strip()), 0)
+    place = len(row)
+    while place and not row[place - 1].strip():
+        place -= 1
+    return place
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -244,7 +244,8 @@ class FileReader:
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
-        self._scratch = TemporaryDirectory(prefix="app-framework-")
+        self._opened = ExitStack()
+        self._scratch = self._opened.enter_context(engine.temporary_folder())
 
     @contextmanager
     def table(
@@ -276,7 +277,7 @@ class FileReader:
             FileRefusedError: a file cannot be read, or is ambiguous.
         """
         reading = FileReading(settings, declared, header, bad)
-        with TemporaryDirectory(dir=self._scratch.name) as scratch, closing(self.engine.cursor()) as cursor:
+        with TemporaryDirectory(dir=self._scratch) as scratch, closing(self.engine.cursor()) as cursor:
             folders = (Path(scratch) / str(number) for number in count())
             parts = [*file_parts(files, written, settings, Path(scratch), is_one_of_several=len(files) > 1)]
             with advice_for(parts):
@@ -296,7 +297,7 @@ class FileReader:
 
     def close(self) -> None:
         """Delete the converted files."""
-        self._scratch.cleanup()
+        self._opened.close()
 
     def __enter__(self) -> FileReader:
         return self

@@ -11,6 +11,7 @@ from app_framework.database.versions.version import META
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.engine.postponed import PostponedStatements
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,14 +36,15 @@ class Receipt:
 
 
 class Receipts:
-    """The receipts of one database. They are written in the transaction of the commit."""
+    """The receipts of one database. They are written in the transaction of the commit, unless `postponed`."""
 
-    def __init__(self, cursor: Cursor) -> None:
+    def __init__(self, cursor: Cursor, postponed: PostponedStatements | None = None) -> None:
         self._cursor = cursor
+        self._write = cursor.execute if postponed is None else postponed.add
 
     def prepare(self) -> None:
         """Create the table of receipts, if the file has none yet."""
-        self._cursor.execute(
+        self._write(
             f"CREATE TABLE IF NOT EXISTS {META}.receipts (source VARCHAR, item VARCHAR, digest VARCHAR,"
             " size BIGINT, changed_ns BIGINT, tables VARCHAR[], version BIGINT)"
         )
@@ -58,11 +60,11 @@ class Receipts:
     def record(self, receipt: Receipt, tables: Collection[str], version: int) -> None:
         """Store the receipt of a commit."""
         if receipt.replaces:
-            self._cursor.execute(
+            self._write(
                 f"DELETE FROM {META}.receipts WHERE source = ? AND item = ?",  # noqa: S608
                 [receipt.source, receipt.item],
             )
-        self._cursor.execute(
+        self._write(
             f"INSERT INTO {META}.receipts (source, item, digest, size, changed_ns, tables, version)"  # noqa: S608
             " VALUES (?, ?, ?, ?, ?, ?, ?)",
             [
@@ -83,4 +85,4 @@ class Receipts:
 
     def forget(self, table: str) -> None:
         """Remove the receipts of a table whose rows were removed."""
-        self._cursor.execute(f"DELETE FROM {META}.receipts WHERE list_contains(tables, ?)", [table])  # noqa: S608
+        self._write(f"DELETE FROM {META}.receipts WHERE list_contains(tables, ?)", [table])  # noqa: S608

@@ -38,6 +38,7 @@ class Snapshots:
     Attributes:
         changes: the changes of master's tables since the database was opened. The changes of a commit are added before
             its rows can be read.
+        prepare_ledger: creates a ledger that was postponed. Call it before a transaction that uses the ledger.
     """
 
     def __init__(
@@ -50,6 +51,7 @@ class Snapshots:
         self.kept = kept
         self.branches = branches
         self.changes: Mapping[str, LastChanges] = MappingProxyType({})
+        self.prepare_ledger: Callable[[], None] = lambda: None
         self._tables = tables
         self._clock = clock
         self._published_s = -QUIET_S
@@ -80,6 +82,7 @@ class Snapshots:
             result = job(DataView(newest))
             if begun == self._begun:
                 return result
+        self.prepare_ledger()
         with cursor.snapshot():
             return job(self.view(cursor, version, branch))
 
@@ -94,6 +97,7 @@ class Snapshots:
         Raises:
             VersionGoneError: the version is not kept, so the rows removed since then are unknown.
         """
+        self.prepare_ledger()
         with cursor.snapshot():
             kept = Ledger(cursor, self._clock).kept()
             if since not in kept:
@@ -103,6 +107,7 @@ class Snapshots:
     @contextmanager
     def pinned(self, cursor: Cursor) -> Iterator[tuple[int, ...]]:
         """Read the newest version inside the block, in a transaction that is committed. Yield the kept versions."""
+        self.prepare_ledger()
         with cursor.transaction():
             yield Ledger(cursor, self._clock).kept()
 

@@ -17,6 +17,7 @@ from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.engine.postponed import PostponedStatements
 
 META = "_app_framework"
 
@@ -64,24 +65,32 @@ class Ledger:
         cursor: reads and writes the tables.
         clock: the time of commits.
         entries: the content, if the caller knows it; None to read it from the tables.
+        postponed: receives all writes instead of the cursor. This needs `entries`.
 
     Attributes:
         entries: the present content, if it was known at first.
     """
 
-    def __init__(self, cursor: Cursor, clock: Clock, entries: LedgerEntries | None = None) -> None:
+    def __init__(
+        self,
+        cursor: Cursor,
+        clock: Clock,
+        entries: LedgerEntries | None = None,
+        postponed: PostponedStatements | None = None,
+    ) -> None:
         self.entries = entries
         self._cursor = cursor
+        self._write = cursor.execute if postponed is None else postponed.add
         self._clock = clock
 
     def prepare(self) -> None:
         """Create the tables, if the file has none yet."""
-        self._cursor.execute(f"CREATE SCHEMA IF NOT EXISTS {META}")
-        self._cursor.execute(f"CREATE TABLE IF NOT EXISTS {META}.versions (version BIGINT, committed_at TIMESTAMPTZ)")
-        self._cursor.execute(f"CREATE TABLE IF NOT EXISTS {META}.branches (name VARCHAR, base BIGINT, version BIGINT)")
-        self._cursor.execute(f"CREATE TABLE IF NOT EXISTS {META}.numbers (version BIGINT)")
-        self._cursor.execute(f"CREATE SEQUENCE IF NOT EXISTS {META}.rows")
-        self._cursor.execute(f"CREATE TABLE IF NOT EXISTS {META}.sources (table_name VARCHAR, fingerprint VARCHAR)")
+        self._write(f"CREATE SCHEMA IF NOT EXISTS {META}")
+        self._write(f"CREATE TABLE IF NOT EXISTS {META}.versions (version BIGINT, committed_at TIMESTAMPTZ)")
+        self._write(f"CREATE TABLE IF NOT EXISTS {META}.branches (name VARCHAR, base BIGINT, version BIGINT)")
+        self._write(f"CREATE TABLE IF NOT EXISTS {META}.numbers (version BIGINT)")
+        self._write(f"CREATE SEQUENCE IF NOT EXISTS {META}.rows")
+        self._write(f"CREATE TABLE IF NOT EXISTS {META}.sources (table_name VARCHAR, fingerprint VARCHAR)")
 
     def read(self, *, opened_ms: int) -> LedgerEntries:
         """Return the present content, for commits to a database that was opened at a time."""
@@ -116,13 +125,13 @@ class Ledger:
         """Store a branch, or its new version."""
         self.remove_branch(branch.name)
         values = [branch.name, branch.base, branch.version]
-        self._cursor.execute(f"INSERT INTO {META}.branches (name, base, version) VALUES (?, ?, ?)", values)
+        self._write(f"INSERT INTO {META}.branches (name, base, version) VALUES (?, ?, ?)", values)
         if self.entries is not None:
             self.entries = replace(self.entries, branches={**self.entries.branches, branch.name: branch})
 
     def remove_branch(self, name: str) -> None:
         """Remove a branch."""
-        self._cursor.execute(f"DELETE FROM {META}.branches WHERE name = ?", [name])
+        self._write(f"DELETE FROM {META}.branches WHERE name = ?", [name])
         if self.entries is not None:
             left = {other: branch for other, branch in self.entries.branches.items() if other != name}
             self.entries = replace(self.entries, branches=left)
@@ -142,12 +151,11 @@ class Ledger:
             # The new version overwrites the row of the oldest one. This is a single statement, and the table does not
             # grow.
             came = f"version = ?, committed_at = CAST(? AS TIMESTAMPTZ) WHERE version = {before[0]}"
-            self._cursor.execute(f"UPDATE {META}.versions SET {came}", values)
+            self._write(f"UPDATE {META}.versions SET {came}", values)
         else:
-            self._cursor.execute(f"DELETE FROM {META}.versions WHERE version < {kept[0]}")
-            self._cursor.execute(
-                f"INSERT INTO {META}.versions (version, committed_at) VALUES (?, ?::TIMESTAMPTZ)", values
-            )
+            if before:
+                self._write(f"DELETE FROM {META}.versions WHERE version < {kept[0]}")
+            self._write(f"INSERT INTO {META}.versions (version, committed_at) VALUES (?, ?::TIMESTAMPTZ)", values)
         if self.entries is not None:
             self.entries = replace(self.entries, kept=kept)
         return kept
@@ -155,8 +163,8 @@ class Ledger:
     def advance_branch(self) -> int:
         """Return the version for a commit to a branch. The number is not used for other data."""
         version = self._next(self.kept())
-        self._cursor.execute(f"DELETE FROM {META}.numbers")
-        self._cursor.execute(f"INSERT INTO {META}.numbers (version) VALUES (?)", [version])
+        self._write(f"DELETE FROM {META}.numbers")
+        self._write(f"INSERT INTO {META}.numbers (version) VALUES (?)", [version])
         if self.entries is not None:
             self.entries = replace(self.entries, numbered=version)
         return version
@@ -178,12 +186,12 @@ class Ledger:
     def set_load(self, table: str, load: LoadRecord, *, is_first: bool = False) -> None:
         """Store the record of a table's last load."""
         if not is_first:
-            self._cursor.execute(f"DELETE FROM {META}.sources WHERE table_name = {literal(table)}")
-        self._cursor.execute(f"INSERT INTO {META}.sources (table_name, fingerprint) VALUES (?, ?)", [table, str(load)])
+            self._write(f"DELETE FROM {META}.sources WHERE table_name = {literal(table)}")
+        self._write(f"INSERT INTO {META}.sources (table_name, fingerprint) VALUES (?, ?)", [table, str(load)])
 
     def confirm_loads(self) -> None:
         """Record that the application has started with the loaded tables."""
         confirmed = rf"regexp_replace(fingerprint, '{UNCONFIRMED}', '\1:')"
-        self._cursor.execute(
+        self._write(
             f"UPDATE {META}.sources SET fingerprint = {confirmed} WHERE regexp_matches(fingerprint, '{UNCONFIRMED}')"
         )

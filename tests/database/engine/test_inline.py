@@ -103,8 +103,8 @@ def test_engines_are_used_again_and_remember_nothing() -> None:
             assert repr(spare) == "<EnginePool 2 idle>"
 
 
-def test_what_reads_files_has_an_engine_of_its_own(tmp_path: Path) -> None:
-    """An engine that was sealed once reads none any more."""
+def test_an_engine_that_is_used_again_loads_files(tmp_path: Path) -> None:
+    """It is sealed, so it reads copies."""
     (tmp_path / "t.csv").write_text("x\n1\n")
     with EnginePool() as spare, spare.used():
         Database.open(inline=True).close()
