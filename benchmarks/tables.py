@@ -199,7 +199,7 @@ def tables() -> Iterator[Sequence[Case]]:
                         folder / "bare.db", WRITES, TEXT, WRITERS
                     )
                 },
-                Target(1 / 0.7),
+                Target(5),
             ),
             Case(
                 "tables-writers",
