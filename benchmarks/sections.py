@@ -10,6 +10,7 @@ from benchmarks import cluster
 from benchmarks.aggregates import covered_queries
 from benchmarks.answers import drillthrough_memory, large_answers
 from benchmarks.applications.contexts import time_test_contexts
+from benchmarks.applications.cube_tests import compare_cube_tests
 from benchmarks.applications.development import compare_web_start, request_during_reloads
 from benchmarks.applications.listeners import compare_backlogs, compare_durable_events, compare_typed_messages
 from benchmarks.applications.probes import compare_probes, probe_during_description
@@ -110,6 +111,7 @@ launching the process to its first successful response.""",
             "sql-start": Comparison(lambda _: relational_start()),
             "help": Comparison(lambda _: help_page()),
             "test-context": Comparison(lambda _: time_test_contexts()),
+            "cube-tests": Comparison(lambda _: compare_cube_tests()),
             "configuration": Comparison(lambda _: large_configuration()),
             "wiring": Comparison(lambda _: many_components()),
             "small-memory": Experiment(memory_after_a_small_start, 1),
