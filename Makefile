@@ -90,9 +90,11 @@ peers: $(PEERS) ## install the engines that some tests and the benchmarks need
 bench: $(READY) $(PEERS) .make/spark ## measure ratios against raw engines, write benchmarks/results.md
 	@exec $(BIN)/python -m benchmarks $(ARGS)
 
-docs: $(READY) ## write the generated pages again, then check every link and example
-	@$(BIN)/python -m pytest --rewrite tests/architecture $(wildcard tests/docs)
-	@$(BIN)/python -m pytest tests/architecture $(wildcard tests/docs)
+docs: $(READY) ## write the generated pages again, and build the manual as a site that works offline
+	@$(BIN)/python -m pytest --quiet --rewrite tests/architecture/test_layers.py tests/docs/test_reference.py
+	@rm -rf docs/site
+	@$(BIN)/python -m docs.sphinx.build_site docs/site
+	@echo "Open file://$(CURDIR)/docs/site/index.html"
 
 lock: .make/uv/bin/uv ## resolve requirements.lock again (newer versions: make lock ARGS=--upgrade)
 	@.make/uv/bin/uv pip compile pyproject.toml --extra dev --universal --python-version 3.11 \

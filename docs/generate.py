@@ -1,12 +1,11 @@
 """The reference pages, written from the code: `make docs` writes them, the suite compares them.
 
 >>> sorted(PAGES)
-['commands.md', 'conditions.md', 'endpoints.md', 'errors.md', 'properties.md', 'python.md']
+['commands.md', 'conditions.md', 'endpoints.md', 'errors.md', 'properties.md']
 """
 
 from __future__ import annotations
 
-import ast
 import importlib
 import inspect
 import re
@@ -16,7 +15,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import timedelta
 from enum import Enum
 from functools import cache
-from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -36,9 +34,8 @@ from app_framework.testing import ContextRunner
 from app_framework.web import WebApp
 from app_framework.web.openapi import Problem
 from app_framework.web.problems import CODES
+from docs.exports import list_exports, list_packages
 
-ROOMS = ("boot", "client", "cluster", "database", "errors", "messaging", "olap", "security", "sql", "testing", "web")
-MENUS = ("app_framework", *(f"app_framework.{room}" for room in ROOMS))
 HEADING = "<!-- Written by docs/generate.py from the code; `make docs` writes it again. -->"
 COLUMNS = 100
 STARTERS = {
@@ -384,7 +381,9 @@ def errors_page() -> str:
 
 def _errors_by_code() -> dict[str, list[str]]:
     """Return the public errors by the code that they carry; some codes are told by the name of the class."""
-    public = {name: getattr(module, name) for module in map(importlib.import_module, MENUS) for name in _public(module)}
+    public = {
+        name: getattr(importlib.import_module(each), name) for each in list_packages() for name in list_exports(each)
+    }
     found: dict[str, list[str]] = {}
     for name, error in sorted(public.items()):
         if isinstance(error, type) and issubclass(error, UserError | FrameworkError):
@@ -424,60 +423,6 @@ def _help(command: click.Command, context: click.Context) -> str:
     return "\n".join(line.rstrip() for line in formatter.getvalue().rstrip().splitlines())
 
 
-# -- Python -------------------------------------------------------------------------------------------------------
-
-
-def python_page() -> str:
-    """Return the public names of every menu with one line each."""
-    intro = (
-        "What may be imported, by module. Everything else is internal. `help(name)` in a Python session has arguments, "
-        "results and errors."
-    )
-    return _page("Python", intro, *(_menu(name) for name in MENUS))
-
-
-def _menu(name: str) -> str:
-    module = importlib.import_module(name)
-    documented = _documented_values(name)
-    rows = [
-        (f"`{each}`", _markdown(_one_line(getattr(module, each), documented.get(each))))
-        for each in sorted(_public(module))
-    ]
-    return f"## `{name}`\n\n{_markdown(_first_line(module.__doc__))}\n\n" + _table(("name", "what it is"), rows)
-
-
-def _public(module: types.ModuleType) -> list[str]:
-    """Return the names of a menu; those that a module without one defines itself."""
-    menu: list[str] | None = getattr(module, "__all__", None)
-    own = (name for name, value in vars(module).items() if getattr(value, "__module__", None) == module.__name__)
-    return menu or [name for name in own if not name.startswith("_")]
-
-
-def _one_line(value: object, documented: str | None) -> str:
-    if documented:
-        return _first_line(documented)
-    own = isinstance(value, type) or inspect.isroutine(value) or type(value).__module__.startswith("app_framework.")
-    return _first_line(value.__doc__) if own else ""
-
-
-def _documented_values(package: str) -> dict[str, str]:
-    """Return the texts below assignments such as ``Duration = …``, of the package and what it is made of."""
-    folder = Path(str(importlib.import_module(package).__file__)).parent
-    return {name: text for path in sorted(folder.rglob("*.py")) for name, text in _texts_below(path).items()}
-
-
-@cache
-def _texts_below(path: Path) -> dict[str, str]:
-    """Return the texts below the assignments of a module."""
-    found: dict[str, str] = {}
-    for statement, after in pairwise(ast.parse(path.read_text(encoding="utf-8")).body):
-        text = after.value.value if isinstance(after, ast.Expr) and isinstance(after.value, ast.Constant) else None
-        targets = [statement.target] if isinstance(statement, ast.AnnAssign) else getattr(statement, "targets", [])
-        if isinstance(text, str):
-            found.update({target.id: text for target in targets if isinstance(target, ast.Name)})
-    return found
-
-
 # -- Markdown -----------------------------------------------------------------------------------------------------
 
 
@@ -514,6 +459,5 @@ PAGES: Mapping[str, Callable[[], str]] = {
     "endpoints.md": endpoints_page,
     "errors.md": errors_page,
     "properties.md": properties_page,
-    "python.md": python_page,
 }
 """Each page's file and what writes it."""

@@ -65,7 +65,7 @@ class Direct:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Routes:
-    """Routes that a starter provides. An application puts plain `APIRouter`s among its sources instead.
+    """Routes that a starter provides. An application puts a plain `APIRouter` among its sources instead.
 
     Args:
         router: the routes, or a `Later` that creates them.

@@ -46,7 +46,7 @@ def pages() -> list[Path]:
 
 
 def marked(page: Path) -> object:
-    """Return a page for a test. Those that take long run with `make docs` and `make acceptance`."""
+    """Return a page for a test. Those that take long run with `make acceptance`."""
     text = page.read_text(encoding="utf-8")
     if page == ROOT / "README.md":
         return page
