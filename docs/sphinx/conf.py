@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 from pygments.lexers.special import TextLexer
 from sphinx.application import Sphinx
 
 from app_framework import __version__
 from docs.sphinx.python_pages import convert_docstring
+from docs.sphinx.search_weights import add_search_weights
 
 project = "app-framework"
 release = __version__
@@ -32,9 +31,10 @@ python_use_unqualified_type_names = True
 toc_object_entries_show_parents = "hide"
 
 html_theme = "furo"
-html_title = f"{project} {release}"
+html_title = project
 html_copy_source = html_show_copyright = html_domain_indices = html_use_index = False
-html_search_scorer = str(Path(__file__).with_name("ranking.js"))
+html_static_path = ["static"]
+html_show_search_summary = False  # a page on disk cannot fetch others
 html_theme_options = {
     f"{theme}_css_variables": {f"color-brand-{use}": accent for use in ("primary", "content", "visited")}
     for theme, accent in (("light", "#0b5fb0"), ("dark", "#79b6f5"))
@@ -44,3 +44,4 @@ html_theme_options = {
 def setup(app: Sphinx) -> None:
     app.add_lexer("csv", TextLexer)
     app.connect("autodoc-process-docstring", convert_docstring, priority=100)  # before Napoleon
+    app.connect("html-page-context", add_search_weights)

@@ -1,0 +1,60 @@
+"""The site of `make docs`, opened from disk: its Python reference is complete, and its search finds pages."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Browser
+
+from docs.exports import list_exports, list_packages
+from tests.architecture.test_public_names import DOCUMENTED
+from tests.chromium import chromium, needs_chromium  # noqa: F401
+from tests.docs.page import ROOT
+
+pytestmark = [pytest.mark.browser, needs_chromium]
+
+QUESTIONS = {
+    "How do I back up my data?": "back-up",
+    "change the port": "web-server",
+    "how to test a cluster": "test",
+    "load a csv file": "load-files",
+    "cron job": "schedule|jobs",
+    "publish a message": "messenger",
+    "year to date": "measure",
+    "database migration": "migrate",
+    "deploy to Kubernetes": "kubernetes",
+    "How can I connect Excel or Power BI?": "connect-your-tools",
+    "DistributionTestHelper": "#app_framework.testing.DistributionTestHelper",
+}
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("site")
+    subprocess.run([sys.executable, "-m", "docs.sphinx.build_site", folder], cwd=ROOT, check=True)
+    return folder
+
+
+def test_every_exported_name_is_described(site: Path) -> None:
+    assert {*DOCUMENTED} <= {*list_packages()}
+    for package in list_packages():
+        page = (site / f"reference/python/{package}.html").read_text(encoding="utf-8")
+        assert [name for name in list_exports(package) if f'id="{package}.{name}"' not in page] == []
+
+
+def test_everyday_questions_have_their_page_among_the_first_three(site: Path, chromium: Browser) -> None:  # noqa: F811
+    page, requested, missed = chromium.new_page(offline=True), [], {}
+    page.on("request", lambda request: requested.append(request.url))
+    for question, wanted in QUESTIONS.items():
+        page.goto((site / "index.html").as_uri())
+        page.get_by_placeholder("Search").fill(question)
+        page.keyboard.press("Enter")
+        links = [page.locator("ul.search a").nth(place).get_attribute("href") for place in range(3)]
+        if not any(re.search(wanted, link) for link in links):
+            missed[question] = links
+    assert missed == {}
+    assert [url for url in requested if not url.startswith(("file:", "data:"))] == []
