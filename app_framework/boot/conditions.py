@@ -97,6 +97,8 @@ class Condition:
 
     def __call__(self, context: ConditionContext) -> Outcome:
         """Return the outcome. Its message begins with the condition's name."""
+        if callable(context):  # as in Spring, where conditions are annotations
+            raise TypeError(f"{self.name} is no decorator: write it as an argument of @component(…) or @bean(…)")
         outcome = self.evaluate(context)
         return replace(outcome, message=f"{self.name} {outcome.message}", condition=self.name)
 

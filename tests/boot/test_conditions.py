@@ -185,3 +185,10 @@ def test_a_switch_is_off_in_every_spelling_that_its_model_accepts(off: str) -> N
 def test_the_number_0_is_not_a_switch_that_is_off() -> None:
     runner = ContextRunner().yaml("management: {endpoint: {health: {timeout: 0}}}")
     assert outcome_of(on_property("management.endpoint.health.timeout"), runner).matched
+
+
+def test_a_condition_that_is_used_as_a_decorator_says_where_it_belongs() -> None:
+    with pytest.raises(TypeError, match=r"on_profile\(prod\) is no decorator: .* @component"):
+
+        @on_profile("prod")
+        class Mailer: ...
