@@ -27,6 +27,8 @@ VENV := $(ENV)/.folder-$(shell pwd | cksum | tr ' ' '-')
 LIBRARIES := $(ENV)/.libraries-$(shell cksum < requirements.lock | tr ' ' '-')
 PEERS := $(ENV)/.peers-$(shell cat benchmarks/requirements.lock requirements.lock | cksum | tr ' ' '-')
 READY := $(ENV)/.ready-$(shell cat requirements.lock pyproject.toml starters/*/pyproject.toml | cksum | tr ' ' '-')
+# The demo needs only a part of what the other targets install.
+DEMO := $(if $(wildcard $(READY)),$(READY),$(subst .ready-,.demo-,$(READY)))
 JAVASCRIPT := .make/javascript/.tools-$(shell cksum < tests/javascript/package-lock.json | tr ' ' '-')
 # Litestar serves requests without these. Installed, they would change what the tests and the benchmarks measure: faker
 # is a plugin of pytest, and httpx imports rich.
@@ -38,10 +40,10 @@ NOT_FOR_PEERS := faker markdown-it-py mdurl polyfactory rich rich-click
 help: ## show this list
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' Makefile | awk -F '\t' '{ printf "  make %-16s %s\n", $$1, $$2 }'
 
-demo: $(READY) ## start the sample application on real data and print its URLs; press Ctrl+C to stop
+demo: $(DEMO) ## start the sample application on real data and print its URLs; press Ctrl+C to stop
 	@exec $(BIN)/python -m sample_app.demo $(ARGS)
 
-run: $(READY) ## start one node of the sample application
+run: $(DEMO) ## start one node of the sample application
 	@exec $(BIN)/af run sample_app.main:app $(ARGS)
 
 test: $(READY) ## run the default suite; with ARGS, also the selected tests of test-slow and test-processes
@@ -100,6 +102,10 @@ lock: .make/uv/bin/uv ## resolve requirements.lock again (newer versions: make l
 	@.make/uv/bin/uv pip compile pyproject.toml --extra dev --universal --python-version 3.11 \
 		--generate-hashes --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
 		--quiet --output-file requirements.lock $(ARGS)
+	@printf 'editables\nhatchling\n' | .make/uv/bin/uv pip compile pyproject.toml - --extra server --universal \
+		--python-version 3.11 --constraint requirements.lock \
+		--generate-hashes --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
+		--quiet --output-file requirements-demo.lock $(ARGS)
 	@.make/uv/bin/uv pip compile pyproject.toml --extra bench --universal --python-version 3.11 \
 		--constraint requirements.lock $(addprefix --no-emit-package ,$(NOT_FOR_PEERS)) \
 		--generate-hashes --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
@@ -107,7 +113,7 @@ lock: .make/uv/bin/uv ## resolve requirements.lock again (newer versions: make l
 	@.make/uv/bin/uv pip compile pyproject.toml tests/starters/libraries.in --extra web --extra sql \
 		--universal --python-version 3.11 --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
 		--quiet --output-file tests/starters/libraries.lock $(ARGS)
-	@! grep -nE 'https?://|file:' requirements.lock benchmarks/requirements.lock tests/starters/libraries.lock
+	@! grep -nE 'https?://|file:' requirements*.lock benchmarks/requirements.lock tests/starters/libraries.lock
 
 release: $(READY) ## build the wheels of the framework and its starters into dist/
 	@rm -rf dist
@@ -123,6 +129,14 @@ $(READY): $(LIBRARIES)
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation \
 		-e . -e starters/server -e starters/test
 	@rm -f $(ENV)/.ready-*
+	@touch $@
+
+$(subst .ready-,.demo-,$(READY)): $(VENV)
+	@echo "installing the libraries of requirements-demo.lock that $(ENV) lacks" >&2
+	@rm -f $(ENV)/.demo-* $(ENV)/.libraries-* $(ENV)/.ready-*
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check \
+		--require-hashes --only-binary :all: -r requirements-demo.lock
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e . -e starters/server
 	@touch $@
 
 $(LIBRARIES): $(VENV)

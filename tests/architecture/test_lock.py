@@ -51,6 +51,12 @@ def test_other_engines_are_locked_for_the_benchmarks_only() -> None:
     assert [name for name in both if BENCH_LOCKED[name].specifier != LOCKED[name].specifier] == []
 
 
+def test_the_demo_gets_the_same_libraries_without_the_tools_of_development() -> None:
+    demo = (ROOT / "requirements-demo.lock").read_text(encoding="utf-8")
+    assert {entry.split()[0] for entry in entries(demo)} < {entry.split()[0] for entry in entries(LOCK)}
+    assert not {"mypy", "playwright", "pytest", "ruff", "sphinx"} & locked(demo).keys()
+
+
 def test_nothing_is_pinned_for_one_platform_only_without_saying_so() -> None:
     """A marker is text that pip on any platform can judge; what is for one platform has one."""
     assert pin_of("colorama").marker is not None
