@@ -1,4 +1,4 @@
-# For a node on your own machine: everything can be looked at, nothing is for strangers.
+# For a node on your own machine: all actuator endpoints are open, so do not use it in production.
 #   af run sample_app.main:app --profile dev
 management:
   endpoints:

@@ -1,5 +1,1 @@
-"""NYC Ops, a sample application: a cube over the flights out of New York in 2013, and one additional route.
-
-make demo
-af run sample_app.main:app
-"""
+"""NYC Ops, a sample application over the flights out of New York in 2013. README.md is its tour."""

@@ -1,4 +1,4 @@
-# The whole model of NYC Ops: five tables, five references, one cube. README.md says what is peculiar about the data.
+# The model of NYC Ops: five tables, five references, one cube in one catalog. README.md says what is peculiar about the data.
 app:
   name: nyc-ops
 
@@ -24,6 +24,9 @@ database:
     - flights.origin -> airports.faa as origin_airport
     - flights.dest -> airports.faa as dest_airport
     - flights.(origin, time_hour) -> weather.(origin, time_hour)
+
+catalogs:
+  Operations: {cubes: all}
 
 schemas:
   Ops:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import shutil
 import signal
 import socket
@@ -24,6 +25,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from types import FrameType
 
+AF = Path(sys.executable).with_name("af")
 TARGET = "sample_app.main:app"
 AIRPORTS = ("EWR", "JFK", "LGA")
 KEPT_IN = Path(".app") / "demo"
@@ -33,8 +35,8 @@ LOOK_AGAIN_S = 0.2
 ANSWER_S = 30.0
 PR_SET_PDEATHSIG = 1
 FLIGHTS = {"measures": ["flights"]}
-NOTE = '{"origin": "JFK", "tailnum": "N14228", "minutes": 25, "text": "Bird strike"}'
-NOTES = '{"measures": ["notes", "minutes"], "levels": ["origin"], "totals": "grand"}'
+FLIGHT = '{"day": "2014-01-01", "origin": "JFK", "dest": "LAX", "carrier": "AA", "dep_time": 915, "dep_delay": 25}'
+BY_YEAR = "nyc --by year,origin --measure flights,avg_dep_delay"
 
 
 @dataclass(slots=True)
@@ -75,8 +77,7 @@ class DemoNode:
 
     def start(self) -> None:
         """Start the node in a session of its own, so that only the demo receives a Ctrl+C and passes it on once."""
-        af = Path(sys.executable).with_name("af")
-        command = [str(af), *self.command[1:], "--ready-file", str(self.ready_file)]
+        command = [str(AF), *self.command[1:], "--ready-file", str(self.ready_file)]
         environment = {**os.environ, "AIRPORT": self.airport}
         self.process = subprocess.Popen(  # noqa: S603
             command,
@@ -219,9 +220,10 @@ def survives_one_death(url: str) -> bool:
 
 
 def signpost(nodes: Sequence[DemoNode]) -> str:
-    """Return the text with the next steps. The Studio comes last, because people notice the last line most."""
+    """Return three things to try. The Studio comes last, because people notice the last line most."""
     first, victim = nodes[0], nodes[1]
     pid = victim.process.pid if victim.process is not None else "PID"
+    af = shlex.quote(str(AF.relative_to(Path.cwd()) if AF.parent.parent.is_relative_to(Path.cwd()) else AF))
     listed = "\n".join(
         f"  {node.name}         {node.url}/cubes/flights   the flights out of {node.airport}" for node in nodes
     )
@@ -229,20 +231,22 @@ def signpost(nodes: Sequence[DemoNode]) -> str:
 NYC Ops is running on three nodes, each with the flights out of one airport. Press Ctrl+C to stop.
 
 {listed}
-  all of them {first.url}/cubes/nyc       the same from any node
-  one answer  {first.url}/ops/worst-origin?month=7
-  API docs    {first.url}/docs
-  the wiring  {first.url}/studio/application
-  health      {first.url}/actuator/health
 
-Write a note on one node, see a total over all three change, end the node, see what is refused, and start it again:
+1. Report a flight out of JFK to the node ewr, and ask the node lga for the totals:
 
-  curl -X PUT {victim.url}/databases/ops/docs/notes/1 -d '{NOTE}'; sleep 1    # the cubes follow
-  curl {first.url}/cubes/nyc-notes/query -d '{NOTES}'
-  kill -9 {pid}; sleep 3    # the others miss it after 2 seconds
-  curl {first.url}/cubes/nyc-notes/query -d '{NOTES}'
-  AIRPORT={victim.airport} .venv/bin/{" ".join(victim.command)}
+  curl {first.url}/ops/flights -H 'content-type: application/json' \\
+    -d '{FLIGHT}'
+  {af} query {BY_YEAR} --url {nodes[2].url}
 
+2. Kill the node jfk, see that the totals are refused instead of wrong, and start it again:
+
+  kill -9 {pid}
+  {af} query {BY_YEAR} --url {first.url}
+  AIRPORT={victim.airport} {af} {shlex.join(victim.command[1:])}
+
+3. See what was wired and why, and explore the flights:
+
+  Application {first.url}/studio/application
   Studio      {first.url}/studio"""
 
 

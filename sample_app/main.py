@@ -1,27 +1,99 @@
-"""The sample application. `application.yml` has its model, and this module adds one route.
-
-af run sample_app.main:app
-"""
+"""NYC Ops takes reports of flights, and watches the delays of the airports. `application.yml` has its cube."""
 
 from __future__ import annotations
 
+import asyncio
+import logging
+from abc import ABC, abstractmethod
 from dataclasses import dataclass
-from typing import Annotated
+from datetime import date
+from typing import Annotated, Literal, cast
 
 from fastapi import APIRouter, Query
+from pydantic import BaseModel, Field
 
-from app_framework import Application, Autowired
-from app_framework.errors import UserError
+from app_framework import Application, Autowired, ConfigProperties, component, distribution, on_profile, scheduled
+from app_framework.database import Database, Insert
+from app_framework.errors import ServiceUnavailableError, UserError
+from app_framework.messaging import Messages, message, on_message
 from app_framework.olap import CubeQuery, Manager
 
-router = APIRouter(prefix="/ops", tags=["operations"])
 
-HERE, ALL = "flights", "nyc"
-"""The cube over the flights of this node, and the query cube over the flights of all nodes, if there are several."""
+class OpsProperties(ConfigProperties, prefix="ops"):
+    """The section `ops` of the configuration. A misspelt key or a wrong value stops the start."""
+
+    cube: str = Field(default="flights", description="The cube that has the flights of all airports.")
+    max_delay: float = Field(default=15, gt=0, description="The average delay in minutes that causes an alert.")
 
 
-@dataclass(frozen=True, slots=True)
-class OriginReport:
+# -- Reporting a flight: a route sends a message, and its listener stores the flight -----------------------------------
+
+
+@message("flights.reported")
+class FlightReported(BaseModel, extra="forbid"):
+    """A flight that has left. The same model checks the body of the request and travels between nodes."""
+
+    day: date
+    origin: Literal["EWR", "JFK", "LGA"]
+    dest: str = Field(pattern="^[A-Z]{3}$")
+    carrier: str = Field(pattern="^[A-Z0-9]{2}$")
+    dep_time: int = Field(ge=0, le=2359, description="The local time as HHMM.")
+    dep_delay: int = Field(ge=-1440, le=1440, description="In minutes.")
+
+    def to_row(self) -> dict[str, object]:
+        """Return the flight as a row of the table `flights`."""
+        return self.model_dump() | {"year": self.day.year, "month": self.day.month, "day": self.day.day}
+
+
+class FlightStore(ABC):
+    """The place of the flights. The profile decides which of the two implementations is injected."""
+
+    @abstractmethod
+    async def add(self, flight: FlightReported) -> None:
+        """Add a flight to the cube."""
+
+
+@component(on_profile("!three-nodes"))
+@dataclass
+class LocalFlightStore(FlightStore):
+    """One node has all flights."""
+
+    database: Database
+
+    async def add(self, flight: FlightReported) -> None:
+        """Commit the flight here."""
+        await asyncio.to_thread(self.database.commit, [Insert("flights", [flight.to_row()])])
+
+
+@component(on_profile("three-nodes"))
+@dataclass
+class ClusterFlightStore(FlightStore):
+    """Each node has the flights out of one airport."""
+
+    manager: Manager
+    ops: OpsProperties
+
+    async def add(self, flight: FlightReported) -> None:
+        """Let the query cube send the flight to the node of its origin."""
+        cube = cast("distribution.QueryCube", self.manager.cube(self.ops.cube))
+        await cube.insert("flights", [flight.to_row()])
+
+
+@component
+class FlightRecorder:
+    """Listens for flights. One node of the cluster gets each message."""
+
+    @on_message
+    async def record(self, flight: FlightReported, store: FlightStore) -> FlightReported:
+        """Store a flight. The answer tells the sender that it is stored."""
+        await store.add(flight)
+        return flight
+
+
+# -- Watching delays: a component queries the cube, and a job uses it --------------------------------------------------
+
+
+class OriginReport(BaseModel):
     """The delays of the flights out of one airport."""
 
     origin: str
@@ -31,32 +103,89 @@ class OriginReport:
 
 
 class NoFlightsError(UserError):
-    """Raised when no flight matches a valid query."""
+    """Raised when no flight matches a valid query. Its code makes it a 404."""
 
     code = "NOT_FOUND"
 
 
-@router.get("/worst-origin", response_model=OriginReport, summary="The airport whose flights leave latest")
+@component
+@dataclass
+class Delays:
+    """Answers questions about delays, with the same code on one node and on three."""
+
+    manager: Manager
+    ops: OpsProperties
+
+    async def find_worst_origin(self, **filters: int | str | None) -> OriginReport:
+        """Return the airport with the highest average departure delay."""
+        query = CubeQuery(
+            measures=["flights", "avg_dep_delay", "cancelled_pct"],
+            levels=["origin"],
+            where={level: member for level, member in filters.items() if member is not None},
+            order=[{"by": "avg_dep_delay", "descending": True}],
+            limit=1,
+        )
+        answer = await self.manager.query(self.ops.cube, query)
+        if not answer.rows:
+            raise NoFlightsError("No flight left in that month with that carrier.")
+        names = (column.name for column in answer.columns)
+        return OriginReport.model_validate(dict(zip(names, answer.rows[0], strict=True)))
+
+
+@component
+class Pager:
+    """Reaches whoever is on duty. This one writes to the log, and the tests replace it."""
+
+    def send(self, text: str) -> None:
+        """Send an alert."""
+        logging.getLogger("nyc_ops").info("Alert: %s", text)
+
+
+@component
+@dataclass
+class DelayWatch:
+    """Sends an alert while an airport is too late."""
+
+    delays: Delays
+    pager: Pager
+    ops: OpsProperties
+
+    @scheduled(cron="*/5 * * * *", once_per_cluster=True)
+    async def check_delays(self) -> None:
+        """Run on one node at a time, so that nobody is paged three times."""
+        try:
+            worst = await self.delays.find_worst_origin()
+        except ServiceUnavailableError as error:
+            self.pager.send(f"the delays are unknown: {error}")
+            return
+        if (worst.avg_dep_delay or 0) > self.ops.max_delay:
+            self.pager.send(f"flights leave {worst.origin} {worst.avg_dep_delay:.1f} minutes late on average")
+
+
+# -- Routes ------------------------------------------------------------------------------------------------------------
+
+router = APIRouter(prefix="/ops", tags=["operations"])
+
+
+@router.post("/flights", status_code=201)
+async def report_flight(flight: FlightReported, messages: Autowired[Messages]) -> FlightReported:
+    """Report a flight to any node. `request` waits for the listener, where `publish` would not."""
+    return await messages.request(flight, FlightReported)
+
+
+@router.get("/worst-origin", summary="The airport whose flights leave latest")
 async def worst_origin(
-    manager: Autowired[Manager],
+    delays: Autowired[Delays],
     month: Annotated[int | None, Query(ge=1, le=12)] = None,
     carrier: Annotated[str | None, Query(max_length=2)] = None,
-) -> dict[str, object]:
-    """Return the airport with the highest mean departure delay, optionally for one month or one carrier."""
-    query = CubeQuery(
-        measures=["flights", "avg_dep_delay", "cancelled_pct"],
-        levels=["origin"],
-        where={name: value for name, value in {"month": month, "carrier": carrier}.items() if value is not None},
-        order=[{"by": "avg_dep_delay", "descending": True}],
-        limit=1,
-    )
-    answer = await manager.query(ALL if ALL in manager.cubes else HERE, query)
-    if not answer.rows:
-        raise NoFlightsError("No flight left in that month with that carrier.")
-    return dict(zip((column.name for column in answer.columns), answer.rows[0], strict=True))
+) -> OriginReport:
+    """Return the airport with the highest average departure delay, optionally for one month or one carrier."""
+    return await delays.find_worst_origin(month=month, carrier=carrier)
 
 
-app = Application(name="nyc-ops", sources=[router])
+app = Application(
+    name="nyc-ops", sources=[LocalFlightStore, ClusterFlightStore, FlightRecorder, Delays, Pager, DelayWatch, router]
+)
 
 if __name__ == "__main__":
     raise SystemExit(app.run())

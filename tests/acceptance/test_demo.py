@@ -82,6 +82,11 @@ def running_demo(folder: Path) -> Iterator[Demo]:
         demo.process.communicate()
 
 
+def run_in_shell(commands: str) -> str:
+    done = subprocess.run(["sh", "-c", commands], cwd=ROOT, capture_output=True, text=True, check=False)
+    return done.stdout + done.stderr
+
+
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="looks for processes in /proc")
 
 
@@ -98,7 +103,9 @@ def test_the_demo_answers_over_three_nodes_and_names_the_one_that_is_killed(tmp_
 
         for url in nodes.values():
             assert flights(url).json()["rows"] == [[336_776]]
-        os.kill(int(re.findall(r"kill -9 (\d+)", demo.printed)[0]), signal.SIGKILL)
+        first, second = (step.split("\n\n")[1] for step in re.split(r"\n\d\. ", demo.printed)[1:3])
+        assert re.search(r"2014 +JFK +1 +25.0", run_in_shell(first))
+        assert "jfk" in run_in_shell(second.rpartition("\n")[0])
         until(lambda: flights(nodes["lga"]).status_code == 503, "the killed node is missed", str)
         assert flights(nodes["lga"]).json()["node"] == "jfk"
         os.killpg(demo.process.pid, signal.SIGINT)

@@ -18,11 +18,10 @@ SAMPLE = ("sample_app.main:app", "--profile", "three-nodes")
 
 
 def start(nodes: Cluster, name: str, *arguments: str) -> ClusterNode:
-    """Start a node of the sample; its folder shows it the checkout's profiles, as the top of the checkout would."""
+    """Start a node of the sample in a folder of its own."""
     folder = nodes.folder / name
     folder.mkdir()
-    for shared in ("config", "sample_app"):
-        (folder / shared).symlink_to(ROOT / shared)
+    (folder / "sample_app").symlink_to(ROOT / "sample_app")
     return nodes.start(name, *SAMPLE, *arguments, environ={"AIRPORT": name.upper()}).ready()
 
 

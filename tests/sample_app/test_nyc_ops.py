@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+import re
+import shutil
 import socket
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import duckdb
 import pytest
 
-from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import Client, ContextRunner
-from app_framework.web.autoconfigure import WebAutoConfiguration
 from sample_app import demo
 from sample_app.main import app
 
@@ -42,7 +43,7 @@ MEASURES = {
 @pytest.fixture(scope="module")
 def client() -> Iterator[Client]:
     """The sample application in this process, without a port."""
-    runner = ContextRunner([DatabaseAutoConfiguration, OlapAutoConfiguration, WebAutoConfiguration], app.sources)
+    runner = ContextRunner.of(app)
     with runner.directory(SAMPLE).properties({"server.enabled": False}).run() as context, Client(context) as client:
         yield client
 
@@ -111,7 +112,15 @@ def test_a_month_that_does_not_exist_is_refused(client: Client) -> None:
     assert client.get("/ops/worst-origin", params={"month": 13}).status_code == 400
 
 
-SECRETS = {"secure": {"ADMIN_PASSWORD": "not to be guessed"}, "three-nodes": {"AIRPORT": "EWR"}}
+@pytest.mark.processes
+def test_a_copy_passes_its_own_tests(tmp_path: Path) -> None:
+    copy = shutil.copytree(SAMPLE, tmp_path / "nyc-ops")
+    done = subprocess.run([sys.executable, "-m", "pytest"], cwd=copy, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout
+    assert " 3 passed in " in done.stdout
+
+
+SECRETS = {"secure": {"ADMIN_PASSWORD": "not to be guessed"}}
 """What a profile takes from the environment."""
 
 
@@ -125,7 +134,7 @@ def test_every_profile_of_the_config_folder_holds_for_the_sample(profile: str) -
 def test_the_signpost_says_how_to_bring_a_node_back_and_ends_with_the_studio(tmp_path: Path) -> None:
     text = demo.signpost(demo.Demo((8080, 8081, 8082), tmp_path, ()).nodes)
     assert text.splitlines()[-1].split() == ["Studio", "http://127.0.0.1:8080/studio"]
-    assert "AIRPORT=JFK .venv/bin/af node start sample_app.main:app --profile three-nodes --name jfk" in text
+    assert re.search(r"AIRPORT=JFK \S+/af node start sample_app.main:app --profile three-nodes --name jfk", text)
     assert f"--data-dir {tmp_path / 'jfk'} --peer 127.0.0.1:8080" in text
 
 

@@ -1,12 +1,7 @@
-# For three nodes on one machine that form a cluster: it survives the death of any one of them. Each holds the flights out of
-# one airport as its data cube `flights`, and answers for all of them as the query cube `nyc`. Each in its own terminal:
-#   AIRPORT=EWR af node start sample_app.main:app --profile three-nodes --name ewr --port 8080
-#   AIRPORT=JFK af node start sample_app.main:app --profile three-nodes --name jfk --port 8081 --peer localhost:8080
-#   AIRPORT=LGA af node start sample_app.main:app --profile three-nodes --name lga --port 8082 --peer localhost:8080
-#   af cluster status
-# The first one founds the cluster. Each keeps what it knows in .app/<name> and comes back to the others by itself, so
-# a second start needs no --peer. The cube `nyc` answers nothing before all three have joined (`required-nodes`).
-# On machines of their own they need a secret too: docs/how-to/secure-a-node.md
+# Three nodes on one machine; README.md has the commands. Each loads the flights out of the airport in the variable AIRPORT
+# as its data cube `flights`, and answers for all three as the query cube `nyc`.
+ops:
+  cube: nyc
 cluster:
   id: nyc-ops
 documents:
@@ -15,6 +10,7 @@ documents:
 tables:
   gates: {copies: 2}                    # events by gate, such as JFK-B22: every node counts them with an atomic `add`
 database:
+  path: flights.duckdb                  # in the data folder of each node, so that reported flights survive a restart
   tables:
     flights: {source: {where: "origin = '${AIRPORT}'"}}
     notes:                              # follows the documents of the collection Notes, each node those of its airport
