@@ -201,7 +201,8 @@ def _beside(calculation: AnyCalculation, level: Level) -> AnyCalculation | None:
         if place_of(along) not in places and (not level.date or level.date != along.date):
             return calculation
         # The calendar has the level for each day. Only a way along the members that are shown has no place for it.
-        is_known = is_in_calendar(level, along) and (isinstance(calculation, DateShift) or decides((along,), level))
+        path = (*calculation.coarser, along) if isinstance(calculation, Closing) else (along,)
+        is_known = is_in_calendar(level, along) and (isinstance(calculation, DateShift) or decides(path, level))
         return calculation if is_known and not isinstance(calculation, Shift) else None
     if isinstance(calculation, Lookup):
         return None if any(place_of(each) in places for each, _ in calculation.by) else calculation
