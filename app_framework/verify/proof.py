@@ -11,7 +11,7 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from io import BytesIO
 from pathlib import Path
@@ -20,6 +20,7 @@ from zipfile import ZipFile
 
 from app_framework.database.model.quoting import literal
 from app_framework.errors import FrameworkError, UserError
+from app_framework.olap.builder.row_formulas import split_formulas
 from app_framework.olap.errors import TooLargeError
 from app_framework.olap.query import CubeQuery
 from app_framework.olap.relative_dates import resolve_periods
@@ -108,6 +109,7 @@ def prove(cube: Queryable, query: CubeQuery, coordinates: Mapping[str, object]) 
     answer = cube.query_sync(query)
     if answer.partial:
         raise NoProofError("A partial answer cannot be proved: its `missing` says which data it lacks.")
+    query = replace(query, define={name: part.declaration for name, part in split_formulas(query.definitions).items()})
     raw = RawRows.of(cube)
     try:
         for name, body in query.definitions.items():

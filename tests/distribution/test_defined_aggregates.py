@@ -41,6 +41,22 @@ def test_each_application_with_the_columns_takes_part(both: QueryNode) -> None:
     assert both.query(["best"], ["item"], define=define).rows == [("cup", 4), ("tea", 14)]
 
 
+def test_formulas_aggregate_the_rows_of_all_nodes(both: QueryNode) -> None:
+    define = {"net": {"formula": "sum(units * price) / sold"}, "gross": {"formula": "sum(units * price)"}}
+    assert both.query([*define], ["item"], define=define).rows == [("cup", 4, 4), ("tea", 4, 20)]
+    assert "no application has a column 'cost'" in str(both.error(["m"], define={"m": {"formula": "1 + sum(cost)"}}))
+
+
+def test_a_node_keeps_formulas_from_the_columns_of_hidden_fields(distribution: DistributionTestHelper) -> None:
+    measures: dict[str, object] = {"sold": {"sum": "units"}, "costs": {"sum": "cost", "visible": False}}
+    distribution.data_node(
+        "n", {"sales": SALES}, dimensions={"Item": ["item"]}, measures=measures, derive=False, application="sales"
+    )
+    error = distribution.query_node("all", {"sales": []}).error(["m"], define={"m": {"formula": "1 + sum(cost)"}})
+    assert isinstance(error, QueryError)
+    assert "belongs to a hidden field" in str(error)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("argument", "words"),

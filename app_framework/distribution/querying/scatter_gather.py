@@ -23,6 +23,7 @@ from app_framework.distribution.querying.routing import (
     Routing,
     RoutingTable,
 )
+from app_framework.olap.builder.row_formulas import split_formulas
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.dimension import Hierarchy, levels_of
 from app_framework.olap.model.tree import find_owner
@@ -440,7 +441,7 @@ def undiscovered_data_cubes(view: View, split: Split, plans: Sequence[Applicatio
 def defined_in(cuboids: Iterable[PartialCuboid], query: CubeQuery) -> Mapping[str, object]:
     """Return the aggregated measures of cuboids that a query defines for itself."""
     names = {find_owner(cell.measure) for cuboid in cuboids for cell in cuboid.cells}
-    return {name: body for name, body in query.define.items() if name in names}
+    return {name: part.body for name, part in split_formulas(query.definitions).items() if name in names}
 
 
 def missing_in(view: View, missing: MissingDataCube) -> dict[str, object]:

@@ -5,7 +5,6 @@ A measure from which a hidden part could be read is hidden, too. So are the colu
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from copy import copy
 from dataclasses import dataclass, field, replace
@@ -41,13 +40,12 @@ from app_framework.olap.model.cube_model import (
     Measure,
 )
 from app_framework.olap.model.dimension import Dimension, JoinTree, Level, levels_of
+from app_framework.olap.model.hidden_columns import is_column_name
 from app_framework.olap.model.tree import find_owner
 
 if TYPE_CHECKING:
     from app_framework.olap.model.definition import MeasureDefinition
 
-_NAME = r'(?:\w+|"(?:[^"]|"")+")'
-_COLUMN = re.compile(rf"{_NAME}(?:\.{_NAME})*")
 _TIMES = frozenset({"date", "timestamp", "zoned"})
 """The families of types whose values contain a day."""
 
@@ -204,15 +202,12 @@ def drillable(model: CubeModel, concealed: Concealed) -> CubeModel:
     visible = concealed.visible(model)
     shown = {name for level in visible.levels for name in level.expression.names}
     hidden = {name for level in model.levels if concealed.hides(level) for name in level.expression.names}
-    hidden -= {name for level in visible.levels if _is_column(level) for name in level.expression.names}
+    hidden -= {
+        name for level in visible.levels if is_column_name(level.expression.text) for name in level.expression.names
+    }
     measured = _measured(measure for name, measure in model.measures.items() if find_owner(name) in concealed.measures)
     hidden |= measured - _measured(visible.measures.values()) - shown
     return replace(visible, joins=without_columns(model.joins, hidden), keeping=MaterializationPolicy(automatic=False))
-
-
-def _is_column(level: Level) -> bool:
-    """Return whether the members of a level are the unchanged values of a column."""
-    return _COLUMN.fullmatch(level.expression.text.strip()) is not None
 
 
 def _measured(measures: Iterable[Measure]) -> set[object]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field, replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING
@@ -13,10 +13,12 @@ from app_framework.database.errors import ModelProblem
 from app_framework.errors import near_matches
 from app_framework.olap.builder.computed_levels import EXPRESSION, LevelComputer, with_computed
 from app_framework.olap.builder.cube_builder import ModelBuilder
+from app_framework.olap.builder.row_formulas import Part, split_formulas
 from app_framework.olap.errors import INVALID_QUERY, UNKNOWN_LEVEL, UNKNOWN_MEASURE, QueryProblem
 from app_framework.olap.long_queries import has_long_definitions
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.model.cube_model import AggregateMeasure
+from app_framework.olap.model.hidden_columns import find_hidden_columns
 from app_framework.olap.model.language import LOOKUP, PYTHON
 from app_framework.olap.model.reader import MeasureReader
 from app_framework.olap.model.tree import find_owner
@@ -29,6 +31,9 @@ if TYPE_CHECKING:
 
 MODELS_MAX = 100
 """The number of models that are kept, each with the measures of other queries."""
+
+CALLS_MAX = 50
+"""The most aggregations in the formulas of a query."""
 
 ONLY_IN_MODELS = {PYTHON: "runs Python code", LOOKUP: "reads a table beside the cube"}
 """The kinds of measures that a query cannot define, with the reason."""
@@ -88,12 +93,21 @@ class DefinedMeasures:
         problems: list[ModelProblem] = []
         reader = MeasureReader(problems, self.aggregations)
         levels = {name: body for name, body in measures.items() if EXPRESSION in body}
-        read = [reader.measure(name, body, ("define", name)) for name, body in measures.items() if name not in levels]
+        parts = split_formulas(measures)
+        calls = {name: part for name, part in parts.items() if part.aggregate}
+        if len(calls) > CALLS_MAX:
+            text = f"the formulas of a query can have at most {CALLS_MAX} aggregations; these have {len(calls):,}."
+            return self.model, [ModelProblem(("define",), "TOO_LARGE", text)]
+        read = [
+            reader.measure(name, part.declaration, ("define", part.owner))
+            for name, part in parts.items()
+            if name not in levels
+        ]
         known = {name.casefold(): name for name in (*self.model.measures, *self.model.level_names)}
-        for name in measures:
+        for name, part in parts.items():
             if same := known.get(name.casefold()):
                 text = f"cube {self.model.name!r} has {same!r} already; call this measure otherwise."
-                problems.append(ModelProblem(("define", name), "DUPLICATE_NAME", text))
+                problems.append(ModelProblem(("define", part.owner), "DUPLICATE_NAME", text))
         problems += (problem for each in read if each and (problem := self._refused(each)) is not None)
         if problems:
             return self.model, problems
@@ -106,9 +120,20 @@ class DefinedMeasures:
                 return model, list(computer.problems)
             model = with_computed(model, [each for each in found if each is not None])
         model = builder.extended(model, [each for each in read if each is not None])
+        if calls and self.columns is None and not builder.problems:  # for a query cube, its data cubes check this
+            return model, [*self._refuse_hidden(model, calls)]
         if self.columns is None or builder.problems:
             return model, list(map(self._explained, builder.problems))
         return self._over_applications(model, self.columns, [each for each in read if each is not None])
+
+    def _refuse_hidden(self, extended: CubeModel, calls: Mapping[str, Part]) -> Iterator[ModelProblem]:
+        """Yield a problem for each column of a hidden field that a formula reads. Rules have removed theirs already."""
+        hidden = find_hidden_columns(self.model)
+        for name, part in calls.items():
+            measure = extended.measures[name]
+            for _, column in sorted(measure.columns & hidden) if isinstance(measure, AggregateMeasure) else ():
+                text = f"column {column!r} belongs to a hidden field, so a formula cannot read it."
+                yield ModelProblem(("define", part.owner, "formula"), "HIDDEN_COLUMN", text)
 
     def _over_applications(
         self,

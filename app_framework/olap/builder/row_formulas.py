@@ -1,0 +1,89 @@
+"""Formulas of queries that aggregate rows, such as ``sum(price * units) / sum(units)``.
+
+Each call of an aggregation becomes an ordinary measure. This module only finds where the calls begin and end. Their
+arguments and the rest of the formula are then parsed and checked like any other expression.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from itertools import count
+
+from app_framework.database.model.quoting import quote
+from app_framework.olap.model.aggregation import FORMULA
+from app_framework.olap.model.reader import SHOWN
+
+Body = Mapping[str, object]
+
+_TOKEN = re.compile(
+    r"""'[^']*'|"[^"]*"|--[^\n]*|/\*.*?(?:\*/|$)|[()]"""
+    r"|(?<![\w.])(?P<kind>sum|avg|average|min|max|median|stddev|variance|count|count_distinct)\s*\(",
+    re.IGNORECASE | re.DOTALL,
+)
+_DISTINCT = re.compile(r"distinct\b\s*", re.IGNORECASE)
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """A definition that has no call of an aggregation, or is nothing but one."""
+
+    owner: str  # the definition that it is a part of
+    body: Body
+    aggregate: Body | None = None  # the call in the language of models
+
+    @property
+    def declaration(self) -> Body:
+        """The definition as a model writes it."""
+        return self.aggregate or self.body
+
+
+@dataclass(frozen=True, slots=True)
+class _Call:
+    start: int
+    end: int
+    aggregate: Body
+
+
+def split_formulas(definitions: Mapping[str, Body]) -> dict[str, Part]:
+    """Return definitions by name, with a hidden measure for each aggregation inside a longer formula.
+
+    >>> for name, part in split_formulas({"price": {"formula": "SUM(a * b) / units"}}).items():
+    ...     print(name, part.declaration)
+    price_part_1 {'sum': 'a * b', 'visible': False}
+    price {'formula': ' "price_part_1"  / units'}
+    """
+    parts: dict[str, Part] = {}
+    taken = {name.casefold() for name in definitions}
+    for name, body in definitions.items():
+        text, shown = body.get(FORMULA), {key: value for key, value in body.items() if key != FORMULA}
+        if not isinstance(text, str) or shown.keys() - SHOWN or not (calls := [*_find_calls(text)]):
+            parts[name] = Part(name, body)
+        elif text[calls[0].start : calls[0].end] == text.strip():
+            parts[name] = Part(name, body, {**calls[0].aggregate, **shown})
+        else:
+            free = (each for number in count(1) if (each := f"{name}_part_{number}").casefold() not in taken)
+            pieces, position = [], 0
+            for call, own in zip(calls, free, strict=False):
+                parts[own] = Part(name, {FORMULA: text[call.start : call.end]}, {**call.aggregate, "visible": False})
+                pieces += [text[position : call.start], quote(own)]
+                position = call.end
+            parts[name] = Part(name, {FORMULA: " ".join([*pieces, text[position:]]), **shown})
+    return parts
+
+
+def _find_calls(text: str) -> Iterator[_Call]:
+    """Yield the outermost calls of aggregations. The parser refuses those inside them, and those that do not end."""
+    opening, depth = None, 0
+    for token in _TOKEN.finditer(text):
+        if opening is None:
+            opening, depth = token if token["kind"] else None, 1
+            continue
+        depth += bool(token["kind"] or token[0] == "(") - (token[0] == ")")
+        if not depth:
+            kind, argument = opening["kind"].lower(), text[opening.end() : token.start()].strip()
+            if kind == "count" and (distinct := _DISTINCT.match(argument)):
+                kind, argument = "count_distinct", argument[distinct.end() :]
+            yield _Call(opening.start(), token.end(), {"avg" if kind == "average" else kind: argument})
+            opening = None

@@ -1,0 +1,86 @@
+"""The columns behind the fields of a model, and those that it hides with ``visible: false``."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from app_framework.olap.model.aggregation import COUNTS
+from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel, built_on
+from app_framework.olap.model.dimension import JoinTree, Path
+
+_NAME = r'(?:\w+|"(?:[^"]|"")+")'
+_COLUMN = re.compile(rf"{_NAME}(?:\.{_NAME})*")
+
+BALANCES = ("closing", "opening")
+"""The calculations that stand for the same column as the measure that they read."""
+
+ColumnKey = tuple[Path, str]
+"""A column as the path of its table and its name."""
+
+
+@dataclass(frozen=True, slots=True)
+class FieldColumns:
+    """The columns that a level or a measure reads, also through other measures."""
+
+    name: str
+    visible: bool
+    columns: frozenset[ColumnKey]
+    is_plain: bool  # whether it stands for one column, whose values it shows or aggregates unchanged
+
+
+def find_hidden_columns(model: CubeModel) -> set[ColumnKey]:
+    """Return the columns that formulas over rows must not read.
+
+    These are the columns that only hidden fields read, and those for which only hidden fields stand. So a hidden cost
+    stays hidden beside a visible margin.
+    """
+    fields = [*list_field_columns(model)]
+    hidden: set[ColumnKey] = set()
+    for group in (fields, [each for each in fields if each.is_plain]):
+        shown = {column for each in group if each.visible for column in each.columns}
+        others = {column for each in group if not each.visible for column in each.columns}
+        hidden |= _add_equal_keys(model.joins, others) - _add_equal_keys(model.joins, shown)
+    return hidden
+
+
+def list_field_columns(model: CubeModel) -> Iterator[FieldColumns]:
+    """Yield the columns of each level and measure."""
+    for hierarchy in model.hierarchies:
+        for level in hierarchy.levels:
+            columns = frozenset(key for key in level.expression.names if isinstance(key, tuple))
+            is_plain = len(columns) == 1 and is_column_name(level.expression.text)
+            yield FieldColumns(level.name, hierarchy.visible and level.visible, columns, is_plain)
+    written = {each.name: each for each in model.definition.measures} if model.definition else {}
+    for name in model.measure_names:
+        aggregates = [each for each in built_on([name], model.measures) if isinstance(each, AggregateMeasure)]
+        columns = frozenset(column for each in aggregates for column in each.columns)
+        source = written.get(name)
+        if source is not None and source.kind in BALANCES:
+            source = written.get(source.argument)
+        is_plain = (
+            source is not None
+            and len(columns) == 1
+            and any(source.kind == each.kind not in COUNTS for each in aggregates)
+            and is_column_name(source.argument)
+        )
+        yield FieldColumns(name, model.measures[name].visible, columns, is_plain)
+
+
+def is_column_name(expression: str) -> bool:
+    """Return whether the values of an expression are the unchanged values of a column."""
+    return _COLUMN.fullmatch(expression.strip()) is not None
+
+
+def _add_equal_keys(tree: JoinTree, columns: set[ColumnKey]) -> set[ColumnKey]:
+    """Return some columns and those at the other end of their references, which have the same values."""
+    pairs = [
+        {(join.path[:-1], source), (join.path, target)}
+        for join in tree.joins.values()
+        if join.reference is not None
+        for source, target in zip(join.reference.source_columns, join.reference.target_columns, strict=True)
+    ]
+    while more := {column for pair in pairs if pair & columns for column in pair} - columns:
+        columns = columns | more
+    return columns
