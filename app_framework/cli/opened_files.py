@@ -77,11 +77,21 @@ def summary(application: InferredApplication, warnings: Iterable[str] = ()) -> s
     tables = sorted(application.tables, key=lambda table: table.name != application.cube.name)
     lines = [_size(table, application.profiles[table.name]) for table in tables]
     lines.append(description_list([(head, _listed(items)) for head, items in _decisions(application)]))
-    if told := [*_unused_tables(application), *warnings]:
+    if told := [*_unused_tables(application), *_drop_settled(application, warnings)]:
         # Not wrapped, so that options can be copied.
         lines += ["", *(f"warning: {text}" for text in told[:WARNINGS_MAX])]
         lines += [f"and {len(told) - WARNINGS_MAX:,} more warnings"] * (len(told) > WARNINGS_MAX)
     return "\n".join(lines)
+
+
+def _drop_settled(application: InferredApplication, warnings: Iterable[str]) -> list[str]:
+    """Return each warning once, without those about columns that were read a second time as numbers."""
+    settled = tuple(
+        f"table {table.name}: " * (len(application.tables) > 1) + f"column {name!r} is text"
+        for table in application.tables
+        for name in table.columns
+    )
+    return [text for text in dict.fromkeys(warnings) if not text.startswith(settled)]
 
 
 def _listed(items: list[str]) -> str:

@@ -2,25 +2,73 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+
+from app_framework._internal.clock import Clock
 from app_framework._internal.progress import progress
-from app_framework.boot import bean, configuration
+from app_framework.boot import Availability, Environment, bean, configuration
+from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.database import Database
+from app_framework.database.model.schema import Table
 from app_framework.database.properties import DatabaseProperties
-from app_framework.inference.application import InferredApplication, infer_application
+from app_framework.inference.application import INFERENCE_S_MAX, InferredApplication, infer_application
+from app_framework.inference.exponents import choose_number_types
+from app_framework.inference.profile import Reader
 from app_framework.olap.model.definition import CubeDefinition
+
+
+@dataclass(frozen=True, slots=True)
+class LoadedFiles:
+    """A database, and the declarations with which its tables were loaded."""
+
+    database: Database
+    tables: list[Table]
 
 
 @configuration
 class InferenceConfiguration:
     """Infers a cube from the loaded tables."""
 
+    @bean(background=True)
+    async def loaded_files(
+        self, properties: DatabaseProperties, clock: Clock, environment: Environment, availability: Availability
+    ) -> AsyncIterator[LoadedFiles]:
+        """The files. If columns need a type, they are loaded again with it, as a saved application will load them."""
+        load = asynccontextmanager(DatabaseAutoConfiguration().database)
+        async with load(properties, clock, environment, availability, []) as database:
+            typed = await database.submit_job(
+                lambda reader: _add_types(reader, database, properties), INFERENCE_S_MAX
+            ).wait()
+            if typed is None:
+                yield LoadedFiles(database, properties.declared())
+                return
+        async with load(typed, clock, environment, availability, []) as database:
+            yield LoadedFiles(database, typed.declared())
+
     @bean
-    async def inferred_application(self, database: Database, properties: DatabaseProperties) -> InferredApplication:
+    def database(self, loaded_files: LoadedFiles) -> Database:
+        """The database with the files."""
+        return loaded_files.database
+
+    @bean
+    async def inferred_application(self, loaded_files: LoadedFiles) -> InferredApplication:
         """The tables and the cube."""
         with progress("Finding levels and measures"):
-            return await infer_application(database, properties.declared())
+            return await infer_application(loaded_files.database, loaded_files.tables)
 
     @bean
     def inferred_cube(self, inferred_application: InferredApplication) -> CubeDefinition:
         """The declaration of the cube, which the manager builds like any other."""
         return inferred_application.cube.definition
+
+
+def _add_types(reader: Reader, database: Database, properties: DatabaseProperties) -> DatabaseProperties | None:
+    """Return the properties with types for numbers that were read as text, None if there are none."""
+    typed = {}
+    for table in properties.declared():
+        if types := choose_number_types(reader, table, database.tables[table.name].columns.values()):
+            declared = properties.tables[table.name]
+            typed[table.name] = declared.model_copy(update={"columns": declared.columns | types})
+    return properties.model_copy(update={"tables": properties.tables | typed}) if typed else None

@@ -345,7 +345,7 @@ def value_of(kind: DataType, notation: Notation | None, text: str) -> tuple[str,
         return value, f"{value} IS NOT NULL"
     if kind.family == "integer":
         whole = f"TRY_CAST(split_part({plain}, '.', 1) AS {kind.sql})"
-        return whole, f"{matches(plain, '[+-]?[0-9]+(?:[.]0*)?')} AND {whole} IS NOT NULL"
+        return whole, f"{matches(plain, '[+-]?[0-9]+(?:[.]0*|[eE][+]?[0-9]{1,2})?')} AND {whole} IS NOT NULL"
     if kind.family == "decimal":
         digits = f"[+-]?0*[0-9]{{0,{kind.width - kind.scale}}}(?:[.][0-9]{{0,{kind.scale}}}0*)?"
         # A number with an exponent and few digits is exact when it is the same as a double.

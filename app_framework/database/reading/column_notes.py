@@ -18,6 +18,7 @@ FAR_YEAR = 2040
 """The year from which two digits more probably mean the last century. It is fixed, so that files stay readable."""
 
 _CODE = re.compile(r"0[0-9]+|[A-Za-z]{1,4}[-/]?[0-9][\w-]*|[0-9]+(?![kKmM])[A-Za-z]|[0-9]+(?:[-/][0-9]+)+|[0-9]+\+")
+_POWER = re.compile(r"-?[0-9.,]+[eE][0-9]{1,2}")
 _NO_DATE = re.compile(r"[0-9]{4}-[0-9]{2}|[0-9]{1,2}(?::[0-9]{2}){1,2}")
 """Months and durations, which have no type."""
 
@@ -63,6 +64,10 @@ def note_on_texts(
     if not others:
         if are_codes or converts(values, is_lenient) or all(map(str.isdecimal, values)):
             return ColumnNote()
+        powers = [each for each in values if _POWER.fullmatch(each)]
+        if 0 < len(powers) < len(values) and converts({*values} - {*powers}, is_lenient):
+            cure = f"Set {setting('columns', {name: 'double'})} if it is a number"
+            return ColumnNote(f"text because {powers[0]!r} may be a code", f"{cure}, or {keeping}")
         short = next((each for each in n.SHORT_DATES if all(map(each.is_date, values))), None)
         advice = f"Set `{short.setting}` if they are" if short else "Write all of them in the same way"
         return ColumnNote(_although(values, kind), f"{advice}, or {keeping}")

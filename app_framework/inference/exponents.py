@@ -1,0 +1,54 @@
+"""Types for columns in which numbers such as ``668e6`` stand among ordinary ones, as R writes round numbers.
+
+Sources read such a column as text, because ``12E3`` may be a code.
+"""
+
+# ruff: noqa: S608 - names are quoted, texts are literals
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from app_framework.database.files.formats import format_of_files
+from app_framework.database.model.quoting import literal, quote
+from app_framework.database.model.schema import Column, Table
+from app_framework.database.parsing.notation import matches, missing_words
+from app_framework.inference.column_words import CODES, has_word, split_name
+from app_framework.inference.profile import Reader
+
+_WHOLE = "-?(?:0|[1-9][0-9]{0,17})"
+_NUMBER = f"{_WHOLE}(?:[.,][0-9]+)?(?:[eE][+-]?[0-9]{{1,2}})?"
+
+
+def choose_number_types(reader: Reader, table: Table, columns: Iterable[Column]) -> dict[str, str]:
+    """Return a type for each column of a loaded table that is text only because of its exponents."""
+    if table.source is None or format_of_files(table.source.format) == "parquet":
+        return {}
+    declared = {name.casefold() for name in table.columns}
+    missing = ", ".join(map(literal, sorted(missing_words(table.source.settings.null_words))))
+    types = {}
+    for column in columns:
+        if column.type.family == "text" and column.name.casefold() not in declared:
+            texts = f"(SELECT trim({quote(column.name)}) AS v FROM {quote(table.name)}) WHERE v NOT IN ({missing})"
+            if kind := _choose_type(reader, texts, is_code=has_word(split_name(column.name), CODES)):
+                types[column.name] = kind
+    return types
+
+
+def _choose_type(reader: Reader, texts: str, *, is_code: bool) -> str | None:
+    if reader.rows(f"SELECT 1 FROM {texts} AND NOT {matches('v', _NUMBER)} LIMIT 1"):
+        return None
+    has_exponents, has_ordinary, has_one_length, has_capitals, are_whole, has_long, are_distinct = reader.rows(
+        "SELECT bool_or(regexp_matches(v, '[eE][0-9]')), bool_or(NOT regexp_matches(v, '[eE]')),"
+        " min(length(v)) = max(length(v)), bool_or(contains(v, 'E')),"
+        f" bool_and({matches('v', f'{_WHOLE}(?:[eE][+]?[0-9]+)?')} AND TRY_CAST(v AS BIGINT) IS NOT NULL),"
+        f" bool_or({matches('v', '-?[0-9]{16,}')}), count(DISTINCT v) = count(DISTINCT TRY_CAST(v AS BIGINT))"
+        f" FROM {texts}"
+    )[0]
+    if not (has_exponents and has_ordinary) or (has_one_length and (has_capitals or is_code)):
+        return None
+    if is_code:  # R also writes the id 100000 as 1e5, but two codes must never become one
+        return "int64" if are_whole and are_distinct and not has_capitals else None
+    if are_whole:
+        return "int64"
+    return None if has_long else "double"
