@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import date
 from typing import Any
 
@@ -47,7 +47,7 @@ class InferredCube:
     name: str  # its name, which is that of its base table
     caption: str
     dimensions: dict[str, dict[str, Any]] = field(default_factory=dict)
-    measures: dict[str, dict[str, str]] = field(default_factory=dict)
+    measures: dict[str, dict[str, Any]] = field(default_factory=dict)
     reasons: dict[Path, str] = field(default_factory=dict)  # by path, such as ``("measures", "distance")``
     omitted: dict[str, str] = field(default_factory=dict)  # the columns without a use, each with the reason
 
@@ -114,6 +114,14 @@ def infer_cube(reader: Reader, base: TableRoles, referred: Sequence[ReferredTabl
             cube.reasons.update({("dimensions", name, *path): reason for path, reason in dimension.reasons.items()})
     builder.add_measures()
     cube.omitted.update({each.column.name: each.reason for each in base.having(Use.OMITTED)})
+    return lead_with_amount(cube)
+
+
+def lead_with_amount(cube: InferredCube) -> InferredCube:
+    """Return a cube whose first measure is its first visible sum or balance, if it has one. Pages rank by it."""
+    for name, body in cube.measures.items():
+        if body.keys() & {"sum", "closing"} and body.get("visible", True):
+            return replace(cube, measures={name: body, **cube.measures})
     return cube
 
 
@@ -269,7 +277,7 @@ class _Builder:
         name = referred.title
         hierarchies: dict[str, object] = {}
         for column in texts[:REFERRED_LEVELS_MAX]:
-            text = caption(f"{name}_{column.label}")
+            text = f"{caption(name)} {column.label}" if " " in column.label else caption(f"{name}_{column.label}")
             level = {"column": referred.expression(column), "caption": text}
             hierarchies[text] = {"levels": {self._name(f"{name}_{column.label}"): level}}
         document: dict[str, object] = {"hierarchies": hierarchies} if hierarchies else {}
@@ -278,7 +286,8 @@ class _Builder:
 
     def add_measures(self) -> None:
         """Add the number of rows, then an amount and a mean, then all others."""
-        rows = {"count": "*", "caption": self.cube.caption, "format": "#,##0"}
+        is_taken = any(_caption(each.column).casefold() == "rows" for each in self._base.roles.values())
+        rows = {"count": "*", "caption": "Number of rows" if is_taken else "Rows", "format": "#,##0"}
         self._measure(self._rows, rows, "the rows")
         sums = sorted(self._base.having(Use.SUM), key=lambda each: not has_word(each.column.words, AMOUNTS))
         means = sorted(self._base.having(Use.MEAN), key=lambda each: 2 * each.column.filled < each.column.rows)

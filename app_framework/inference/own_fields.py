@@ -11,7 +11,8 @@ from typing import Any
 
 from app_framework.errors import UserError
 from app_framework.inference.application import InferredApplication
-from app_framework.inference.model import InferredCube
+from app_framework.inference.model import InferredCube, lead_with_amount
+from app_framework.olap.builder.row_formulas import split_formulas
 
 REASON = "added in the Studio"
 
@@ -63,9 +64,13 @@ def add_own_fields(
         NoRangesError: the cube has no column for one of the ranges.
     """
     cube = application.cube
+    measures = {name: dict(part.declaration) for name, part in split_formulas(formulas).items()}
     dimensions, reasons = dict(cube.dimensions), cube.reasons | {("measures", name): REASON for name in formulas}
     # Saved views define their ranges under the caption, so the level needs another name.
-    taken = {name.casefold() for name in (*cube.measures, *formulas, *ranges, *_list_levels(cube))}
+    taken = {
+        name.casefold()
+        for name in (*cube.measures, *measures, *ranges, *(each.name for each in cube.definition.levels))
+    }
     for caption, each in ranges.items():
         name, dimension = re.sub(r"\W+", "_", caption.lower()).strip("_") or "ranges", caption
         while name.casefold() in taken:
@@ -77,13 +82,13 @@ def add_own_fields(
             "levels": {name: {"caption": caption, **each.write_level(_find_column(cube, each.of))}}
         }
         reasons["dimensions", dimension] = REASON
-    extended = replace(cube, dimensions=dimensions, measures={**cube.measures, **formulas}, reasons=reasons)
-    return replace(application, cube=extended)
+    extended = replace(cube, dimensions=dimensions, measures={**cube.measures, **measures}, reasons=reasons)
+    return replace(application, cube=lead_with_amount(extended))
 
 
 def _list_levels(cube: InferredCube) -> dict[str, Any]:
     hierarchies = (each for one in cube.dimensions.values() for each in one.get("hierarchies", {"": one}).values())
-    return {name: level for each in hierarchies for name, level in each["levels"].items()}
+    return {name: level for each in hierarchies if "tree" not in each for name, level in each["levels"].items()}
 
 
 def _find_column(cube: InferredCube, name: str) -> str:

@@ -37,13 +37,14 @@ ACCESS_RULES = (
     AccessRule("/studio/cubes/*/export", Role.READER, frozenset({"POST"})),
     AccessRule("/studio/cubes/*/period", Role.READER, frozenset({"POST"})),
     AccessRule("/studio/cubes/*/workbook", Role.READER, frozenset({"POST"})),
-    AccessRule("/studio/cubes/*/application", Role.ADMIN),  # it writes a file on the node
+    AccessRule("/studio/cubes/*/application", Role.ADMIN),  # it changes the model, and writes a file on the node
 )
 DATA_USE = {
     DataUse.NOTHING: ["POST /studio/cubes/{cube}/workbook", "POST /studio/views", "GET,POST /studio/views/file"],
     DataUse.READS_CUBES: [
         "GET /studio/cubes",
         "GET /studio/cubes/{cube}",
+        "GET /studio/cubes/{cube}/columns",
         "POST /studio/cubes/{cube}/export",
         "GET /studio/cubes/{cube}/overview",
         "POST /studio/cubes/{cube}/period",
@@ -51,7 +52,7 @@ DATA_USE = {
         "GET /studio/dashboards",
         "GET /studio/views",
     ],
-    DataUse.READS_EVERYTHING: ["POST /studio/cubes/{cube}/application"],
+    DataUse.READS_EVERYTHING: ["GET,PATCH,POST /studio/cubes/{cube}/application"],
 }
 
 

@@ -30,11 +30,11 @@ from app_framework.olap.model.aggregation import ADDITIVE
 from app_framework.olap.model.level_names import level_names, named_levels
 from app_framework.security.access_rules import VIEWS_DATABASE
 from app_framework.studio.field_traits import FieldTraits, find_traits, list_branches
+from app_framework.studio.model_routes import INFERRED, add_model_routes
 from app_framework.studio.overview import choose_fields, find_spans
 from app_framework.studio.periods.plan import PeriodRequest, plan_period
 from app_framework.studio.perspective_layout import describe_columns, read_queries
 from app_framework.studio.properties import StudioProperties
-from app_framework.studio.saving import ApplicationToSave
 from app_framework.studio.shown_table import ShownTable
 from app_framework.studio.views_file import add_file_routes
 from app_framework.web.access import access_of
@@ -50,7 +50,6 @@ from app_framework.web.studio.routes import Format
 STATIC = Path(__file__).parent / "static"
 TEMPLATES = Path(__file__).parent / "templates"
 DATABASES: Any = "app_framework.documents.databases:DocumentDatabases"
-INFERRED: Any = "app_framework.inference.application:InferredApplication"
 """Named, so that the first page does not wait until the modules of components that it lacks are imported."""
 
 NODES_FIRST_MAX = 500
@@ -71,6 +70,7 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
     """Return the routes of the pages and their JSON forms."""
     router = APIRouter(include_in_schema=False)
     add_file_routes(router, properties.views_file)
+    add_model_routes(router, context, properties.views_file)
     first = RecentValues[object, dict[str, object]](LAYOUTS_MAX)  # by the fingerprint of the model
 
     async def first_layout(manager: Manager, cube: str, described: Mapping[str, Any]) -> dict[str, object]:
@@ -191,22 +191,6 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
         """Return the table that a page shows as a workbook."""
         return Response(await asyncio.to_thread(table.to_workbook), media_type=XLSX)
 
-    @router.post(CUBES_PAGE + "/{cube}/application")
-    async def save(cube: str, wanted: JsonBody[ApplicationToSave], manager: Autowired[Manager]) -> Response:
-        """Save the cube of opened files as an application in a folder, and return the file."""
-        application = next((each for each in context.all(INFERRED) if each.cube.name == cube), None)
-        if application is None:
-            raise HTTPException(404, f"Cube {cube!r} is not that of opened files.")
-        from app_framework.inference.saved_application import folder_below, save_application
-
-        folder = folder_below(context.environment.directory, wanted.folder)
-        file = await asyncio.to_thread(
-            lambda: save_application(
-                wanted.extend(application, manager), folder, overwrite=wanted.overwrite, views=properties.views_file
-            )
-        )
-        return json_page({"file": str(file), "folder": str(file.parent)})
-
     return router
 
 
@@ -252,7 +236,10 @@ def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, A
                         "caption": hierarchy["caption"],
                         "visible": hierarchy["visible"],
                         "slicing": hierarchy["slicing"],
-                        "levels": [describe_level(level) | tree for level in hierarchy["levels"]],
+                        "levels": [
+                            describe_level(level) | tree | {"visible": hierarchy["visible"] and level["visible"]}
+                            for level in hierarchy["levels"]
+                        ],
                         **tree,
                     }
                     for hierarchy in dimension["hierarchies"]
@@ -303,7 +290,8 @@ def _why_empty(manager: Manager, cube: str) -> str:
 async def _first_layout(manager: Manager, cube: str, described: Mapping[str, Any]) -> dict[str, object]:
     """Return the layout before the user chooses one: a few measures, grouped by a level with few members."""
     measures = [measure["name"] for measure in described["measures"] if measure["visible"]]
-    rows = await _first_rows(manager, cube, list(level_names(described)))
+    levels = [name for name, hierarchy, level in named_levels(described) if hierarchy["visible"] and level["visible"]]
+    rows = await _first_rows(manager, cube, levels)
     return {"rows": await _with_whole_tree(manager, cube, described, rows), "values": measures[:MEASURES_FIRST]}
 
 

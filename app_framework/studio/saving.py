@@ -1,13 +1,13 @@
-"""The request to save opened files as an application, with the fields that have been added on the page."""
+"""The requests to correct the model of opened files and to save it, with the fields that were added on the page."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from decimal import Decimal
 from itertools import pairwise
-from typing import TYPE_CHECKING, Annotated, Any, Self
+from typing import TYPE_CHECKING, Annotated, Any, Literal, Self
 
-from pydantic import Field, model_validator
+from pydantic import Field, field_validator, model_validator
 
 from app_framework.olap import Manager, QueryError
 from app_framework.olap.http.query_address import type_in
@@ -36,6 +36,31 @@ class OwnField(RequestBody):
         if (self.formula is None) == (self.ranges is None) or (self.ranges is not None and not are_ranges):
             raise FieldError("a field has a formula, or ranges with a width or with ascending bounds")
         return self
+
+
+class Correction(RequestBody):
+    """New settings of a field. The others stay."""
+
+    path: list[str] = Field(max_length=3)
+    caption: str | None = Field(None, max_length=200)
+    visible: bool | None = None
+    aggregation: Literal["sum", "avg", "closing"] | None = None
+    level: str | None = Field(None, min_length=1, max_length=1_000)
+    per: str | None = Field(None, min_length=1, max_length=1_000)
+
+    @field_validator("caption")
+    @classmethod
+    def _trim_caption(cls, caption: str | None) -> str | None:
+        if caption is not None and not caption.strip():
+            raise FieldError("a name cannot be empty")
+        return caption and " ".join(caption.split())
+
+
+class Corrections(RequestBody):
+    """Corrections of a model, and the user's own fields that have to keep working."""
+
+    fields: list[Correction] = Field(max_length=FIELDS_MAX)
+    define: dict[str, OwnField] = Field({}, max_length=FIELDS_MAX)
 
 
 class ApplicationToSave(RequestBody):

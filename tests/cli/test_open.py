@@ -16,6 +16,7 @@ from typing import Any
 import httpx
 import pytest
 import xlsxwriter
+import yaml
 
 from app_framework.boot import Application, ApplicationContext
 from app_framework.cli.commands import open as open_command
@@ -53,13 +54,13 @@ def test_a_file_opens_with_a_first_view(
             page = read(f"{facts['http']}/studio/cubes/sales?format=json")
             process.send_signal(signal.SIGINT)
             told, warned = process.communicate(timeout=DEADLINE_S)
-    assert page["first"] == {"rows": ["day_year"], "values": ["sales", "amount"]}
+    assert page["first"] == {"rows": ["day_year"], "values": ["amount", "sales"]}
     assert process.returncode == 0
     assert warned == ""
     assert told.splitlines() == [
         "sales: 399 rows, 3 columns",
         "levels    Day (year, quarter, month, day), City",
-        "measures  Sales, Amount",
+        "measures  Amount, Rows",
         "",
         "Saved as my shop/application.yml. Start it with: cd 'my shop' && af run",
         "",
@@ -167,7 +168,26 @@ def test_a_text_among_numbers_is_told(folder: Path, opened: Callable[..., str]) 
     told = opened("fees.csv")
     assert "column 'amount' is text because of 'about 7'; the others are numbers" in told
     assert "Use --set 'null-values=[about 7]'" in told
-    assert "measures  Fees, Fee" in told
+    assert "measures  Fee, Rows" in told
+
+
+def test_numbers_with_exponents_get_a_type_and_codes_do_not(folder: Path, opened: Callable[..., str]) -> None:
+    (folder / "milk.csv").write_text(
+        "year,amount,units,lot,seat,farm_id,own\n"
+        "1999,668e6,NA,12E3,007,1e5,1e3\n2e3,3.5,9007199254740993,1234,1e3,99999,2\n2001,1.5e7,-3e3,5678,12,7,3\n"
+    )
+    told = opened("milk.csv", "--save", "app", "--set", "columns.own=text")
+    saved = yaml.safe_load((folder / "app" / "application.yml").read_text())["database"]["tables"]["milk"]
+    assert saved["columns"] == {
+        "own": "text",
+        "year": "int64",
+        "amount": "double",
+        "units": "int64",
+        "farm_id": "int64",
+    }
+    assert "measures  Amount, Rows" in told
+    assert "'amount' is text" not in told
+    assert told.count("'lot' is text because '12E3' may be a code") == 1
 
 
 def test_an_address_opens_and_a_file_that_changes_meanwhile_is_named(folder: Path, opened: Callable[..., str]) -> None:

@@ -90,12 +90,12 @@ def test_a_name_keeps_its_capital_within_a_caption(infer: Infer) -> None:
     """German nouns have one."""
     prices = {"Einzelpreis": AMOUNTS, "dep_delay": [row % 97 - 20 for row in range(ROWS)]}
     captions = [measure["caption"] for measure in infer(sales=prices).cube.measures.values()]
-    assert captions == ["Sales", "Average Einzelpreis", "Average dep delay"]
+    assert captions == ["Rows", "Average Einzelpreis", "Average dep delay"]
 
 
 def test_a_prefix_that_all_columns_share_says_nothing(infer: Infer) -> None:
     cube = infer(lines={"l_flag": COLOURS, "l_quantity": range(ROWS), "l_tax": AMOUNTS}).cube
-    assert [measure["caption"] for measure in cube.measures.values()] == ["Lines", "Quantity", "Average tax"]
+    assert [measure["caption"] for measure in cube.measures.values()] == ["Quantity", "Rows", "Average tax"]
 
 
 def test_dates_are_only_as_fine_as_the_data(infer: Infer) -> None:

@@ -53,7 +53,7 @@ def test_without_a_time_a_level_that_can_be_opened_comes_first(infer: Infer) -> 
     assert list(cube.dimensions) == ["Region", "Item"]
 
 
-def test_the_number_of_rows_comes_before_an_amount_and_means(infer: Infer) -> None:
+def test_an_amount_comes_before_the_number_of_rows_and_means(infer: Infer) -> None:
     numbers = {"temperature": AMOUNT, "fee": AMOUNT, "revenue": AMOUNT}
     cube = infer(visits={"city": CITY, **numbers}).cube
-    assert list(cube.measures) == ["visits", "revenue", "avg_temperature", "fee"]
+    assert list(cube.measures) == ["revenue", "visits", "avg_temperature", "fee"]

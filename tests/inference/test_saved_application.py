@@ -59,7 +59,7 @@ def test_it_shows_the_same_with_any_names(tmp_path: Path) -> None:
 def test_it_starts_and_answers_for_every_table(name: str, tmp_path: Path) -> None:
     file = FLIGHTS / f"{name}.parquet"
     fields, answer = shown(ContextRunner(AUTO).directory(save_application(open_files(file), tmp_path).parent))
-    assert fields["measures"][0]["name"] == name
+    assert next(each["name"] for each in fields["measures"] if each["kind"] != "sum") == name
     assert answer
 
 
@@ -93,8 +93,8 @@ schemas:
           City:    # 2 distinct values
             levels: {city: {column: city, caption: City}}
         measures:
-          sales: {count: "*", caption: Sales, format: "#,##0"}    # the rows
           amount: {sum: amount, caption: Amount, format: "#,##0"}    # its name suggests that it can be summed
+          sales: {count: "*", caption: Rows, format: "#,##0"}    # the rows
 # Left out: land (always DE)
 """
     )

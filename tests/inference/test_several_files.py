@@ -32,7 +32,7 @@ def test_all_references_of_the_flights_are_found() -> None:
     cube = application.cube
     assert cube.name == "flights"
     assert next(iter(cube.dimensions)) == "Calendar"
-    assert list(cube.measures)[:3] == ["flights", "distance", "avg_dep_delay"]
+    assert list(cube.measures)[:3] == ["distance", "flights", "avg_dep_delay"]
     assert list(cube.dimensions["Dest airport"]["hierarchies"])[:1] == ["Dest airport name"]
 
 

@@ -172,7 +172,8 @@ const copyLink = async () => {
 const acts = {
   customize,
   more: (button) => openMenu(button, "More", [["Customize\u2026", customize], ["Copy link", copyLink], ["Turn into a dashboard", toDashboard], ["Print", () => print()], null, ["Reset", () => change(DEFAULTS)]]),
-  save: async () => (await import("../pivot/views/application.js")).saveAsApplication(cube, (text) => say("told", text)),
+  save: async () => (await import("../pivot/views/application.js")).saveAsApplication(cube, null, (text) => say("told", text)),
+  model: async () => (await import("../pivot/own/model_dialog.js")).editModel(cube, null),
 };
 document.addEventListener("click", ({ target }) => {
   const button = target.closest?.("[data-act]");

@@ -1,11 +1,24 @@
 // Formulas over measures, as far as the page has to read them. The node checks and computes them.
 
-const TOKENS = /"(?:[^"]|"")*"|'(?:[^']|'')*'|[\p{L}_][\p{L}\p{N}_]*|\d*\.?\d+(?:e[-+]?\d+)?|\S/giu;
+export const TOKENS = /"(?:[^"]|"")*"|'(?:[^']|'')*'|[\p{L}_][\p{L}\p{N}_]*|\d*\.?\d+(?:e[-+]?\d+)?|\S/giu;
 
 export const quoted = (name) => `"${name.replaceAll('"', '""')}"`;
 
-const unquoted = (token) => (token.startsWith('"') ? token.slice(1, -1).replaceAll('""', '"') : token);
-const tokensOf = (formula) => formula.match(TOKENS) ?? [];
+export const unquoted = (token) => (token.startsWith('"') ? token.slice(1, -1).replaceAll('""', '"') : token);
+export const isOverRows = (text) => /^(sum|avg|average|min|max|median|stddev|variance|count|count_distinct)\s*\(/i.test(text);
+
+// Cuts a formula around calls such as sum(a * b), whose names are columns.
+export const piecesOf = (formula) => {
+  const pieces = [""];
+  let depth = 0;
+  for (const token of formula.match(/"[^"]*"|'[^']*'|\[[^\]]*\]|[\p{L}\p{N}_]+(\s*\()?|./gsu) ?? []) {
+    const isInside = depth || (isOverRows(token) && pieces.push(""));
+    pieces[pieces.length - 1] += token;
+    if (isInside && !(depth += token.endsWith("(") - (token === ")"))) pieces.push("");
+  }
+  return pieces;
+};
+const tokensOf = (formula) => piecesOf(formula).flatMap((piece) => (isOverRows(piece) ? piece : piece.match(TOKENS) ?? []));
 
 // Returns those of some names that a formula mentions.
 export const namesIn = (formula, names) => {
@@ -13,12 +26,9 @@ export const namesIn = (formula, names) => {
   return names.filter((name) => words.has(name.toLowerCase()));
 };
 
-// Returns a formula in which a measure has another name.
-export const renameIn = (formula, before, after) => formula.replace(TOKENS, (token) => (unquoted(token) === before ? quoted(after) : token));
-
 // Returns whether a formula only adds, subtracts and scales measures for which `addsUp(name)` is true.
 export const isLinear = (formula, addsUp) => {
-  let shape = tokensOf(formula).map((token) => (/^\.?\d/.test(token) ? "1" : "+-*/(),".includes(token) ? token : /^coalesce$/i.test(token) ? "c" : addsUp(unquoted(token)) ? "M" : "?")).join("");
+  let shape = tokensOf(formula).map((token) => (/^\.?\d/.test(token) ? "1" : "+-*/(),".includes(token) ? token : /^coalesce$/i.test(token) ? "c" : /^(sum|count)\s*\((?!\s*distinct\b)/i.test(token) || addsUp(unquoted(token)) ? "M" : "?")).join("");
   for (let before = ""; before !== shape;) {
     before = shape;
     shape = shape.replace(/c\(M,1\)/, "M").replace(/(?<![c?])\(([1M])\)/, "$1").replace(/(?<!\/)1[*/]1/, "1").replace(/(?<!\/)(M[*/]1|1\*M)/, "M").replace(/(^|\()[-+]([1M])/, "$1$2").replace(/(^|\()([1M])[-+]\2(?![*/])/, "$1$2");

@@ -1,6 +1,6 @@
 // Changes of the fields that a layout defines. Each returns another layout.
 import { baseOf } from "../model/derived.js";
-import { namesIn, renameIn } from "../model/formula.js";
+import { TOKENS, isOverRows, namesIn, piecesOf, quoted, unquoted } from "../model/formula.js";
 import { remove, withFilter } from "../model/layout.js";
 
 // Returns the name that was typed for a field, if it is possible. `before` is the name that the field had.
@@ -12,6 +12,9 @@ export const checkName = (typed, before, fields) => {
   if (same) throw new Error(`The name \u201c${same}\u201d is already in use.`);
   return name;
 };
+
+// Returns a formula in which a measure has another name.
+const renameIn = (formula, before, after) => piecesOf(formula).map((piece) => (isOverRows(piece) ? piece : piece.replace(TOKENS, (token) => (unquoted(token) === before ? quoted(after) : token)))).join("");
 
 // Gives a measure another name wherever the layout has it.
 export const renameMeasure = (layout, before, after) => {

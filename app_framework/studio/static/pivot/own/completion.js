@@ -1,8 +1,8 @@
-// Completes the names of measures and functions while a formula is typed.
+// Completes the names of measures, columns and functions while a formula is typed.
 import { el } from "../dom.js";
-import { quoted } from "../model/formula.js";
+import { isOverRows, piecesOf, quoted } from "../model/formula.js";
 
-const FUNCTIONS = { abs: "absolute value", coalesce: "first value that is not empty", greatest: "largest value", least: "smallest value", nullif: "empty if both are equal", round: "rounded", sqrt: "square root", power: "raised to a power", ln: "natural logarithm" };
+const FUNCTIONS = { sum: "sum over rows", avg: "average over rows", min: "minimum over rows", max: "maximum over rows", count: "number of values", abs: "absolute value", coalesce: "first value that is not empty", greatest: "largest value", least: "smallest value", nullif: "empty if both are equal", round: "rounded", sqrt: "square root", power: "raised to a power", ln: "natural logarithm" };
 const TYPED = /(?:\[[^\]]*|[\p{L}_][\p{L}\p{N}_]*)$/u;
 const KEYWORDS = /^(all|and|as|at|by|case|else|end|from|group|in|is|left|like|limit|not|null|or|order|right|then|to|when)$/i;
 
@@ -10,11 +10,15 @@ const KEYWORDS = /^(all|and|as|at|by|case|else|end|from|group|in|is|left|like|li
 export const inFormula = (name) => (/^[\p{L}_][\p{L}\p{N}_]*$/u.test(name) && !KEYWORDS.test(name) ? name : quoted(name));
 
 // Returns the list of suggestions for an input. The arrow keys choose one, and Enter or Tab inserts it.
-export const completionOf = (input, measures) => {
+export const completionOf = (input, measures, columns) => {
   const list = el("ul", { id: "suggestions", class: "suggestions", role: "listbox", "aria-label": "Suggestions", tabindex: 0 });
-  const all = [
+  const ofCells = [
     ...measures.map(({ name, caption }) => ({ text: inFormula(name), about: caption === name ? "" : caption, words: `${name} ${caption}`.toLowerCase() })),
     ...Object.entries(FUNCTIONS).map(([name, about]) => ({ text: `${name}(`, about, words: name, isFunction: true })),
+  ];
+  const ofRows = [
+    ...columns.map(({ name, text, fields }) => ({ text, about: "column", words: [name, ...fields.map(({ caption }) => caption)].join(" ").toLowerCase() })),
+    ...ofCells.filter(({ isFunction, text }) => isFunction && !isOverRows(text)),
   ];
   let [found, at, typed] = [[], -1, ""];
   const insert = ({ text }) => {
@@ -31,6 +35,7 @@ export const completionOf = (input, measures) => {
   // Without a word to complete, the list has all measures, so that it keeps its place and they can be clicked.
   const suggest = () => {
     const before = input.value.slice(0, input.selectionStart);
+    const all = columns.length && isOverRows(piecesOf(before).at(-1)) ? ofRows : ofCells;
     typed = (before.split('"').length % 2 ? TYPED : /"[^"]*$/).exec(before)?.[0] ?? "";
     const word = typed.replace(/^["[]/, "").toLowerCase();
     const matches = word ? all.filter(({ words }) => words.includes(word)).sort((a, b) => b.words.startsWith(word) - a.words.startsWith(word)) : [];

@@ -1,4 +1,4 @@
-// The dialog for a measure of the reader's own: a formula over other measures, which the node checks while it is typed.
+// The dialog for a measure of the reader's own: a formula over measures or rows, which the node checks while it is typed.
 import { el, openForm } from "../dom.js";
 import { cubeFor } from "../model/fields.js";
 import { isNumeric, writerOf } from "../model/format.js";
@@ -6,22 +6,12 @@ import { put } from "../model/layout.js";
 import { post } from "../query/queries.js";
 import { sharedBy } from "../query/scope.js";
 import { checkName, renameMeasure } from "./changes.js";
+import { readColumns, translate } from "./columns.js";
 import { completionOf, inFormula } from "./completion.js";
 
 const PATIENCE_MS = 300;
 const FORMATS = { "": "General", "#,##0": "Whole number", "#,##0.00": "Number with two decimals", "0.0%": "Percent" };
 const UNNAMED = "new measure";
-
-// Returns a formula with the names of its measures. It may begin with = as in Excel, and have [captions] as in Metabase.
-const translate = (typed, measures) => typed.trim().replace(/^=\s*/, "").replace(/'(?:[^']|'')*'|"((?:[^"]|"")*)"|\[([^\]]*)\]|([\p{L}_][\p{L}\p{N}_]*)(?![\p{L}\p{N}_]|\s*\()/gu, (token, ...parts) => {
-  const word = parts.slice(0, 3).find((each) => each !== undefined)?.trim();
-  if (word === undefined || (measures.some(({ name }) => name === word) && !token.startsWith("["))) return token;
-  const found = ["name", "caption"].map((key) => measures.filter((each) => each[key].toLowerCase() === word.toLowerCase())).find(({ length }) => length === 1);
-  return found ? inFormula(found[0].name) : token;
-});
-
-// People write sum(amount), although the measure is a sum already.
-const withoutSums = (formula, measures) => formula.replace(/\bsum\s*\(\s*("[^"]*"|[\p{L}\p{N}_]+)\s*\)/giu, (call, inner) => (measures.some(({ name, kind }) => kind === "sum" && inFormula(name) === inner) ? inner : call));
 
 // Asks for the grand total of a measure. A refusal is about the formula above it, so it needs neither its place nor its text.
 const askForTotal = async (model, layout, name, signal) => {
@@ -39,7 +29,8 @@ const askForTotal = async (model, layout, name, signal) => {
 };
 
 // `before` is the name of the measure to edit, undefined for a new one. `done` gets the layout with the measure.
-export const editMeasure = (cube, layout, before, done) => {
+export const editMeasure = async (cube, layout, before, done) => {
+  const columns = await readColumns(cube);
   const known = layout.define[before] ?? {};
   const measures = [...cube.fields.values()].filter(({ role, visible, name }) => role === "measure" && visible && name !== before);
   const example = measures.slice(0, 2).map(({ name }) => inFormula(name)).reverse().join(" / ");
@@ -50,7 +41,7 @@ export const editMeasure = (cube, layout, before, done) => {
   const note = el("p", { class: "preview", role: "status" });
   const withMeasure = (own) => {
     const renamed = before === undefined ? layout : renameMeasure(layout, before, own);
-    return { ...renamed, define: { ...renamed.define, [own]: { formula: withoutSums(translate(formula.value, measures), measures), ...(format.value ? { format: format.value } : {}) } } };
+    return { ...renamed, define: { ...renamed.define, [own]: { formula: translate(formula.value, measures, columns), ...(format.value ? { format: format.value } : {}) } } };
   };
 
   let [asked, later] = [null, null];
@@ -58,7 +49,7 @@ export const editMeasure = (cube, layout, before, done) => {
     asked?.abort();
     asked = new AbortController();
     note.classList.remove("refused");
-    if (!formula.value.trim()) return note.replaceChildren("Use + \u2212 * / and parentheses. Totals are calculated from the totals of the measures.");
+    if (!formula.value.trim()) return note.replaceChildren("Use + \u2212 * / on the totals of measures. To calculate row by row, put columns inside sum(), as in sum(price * quantity).");
     try {
       const { type, value } = await askForTotal(cube, withMeasure(before ?? UNNAMED), before ?? UNNAMED, asked.signal);
       return note.replaceChildren("Total: ", el("strong", {}, writerOf({ type, format: format.value })(value) || "empty"));
@@ -69,7 +60,7 @@ export const editMeasure = (cube, layout, before, done) => {
     }
   };
   const labelled = (text, input) => el("div", { class: "labelled" }, el("label", { for: input.id }, text), input);
-  const content = [labelled("Name", name), labelled("Formula", formula), completionOf(formula, measures), labelled("Format", format), note];
+  const content = [labelled("Name", name), labelled("Formula", formula), completionOf(formula, measures, columns), labelled("Format", format), note];
   const dialog = openForm(before === undefined ? "New measure" : "Edit measure", content, before === undefined ? "Add" : "Save", async () => {
     const own = checkName(name.value, before, cube.fields);
     if (!formula.value.trim()) throw new Error("Enter a formula.");

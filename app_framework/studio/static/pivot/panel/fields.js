@@ -5,6 +5,7 @@ import { isNumeric } from "../model/format.js";
 import { describeFilter, describeOnly } from "../model/filter.js";
 import { hasRanges } from "../model/fields.js";
 import { PLACES, STYLES, move, put, remove, withFilter } from "../model/layout.js";
+import { rememberFields } from "../own/last_fields.js";
 import { filteredBy, isPlaced, putField, removeField } from "../tree/field.js";
 
 const HINTS = { rows: "Drop or click a field", columns: "Drop a field here", values: "Drop or click a measure" };
@@ -16,7 +17,7 @@ export class FieldPanel {
   // `act.change(layout)` shows another layout, `act.filter(name)` edits a filter. `act.measure(name)` and `act.ranges(name)`
   // edit or add a field of the reader, and `act.deleteField(name)` deletes one.
   constructor(cube, tree, shelves, act) {
-    Object.assign(this, { cube, tree, shelves, act });
+    Object.assign(this, { cube, tree, shelves, act, isInferred: cube.inferred.includes(cube.name) });
     this.#build();
     for (const place of PLACES) this.#acceptDrops(place);
   }
@@ -46,6 +47,7 @@ export class FieldPanel {
     const adder = (text, act) => el("button", { type: "button", onclick: act }, text);
     const adders = el("div", { class: "adders" }, adder("New measure\u2026", () => this.act.measure()), [...fields.values()].some(hasRanges) && adder("New ranges\u2026", ({ currentTarget }) => this.#chooseNumber(currentTarget)));
     this.tree.replaceChildren(search, el("div", { class: "tree" }, ...groups.toSpliced(1, 0, this.own), this.nothing), adders);
+    if (this.isInferred) this.tree.append(el("div", { class: "adders" }, adder("Edit model\u2026", () => this.#editModel())));
     rove(this.tree, "summary, .pick, .how, .adders button");
     rove(this.shelves, "button");
     search.addEventListener("keydown", (event) => {
@@ -89,7 +91,12 @@ export class FieldPanel {
   #ownChoices(name) {
     const field = this.cube.fields.hasPlain(name) && this.cube.fields.get(name);
     if (field.isOwn) return [["Edit\u2026", () => this.act[field.ranges ? "ranges" : "measure"](name)]];
-    return field && hasRanges(field) ? [["Group into ranges\u2026", () => this.act.ranges(name)]] : [];
+    const edit = field && this.isInferred ? [["Edit field\u2026", () => this.#editModel(field.grain ? field.date : name)]] : [];
+    return field && hasRanges(field) ? [["Group into ranges\u2026", () => this.act.ranges(name)], ...edit] : edit;
+  }
+
+  async #editModel(name) {
+    (await import("../own/model_dialog.js")).editModel(this.cube, this.layout, name);
   }
 
   #click(name) {
@@ -131,6 +138,7 @@ export class FieldPanel {
     const focus = this.shelves.contains(document.activeElement) ? document.activeElement.closest("[data-chip]")?.dataset.chip : null;
     this.layout = layout;
     this.#showOwn();
+    if (this.isInferred) rememberFields(this.cube, layout);
     for (const button of this.tree.querySelectorAll("[data-field]")) button.setAttribute("aria-pressed", isPlaced(layout, button.dataset.field, this.cube.fields));
     for (const place of PLACES) {
       const names = place === "filters" ? [...Object.keys(layout.where), ...Object.keys(layout.having)] : layout[place];
