@@ -129,6 +129,12 @@ def test_filters_by_time_move_with_the_comparison(js: Evaluate) -> None:
     assert compare(js, "sales", "", None, where={"date_by_week": "2025-06-09"})["rows"][""] == [200, 200, 0, 0]
 
 
+def test_a_table_without_times_says_where_its_data_ends(js: Evaluate) -> None:
+    assert f"Data ends on {LAST}." in compare(js, "sales", "region", None, where={"year": 2025})["notes"]
+    assert "Today is not over." in compare(js, "sales", "region", "today", zone="Pacific/Honolulu")["notes"]
+    assert "Today is not over." not in compare(js, "sales", "region", "yesterday")["notes"]
+
+
 def test_a_row_for_each_month_stands_for_its_whole_month(js: Evaluate) -> None:
     table = compare(js, "rents", "date_by_month", "this year")
     assert (table["rows"][""], table["marked"]) == ([400, 400, 0, 0], [])

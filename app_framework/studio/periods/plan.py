@@ -129,7 +129,8 @@ class _PeriodPlanner:
         plan: dict[str, object] = {
             "days": days and days.describe(),
             "data": coverage and coverage.rows.describe(),
-            "endsEarly": bool(coverage and days and days.last > coverage.covered.last),
+            "endsEarly": bool(coverage and self._ends_early(coverage)),
+            "hasToday": bool(coverage and days and days.first <= self.reader.today == coverage.days[-1] <= days.last),
             "levels": [level.name for level in self.shown],
             "incomplete": self._list_incomplete(coverage) if coverage else [],
             "versions": self.reader.versions,
@@ -143,6 +144,13 @@ class _PeriodPlanner:
             if compare and days:  # a key figure does not depend on the grain of its trend
                 plan["earlierTotal"] = replace(self, shown=[])._describe_earlier(compare)
         return plan
+
+    def _ends_early(self, coverage: Coverage) -> bool:
+        """Return whether the data ends before the range does, or within a member that a filter keeps."""
+        end = coverage.covered.last
+        if self.days or not self.filtered or not self.kept or self.kept[-1] != coverage.days[-1]:
+            return self.days is not None and self.days.last > end
+        return all(level.find_member(end) == level.find_member(end + DAY) for level in self.filtered)
 
     def _list_incomplete(self, coverage: Coverage) -> list[dict[str, object]]:
         """Return the members that the data, the range or a filter cuts: each has a day inside and one outside."""

@@ -64,6 +64,7 @@ class CalendarReader:
         self._levels = dates.read_levels()
         self._family = self._levels.model.find_levels(found.level)[0].type.family
         self.date = found
+        self.today = dates.today(self._scope)
         self.day = quote(min(found.names, key=len)) if self._family == "date" else found.day
         self.has_times = self._family in ("timestamp", "zoned") and found.unit == "day"
         self.versions: dict[str, int] = {}
@@ -83,7 +84,7 @@ class CalendarReader:
         """Return the days with data, whatever the filters are; None if there are none, or if they cannot be read."""
         with suppress(ServiceUnavailableError, UserError):  # the page reports it with its query
             if days := await self._read_days({}):
-                return Coverage.of(days, self.date.unit, self._dates.today(self._scope))
+                return Coverage.of(days, self.date.unit, self.today)
         return None
 
     async def read_filtered_days(self) -> list[date] | None:

@@ -59,7 +59,7 @@ export const planFigures = (model, wanted, period, plan) => {
       }
       return { field, total, grain, periods, values, earlierValues: before?.byDay.size ? valuesOf(before).map((value, place) => (lacking.has(periods[place].day) ? null : value)) : null, change };
     });
-    return { figures, days, earlierDays: earlierTotal?.days, notes: plan?.endsEarly ? [ends] : [] };
+    return { figures, days, earlierDays: earlierTotal?.days, notes: plan?.hasToday ? ["Today is not over"] : plan?.endsEarly ? [ends] : [] };
   };
   return { queries, read };
 };

@@ -1,6 +1,7 @@
 // Asks the node for the plan of a period, and reads it. The node knows the calendar of the cube, so no script counts days.
 //
 //   days, data    the range, and the days with rows; each is {from, to} or null. `endsEarly`: the data ends before the range
+//   hasToday      whether the range has rows of today, which may get more
 //   levels        the shown levels whose members are periods
 //   incomplete    [{members, from or to}]: the members of which some days are missing
 //   earlier       the `days` to compare with, and how many `weeks` earlier they are if the grain has decided that. `moved` and
@@ -93,12 +94,13 @@ export class PeriodMarks {
 
   // The same in sentences.
   get notes() {
-    const [{ days, data, endsEarly, earlier, incomplete }] = this.plans;
+    const [{ days, data, endsEarly, hasToday, earlier, incomplete }] = this.plans;
     const cut = this.plans.flatMap((plan) => plan.incomplete).map(({ members, from, to }) => `${nameOfMembers(this.grid.fields, members)} (${from ? `from ${from}` : `until ${to}`})`);
     const isShortened = earlier?.hasData && !earlier.running.length && (endsEarly || incomplete.some(({ to }) => to));
     return [
       cut.length && `Incomplete: ${cut.join("; ")}.`,
       endsEarly && !incomplete.some(({ to }) => to === data.to) && `Data ends on ${data.to}.`,
+      hasToday && "Today is not over.",
       isShortened && "The earlier period ends at the same point.",
       earlier?.running.length && "The latest period is not over, so its change is left out.",
       days && earlier?.uncovered.length && `Data begins on ${data.from}, so changes since earlier days are left out.`,
