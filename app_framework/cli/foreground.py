@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
 
-from app_framework._internal.deferred_methods import defer_dataclass_methods
 from app_framework.cli.selection import Selection
 
 if TYPE_CHECKING:
@@ -25,7 +24,6 @@ READY_FILE: Callable[[Callable[..., Any]], Callable[..., Any]] = click.option(
 )
 
 
-@defer_dataclass_methods()
 def run_in_foreground(
     selection: Selection,
     ready_file: Path | None,
