@@ -33,6 +33,7 @@ class Visit:
         self._request = request
         self._registry = registry
         self._access = access_of(request)
+        self._parameters: dict[str, str] = {}  # those that the page has read; its links repeat no others
         self._words = self.get("search").casefold().split(maxsplit=WORDS_MAX)
 
     async def read(self, endpoint: str, selector: str | None = None, /, **query: Sequence[str]) -> Any:
@@ -76,11 +77,11 @@ class Visit:
 
     def get(self, parameter: str) -> str:
         """Return a parameter of the page's address; empty if it is missing."""
-        return self._request.query_params.get(parameter, "").strip()
+        return self._parameters.setdefault(parameter, self._request.query_params.get(parameter, "").strip())
 
     def link(self, **changes: object) -> str:
         """Return the query of this page with other parameters. Empty ones are removed."""
-        parameters = {**self._request.query_params, **changes}
+        parameters = {**self._parameters, **changes}
         return "?" + urlencode({name: value for name, value in parameters.items() if value})
 
     def matches(self, *texts: object) -> bool:
