@@ -182,8 +182,6 @@ class RunnerMark(MethodMark):
 
 
 @overload
-def component(target: F, /) -> F: ...
-@overload
 def component(
     *conditions: Condition,
     name: str | None = ...,
@@ -192,6 +190,8 @@ def component(
     order: int = ...,
     provides: Any = ...,
 ) -> Callable[[F], F]: ...
+@overload
+def component(target: F, /) -> F: ...
 def component(
     *arguments: Any,
     name: str | None = None,
