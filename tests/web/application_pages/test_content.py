@@ -199,7 +199,8 @@ def test_links_keep_the_prefix_of_a_proxy(web: ContextRunner) -> None:
         assert 'data-loggers="/ops/loggers"' in text
 
 
-def test_the_latest_lines_are_bounded_masked_and_filtered(web: ContextRunner) -> None:
+def test_the_latest_lines_are_bounded_masked_and_filtered(web: ContextRunner, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(logging.root, "handlers", [])  # pytest-xdist cannot send a captured surrogate
     with connect(web.properties({**OPEN, "info.password": "secret-canary"}).with_logging()) as client:
         logger = logging.getLogger("shop")
         logger.error("\ud800%s", "secret-canary " * 999, exc_info=ValueError("secret-canary"))
