@@ -248,6 +248,9 @@ class FailoverClient:
             else:
                 self._choice = self._choice.answered(url)
                 return result
+        for each in failures.values():
+            if each.problem is not None and each.problem.code == "NO_QUORUM":
+                raise each.problem  # it explains more than the failures of the other nodes
         raise self._unreachable(failures)
 
     def _note(self, request: Request, url: str, failure: NodeFailedError) -> None:
@@ -283,8 +286,6 @@ class FailoverClient:
     def _unreachable(self, failures: Failures) -> Exception:
         """Return the error for a request that no node answers. A problem says more than that."""
         problems = [failure.problem for failure in failures.values() if failure.problem is not None]
-        # The lack of a majority is the cause of whatever the other nodes say.
-        problems = [each for each in problems if each.code == "NO_QUORUM"][:1] or problems
         return problems[-1] if problems else UnreachableError([(url, each.reason) for url, each in failures.items()])
 
     def delivered(self, answer: httpx.Response, attempt: Attempt) -> httpx.Response:
