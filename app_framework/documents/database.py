@@ -35,6 +35,7 @@ from app_framework.documents.limits import DocumentLimits
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.model.query import DocumentQuery
 from app_framework.documents.model.resolution import own_logs
+from app_framework.documents.model.restarts import Restarts
 from app_framework.documents.model.versions import Version
 from app_framework.documents.placement.record import DatabaseRecord
 from app_framework.documents.placement.reports import ReplicaReport
@@ -371,9 +372,9 @@ class DocumentDatabase:
         await self._compare_restarts(pull)
         await self.admit(pull.corrected(self.file.knowledge[1]))
         with self.file.snapshot() as connection:
-            pull = pull.corrected(restarts := self.file.restarts_in(connection))
-            page = self.file.changes_in(connection, pull.cursors, pull.seen, is_replica=bool(pull.log))
-            yield page if pull.restarts is None else replace(page, restarts=restarts)
+            pull = pull.corrected(self.file.restarts_in(connection))
+            page = self.file.changes_in(connection, pull.cursors, pull.seen)
+            yield page if pull.restarts or Restarts.of_reader(pull.cursors) else replace(page, restarts=None)
 
     async def _compare_restarts(self, pull: Pull) -> None:
         """Rename the changes here that another replica shows to be lost, and note whether it knows restarts at all."""

@@ -39,6 +39,7 @@ from app_framework.documents.errors import (
 )
 from app_framework.documents.limits import DocumentLimits
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
+from app_framework.documents.model.restarts import NO_RESTARTS
 from app_framework.documents.placement.nodes import DatabaseNodes
 from app_framework.documents.placement.record import NAME, PREFIX, DatabaseRecord, DatabaseReplica
 from app_framework.documents.placement.registry import ENTRIES, RETRY_S, DatabaseRegistry
@@ -423,7 +424,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
             with database.file.changes(cursors, seen) as page:
                 yield page
             return
-        record, pull = self.record(name), Pull("", "", cursors, seen)
+        record, pull = self.record(name), Pull("", "", NO_RESTARTS.tell_reader(cursors), seen)
         reasons: list[str] = []
         async with AsyncExitStack() as stack:
             for member in record.members:

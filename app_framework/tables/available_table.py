@@ -303,7 +303,7 @@ class AvailableTables(ForwardingEngine):
                             number = next(numbers)
                             rows, is_whole = await asyncio.to_thread(self._changed_rows, name, items, number)
                             if is_whole:
-                                cursors, seen = {**cursors, page.log: page.end}, seen.merge(page.seen)
+                                cursors, seen = page.advance(cursors), seen.merge(page.seen)
                             position = FeedPosition(0, number, mark=json.dumps([id_, cursors, str(seen)]))
                             yield {0: PartitionChanges(False, position, is_whole, rows)}
                 except OutdatedReplicaError:  # this feed was away for long

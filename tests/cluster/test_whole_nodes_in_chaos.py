@@ -183,7 +183,7 @@ def check_a_lasting_cut(distribution: DistributionTestHelper, nodes: Sequence[Ap
             assert all(node.client.get(f"{PATHS[table]}/{key}").is_success for node in ready)
 
 
-IN_CI = (2, 5, 9)
+IN_CI = (2, 5, 9, 80)
 """Seeds that have found mistakes."""
 
 
@@ -201,7 +201,11 @@ def test_nothing_that_a_disk_still_had_is_lost(seed: int, tmp_path: Path, monkey
             distribution.chaos(
                 "40s", [*writers, clients.check_total], faults=[each for each in KINDS if each != "restore"]
             )
-            assert not clients.in_conflicts(), "an ordinary failover has raised an alarm"
+            # When all nodes were off, none can tell whether a write that only one of them has was acknowledged.
+            were_off = any("stop all" in each for each in distribution._cluster.struck.values())
+            for key, step in clients.in_conflicts().items():
+                assert were_off, "an ordinary failover has raised an alarm"
+                assert step > clients.acknowledged[key]
             distribution.chaos("80s", writers, faults=[*KINDS, *["restore"] * 9])
             distribution.advance(20)
             distribution.settle()

@@ -10,6 +10,7 @@ import hashlib
 import sqlite3
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -53,7 +54,7 @@ def write_documents(file: DatabaseFile, id_: str, position: Mapping[str, Any] | 
         known = str(ChangeVector.parse(meta["seen"]).advance(file.log, end))
         new_position = {
             "id": id_,
-            "cursors": cursors | {file.log: end},
+            "cursors": file.restarts_in(copy).tell_reader(cursors | {file.log: end}),
             "seen": known,
             "contents": [file.log, *_last_content(copy)],
         }
@@ -72,7 +73,7 @@ def _write_changes(file: DatabaseFile, position: Mapping[str, Any], seen: Change
         page = file.changes_in(source, position["cursors"], seen)
         hashes: set[str] = set()
         count = 0
-        for number, lines in enumerate(page_chunks(page)):
+        for number, lines in enumerate(page_chunks(replace(page, restarts=None))):
             target.execute("INSERT INTO changes VALUES(?, ?)", (number, lines))
             hashes.update(hash_ for line in lines.splitlines() for hash_ in hashes_in(line))
             count += lines.count(b"\n")
@@ -83,7 +84,7 @@ def _write_changes(file: DatabaseFile, position: Mapping[str, Any], seen: Change
         target.execute("COMMIT")
         new_position = {
             "id": position["id"],
-            "cursors": {**position["cursors"], file.log: page.end},
+            "cursors": page.advance(position["cursors"]),
             "seen": str(seen.merge(page.seen)),
             "contents": [file.log, *_last_content(source)] if contents is not None else None,
         }

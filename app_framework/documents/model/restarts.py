@@ -13,6 +13,7 @@ lost. It gives these changes another log id, which makes them new to everybody e
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 from itertools import groupby
@@ -22,6 +23,8 @@ from app_framework.documents.model.change_vector import ChangeVector
 
 RESTARTS_MAX = 16
 """The number of restarts that are remembered of each log."""
+IN_CURSORS = "restarts:"
+"""Begins the key under which a reader that is no replica keeps its restarts. Version 0.3 ignores such a cursor."""
 
 
 class Fork(NamedTuple):
@@ -48,6 +51,17 @@ class Restarts:
         """Return the restarts of a text from `str`."""
         parts = (entry.split("/") for entry in text.split())
         return Restarts(tuple((log, int(time_ms), int(after)) for log, time_ms, after in parts))
+
+    @staticmethod
+    def of_reader(cursors: Mapping[str, int]) -> Restarts | None:
+        """Return the restarts that a reader knows; None if it does not tell."""
+        texts = (key.removeprefix(IN_CURSORS) for key in cursors if key.startswith(IN_CURSORS))
+        return next(map(Restarts.parse, texts), None)
+
+    def tell_reader(self, cursors: Mapping[str, int]) -> dict[str, int]:
+        """Return the cursors of a reader that has learned these restarts."""
+        logs = {log: number for log, number in cursors.items() if not log.startswith(IN_CURSORS)}
+        return logs | {f"{IN_CURSORS}{self.merge(Restarts.of_reader(cursors))}": 0}
 
     def add(self, log: str, *, after: int, now_ms: int) -> Restarts:
         """Return these restarts with a new one."""

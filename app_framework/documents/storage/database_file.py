@@ -42,7 +42,7 @@ from app_framework.documents.errors import (
 )
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector, VectorSeries, entry_text
 from app_framework.documents.model.resolution import Resolution, Strategies, collection_of, resolve
-from app_framework.documents.model.restarts import Restarts
+from app_framework.documents.model.restarts import NO_RESTARTS, Restarts
 from app_framework.documents.model.versions import Merge, Version, Versions, merge
 from app_framework.documents.storage.attachments import (
     SCHEMA as ATTACHMENTS,
@@ -234,7 +234,11 @@ class Page:
     seen: ChangeVector  # every change that the file knew at this moment
     # The changed documents and the new revisions. The iterator reads from the file, so use it at once.
     items: Iterable[Item]
-    restarts: Restarts | None = None  # those that the file knew; None if the page is not for another replica
+    restarts: Restarts | None = None  # those that the file knew; None from and for nodes of version 0.3
+
+    def advance(self, cursors: Mapping[str, int]) -> dict[str, int]:
+        """Return the cursors of a reader after this page."""
+        return (self.restarts or NO_RESTARTS).tell_reader({**cursors, self.log: self.end})
 
 
 def _keep_no_revisions(collection: str) -> int:
@@ -282,7 +286,7 @@ class DatabaseFile:
         self.seen = ChangeVector.parse(self._meta["seen"])
         self.known = self.seen.advance(self.log, self.end)
         """Every change that is on the disk. `seen` and `end` already have those of a transaction that still runs."""
-        self._meta = {"restarts": "", "telling": "", "forks": "[]", **self._meta}
+        self._meta = {"restarts": "", "telling": "", **self._meta}
         self.knowledge = self.known, Restarts.parse(self._meta["restarts"])
         """`known` with the restarts of the same moment, for other threads."""
         self.gaps = NumberGaps.parse(self._meta.setdefault("gaps", ""))
@@ -447,7 +451,6 @@ class DatabaseFile:
             base, _, base_seen = self._meta["base"].partition(" ")
             self._set_meta("base", f"{base} {fork.rename(ChangeVector.parse(base_seen))}")
             self._set_meta("purged", str(fork.rename(ChangeVector.parse(self._meta["purged"]))))
-            self._set_meta("forks", write([*parse(self._meta["forks"]), list(fork)]))
         self._set_meta("restarts", str(known.merge(restarts)))
 
     @property
@@ -903,26 +906,21 @@ class DatabaseFile:
         with self.snapshot() as connection:
             yield self.changes_in(connection, cursors, seen)
 
-    def changes_in(
-        self,
-        connection: sqlite3.Connection,
-        cursors: Mapping[str, int],
-        seen: ChangeVector,
-        *,
-        is_replica: bool = False,
-    ) -> Page:
+    def changes_in(self, connection: sqlite3.Connection, cursors: Mapping[str, int], seen: ChangeVector) -> Page:
         """Return what `changes` yields, from a snapshot of the caller."""
         meta = dict(connection.execute("SELECT name, value FROM meta"))
-        # Replicas rename lost changes themselves. Another reader of this file would skip new ones with their numbers.
-        forks = parse(meta.get("forks", "[]")) if self.log in cursors and not is_replica else ()
-        if not self.can_continue(seen, meta) or any(seen[log] > after and not seen[lost] for log, after, lost in forks):
+        if not self.can_continue(seen, meta):
             raise OutdatedReplicaError
         after, end = cursors.get(self.log, 0), int(meta["end"])
         base, _, base_seen = meta["base"].partition(" ")
         if after < int(base) and seen.covers(ChangeVector.parse(base_seen)):
             after = int(base)  # this file began as a copy, and the follower knows everything in it
         known = ChangeVector.parse(meta["seen"]).advance(self.log, end)
-        return Page(self.log, end, known, self._items(connection, after, seen))
+        ours, theirs = Restarts.parse(meta.get("restarts", "")), Restarts.of_reader(cursors)
+        # Replicas rename lost changes themselves. Another reader would skip the new ones that have the same numbers.
+        if theirs is not None and (ours.forks(theirs, seen, own=self.log) or theirs.forks(ours, known, own=self.log)):
+            raise OutdatedReplicaError
+        return Page(self.log, end, known, self._items(connection, after, seen), ours)
 
     @staticmethod
     def restarts_in(connection: sqlite3.Connection) -> Restarts:

@@ -226,7 +226,7 @@ class DocumentTableFeed(FieldTableFeed):
             if is_last:
                 break
             old = Condition("false")
-        self._cursors, self._seen = {**self._cursors, page.log: page.end}, self._seen.merge(page.seen)
+        self._cursors, self._seen = page.advance(self._cursors), self._seen.merge(page.seen)
         self.state.in_conflict = conflicts
         self._complete()
 
@@ -234,7 +234,7 @@ class DocumentTableFeed(FieldTableFeed):
         """Return the position after a page."""
         return {
             "database": self._database_id,
-            "cursors": {**self._cursors, page.log: page.end},
+            "cursors": page.advance(self._cursors),
             "seen": str(self._seen.merge(page.seen)),
             "conflicts": sorted(conflicts),
         }
