@@ -211,7 +211,8 @@ def test_nothing_that_a_disk_still_had_is_lost(seed: int, tmp_path: Path, monkey
             distribution.settle()
             clients.check()
             check_a_lasting_cut(distribution, nodes)
-            assert len(runs) == len({*runs}) > 0
+            distribution.until(lambda: runs, "1m")  # every earlier minute may have begun during an outage
+            assert len(runs) == len({*runs})
         except BaseException as error:
             error.add_note(distribution.report())
             raise
