@@ -23,6 +23,11 @@ def member_ids(node: ClusterNode) -> list[str]:
     return [each["_id"] for each in node.view().get("nodes", [])]
 
 
+def unwrapped_log(node: ClusterNode) -> str:
+    """Return the log as one line, because the length of a path decides where its lines break."""
+    return " ".join(node.log().split())
+
+
 def health_of(node: ClusterNode) -> dict[str, Any]:
     """Return what the node's health says of its cluster."""
     found: dict[str, Any] = node.get("/actuator/health").json()["components"]["cluster"]
@@ -81,7 +86,7 @@ def test_one_of_three_with_a_full_disk_does_not_stop_the_others_and_comes_back(f
         disk.fill()
         watcher = nodes.start("w", "--peer", nodes["node2"].url, "--cluster.node.type=watcher").ready()
         nodes.until_agreed(4, members=4)
-        until(lambda: "No space left on device" in nodes[full].log(), "it says so", nodes[full].log)
+        until(lambda: "No space left on device" in unwrapped_log(nodes[full]), "it says so", nodes[full].log)
         until(lambda: nodes["node2"].view()["tolerates"] == 0, "it does not count as a voter", nodes.describe)
         assert nodes["node2"].post("/api/cluster/deregister", {"node": "w"}).status_code == 200
         del nodes.nodes["w"]
@@ -90,7 +95,7 @@ def test_one_of_three_with_a_full_disk_does_not_stop_the_others_and_comes_back(f
             nodes.until_agreed(3, members=3)
             nodes.until_tolerates(1)
             assert "Traceback" not in nodes[full].log()
-            assert nodes[full].log().count("No space left on device") < 10, "it is said, not repeated"
+            assert unwrapped_log(nodes[full]).count("No space left on device") < 10, "it is said, not repeated"
         finally:
             nodes.nodes["w"] = watcher
 
