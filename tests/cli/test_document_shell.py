@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Iterator
+from datetime import UTC, datetime
 
 import pytest
 
@@ -113,3 +115,10 @@ def test_a_table_with_columns_takes_objects(af: Af, nodes: DocumentCluster) -> N
     assert created.is_success, created.text
     lines = ("use typed", """update tea '{"price": 1.50}'""", 'put milk {"price": 2}', "get tea", "get milk")
     assert run(af, nodes, *lines).splitlines()[1:] == ['{"price":1.50}', '{"price":2}']
+
+
+def test_an_entry_expires_after_seconds_or_at_a_time(af: Af, nodes: DocumentCluster) -> None:
+    run(af, nodes, "put soon 1", "expire soon 3600", "put late 1", "expire late 2100-01-01T02:00:00+02:00")
+    soon, late = (nodes["a"].http.get(f"/tables/entries/entries/{key}").json()["expires"] for key in ("soon", "late"))
+    assert soon / 1000 == pytest.approx(time.time() + 3600, abs=120)
+    assert late / 1000 == datetime(2100, 1, 1, tzinfo=UTC).timestamp()

@@ -60,7 +60,7 @@ class FakeProvider(ThreadingHTTPServer):
     def settings(self, **more: object) -> dict[str, object]:
         """Return the properties of a node that trusts this provider."""
         oidc = {"issuer": self.issuer, "client-id": "shop", "client-secret": self.secret, "audience": API, **more}
-        named = {f"security.oidc.{name.replace('_', '-')}": value for name, value in oidc.items()}
+        named = {f"security.oidc.{name.replace('_', '-')}": value for name, value in oidc.items() if value is not None}
         return {"security.roles.reader": ["sales"], **named}
 
     def sign(self, claims: Mapping[str, Any], **header: Any) -> str:

@@ -341,3 +341,16 @@ def test_a_role_for_everybody_needs_allowed_domains(
             assert ask(browser, provider.access_token()).status_code == 401
             assert "scope=openid+profile+email" in str(log_in(browser).history[1].url)
     assert "'@example.com' is not one" in runner(tmp_path, provider, allowed_domains="@example.com").fails().description
+
+
+def test_without_an_audience_no_token_of_the_provider_opens_the_api(tmp_path: Path, provider: FakeProvider) -> None:
+    with runner(tmp_path, provider, audience=None).run() as node, new_browser(node.addresses["http"]) as browser:
+        assert [ask(browser, provider.access_token(aud=each)).status_code for each in (API, "shop", None)] == [401] * 3
+
+
+def test_a_provider_that_names_another_issuer_logs_nobody_in(tmp_path: Path) -> None:
+    with fake_provider() as provider:
+        provider.configuration = {"issuer": "https://other.example"}
+        with runner(tmp_path, provider).run() as node, new_browser(node.addresses["http"]) as browser:
+            assert log_in(browser).status_code == 503
+            assert not is_logged_in(browser)

@@ -270,3 +270,29 @@ def test_calls_wait_for_all_databases_with_changes(tmp_path: Path) -> None:
     with ContextRunner(auto=[SqlAutoConfiguration]).properties(urls).run() as context, pytest.raises(KeyError):
         context.call(context.run(work))
     assert mails == [1]
+
+
+def test_a_task_that_outlives_its_transaction_cannot_write(context: ApplicationContext, address: str) -> None:
+    async def test() -> None:
+        ended = asyncio.Event()
+
+        async def write_later() -> None:
+            execute = own[AsyncSession].execute
+            await ended.wait()
+            await execute(sa.insert(Entry).values(number=2))
+
+        async with ContextRunner(auto=[SqlAutoConfiguration]).properties({"sql.url": address}).start() as own:
+            async with own.unit():
+                late = asyncio.create_task(write_later())
+                await own[AsyncSession].execute(sa.insert(Entry).values(number=1))
+            ended.set()
+            with pytest.raises(TransactionError):
+                await late
+
+    asyncio.run(test())
+    assert take_rows(context) == [1]
+
+
+def test_rollback_only_is_refused_outside_of_a_transaction() -> None:
+    with pytest.raises(TransactionError, match="outside of a transaction"):
+        rollback_only()
