@@ -149,8 +149,14 @@ def same(one: object, other: object) -> bool:
     return one == other or (isinstance(one, float) and isinstance(other, float) and isclose(one, other))
 
 
+IN_CI = (0, 14, 20, 41, 49)
+"""Seeds that have found mistakes."""
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [*range(2), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 300))])
+@pytest.mark.parametrize(
+    "seed", [pytest.param(seed, marks=() if seed in IN_CI else pytest.mark.soak) for seed in range(300)]
+)
 def test_a_measure_has_the_same_numbers_with_and_without_others(
     distribution: DistributionTestHelper, seed: int
 ) -> None:

@@ -266,6 +266,7 @@ class Unfiltered:
     applications: frozenset[str] = frozenset()
     rivals: Rivals | None = None  # the cells that it needs beside those of the query
     kept: frozenset[str] = frozenset()  # the full names of the levels of time whose members and filters stay
+    with_rows: bool = False  # whether it leaves out the cells that were added only to read a window there
 
 
 @dataclass(frozen=True, slots=True)
@@ -295,6 +296,7 @@ class LastMember:
     whole: bool = False  # whether there is one only if the cell reads this member from its beginning, and no other
     reach: Reach = ()  # the ways on which the measure has a value on days without any rows, if these count
     applications: frozenset[str] = frozenset()  # the applications of a query cube whose calendar has these days
+    own_days: bool = False  # whether the days of other applications never count
 
     @property
     def accounts(self) -> tuple[Level, ...]:

@@ -67,6 +67,7 @@ class TimePlanner:
 
     filters: tuple[Condition, ...]  # the filters of the query
     complete: tuple[Level, ...]  # the levels of which all members are shown
+    known: Mapping[str, Measure]  # the measures of the cube
     # Each step of a plan asks for the same calendars again.
     _calendars: dict[object, CalendarSource] = field(default_factory=dict, init=False)
     _moved: dict[Cuboid, tuple[CalendarSource, Cuboid]] = field(default_factory=dict, init=False)
@@ -96,8 +97,16 @@ class TimePlanner:
         facts = self._list_members(cuboid, [*calendar.levels, *slicing])
         if calendar.moves:  # the last day with facts must not depend on the other measures of the query
             facts = replace(facts, applications=frozenset().union(*(move.applications for move in calendar.moves)))
+        elif is_complete and facts.applications:  # `all-members` shows the periods of all applications
+            facts = facts.of(facts.applications | self._list_applications(facts))
         in_table, listed = Cuboid((), without=self.filters, members=True, only_listed=True), calendar.listed
         return CalendarSource(calendar, facts, in_table.plus(listed) if listed else None)
+
+    def _list_applications(self, cuboid: Cuboid) -> frozenset[str]:
+        """Return the applications of a query cube that have the levels of time of a cuboid."""
+        names = {key.level.full_name for key in cuboid.keys if not key.level.slicing}
+        aggregates = (each for each in self.known.values() if isinstance(each, AggregateMeasure))
+        return frozenset().union(*(each.applications for each in aggregates if names.isdisjoint(each.lacks)))
 
     def _list_members(self, cuboid: Cuboid, levels: Iterable[Level]) -> Cuboid:
         """Return the cuboid of all members of some levels. Only filters on slicing hierarchies apply."""
@@ -108,6 +117,7 @@ class TimePlanner:
 
     def find_valued(self, cuboid: Cuboid, last: LastMember) -> tuple[CalendarSource, CuboidView]:
         """Return the calendar with the last members of cells, and the view that says which have a value."""
+        cuboid = cuboid.of(last.applications) if last.own_days else cuboid
         source = self.find_calendar(cuboid, last.path, forward=last.carried)
         levels = [level for level in source.calendar.levels if last.decides(level)]
         members = self._list_members(cuboid, [*levels, *last.own]).of(last.applications)

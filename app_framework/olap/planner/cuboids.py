@@ -436,6 +436,8 @@ class CuboidView:
             return CuboidView(self.cuboid, (*kept, *new), (*chosen, *new), replaced)
         if isinstance(calculation, Unfiltered) and calculation.kept:
             return replace(self, cuboid=self.cuboid.keeping(calculation.kept))
+        if isinstance(calculation, Unfiltered) and calculation.with_rows:
+            return replace(self, cuboid=replace(self.cuboid, ends=None, reached=None, apart=self.cuboid.apart + 1))
         if isinstance(calculation, Unfiltered) and calculation.rivals:
             cuboid, rivals = self.cuboid.of(calculation.applications), (self.cuboid, calculation.rivals)
             return replace(self, cuboid=replace(cuboid, reached=rivals, ends=None, beside_of=None))
@@ -501,5 +503,6 @@ def is_unfiltered(walk: Unfiltered, cuboid: Cuboid, grouping: int) -> bool:
     if isinstance(walk.along, Level):
         return bool(cuboid.path(walk.along, grouping))
     if walk.along is None:
-        return bool(walk.holding or walk.applications or walk.rivals or walk.kept) or any(cuboid.shown(grouping))
+        is_apart = walk.holding or walk.applications or walk.rivals or walk.kept or walk.with_rows
+        return bool(is_apart) or any(cuboid.shown(grouping))
     return cuboid.finest(walk.along, grouping) is not None

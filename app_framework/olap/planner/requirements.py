@@ -156,7 +156,7 @@ class CalculationPlan:
         self._known = use_own_calendars(names, known) if any(applications) else known
         self._complete = complete
         self.calendars: dict[CalendarSource, dict[str, AggregateMeasure]] = {}
-        self.time = TimePlanner(filters, complete)
+        self.time = TimePlanner(filters, complete, known)
         self.ordered: dict[Cuboid, dict[TimeOrder, None]] = {}
         self.filters = filters
         self._required: dict[tuple[CuboidView, str], set[int]] = {}
@@ -354,6 +354,8 @@ class CalculationPlan:
             or self._require_periods(view, name, measure)
         ):
             return
+        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Cumulative):
+            measure = replace(measure, calculation=self._over_cells_with_rows(view.cuboid, measure.calculation))
         if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, OTHER_CELLS):
             measure = replace(measure, calculation=self._over_own_cells(view.cuboid, measure.calculation))
         if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Per | ExtremeMember):
@@ -675,6 +677,17 @@ class CalculationPlan:
         self._derive(measure)
         return replace(calculation, of=name)
 
+    def _over_cells_with_rows(self, cuboid: Cuboid, walk: Cumulative) -> Cumulative:
+        """Return a window whose measure, such as a rank, is not compared with the empty cells at which it is read."""
+        steps = (each.calculation for each in built_on([walk.of], self._known) if isinstance(each, CalculatedMeasure))
+        has_added = (cuboid.has_ends or cuboid.window_periods) and not (walk.with_empty or cuboid.windows)
+        if not has_added or not any(isinstance(step, Rank | Siblings | Shift) for step in steps):
+            return walk
+        of = self._known[walk.of]
+        name, alone = f"#with rows {of.name}", Unfiltered(of.name, of.name, None, (), with_rows=True)
+        self._derive(CalculatedMeasure(name, of.kind, of.text, of.type, of.partial, calculation=alone))
+        return replace(walk, of=name)
+
     def _own(self, cuboid: Cuboid, name: str) -> frozenset[str]:
         """Return the applications on which a measure is built, none if a cuboid has only their cells."""
         own = applications_of(name, self._known) if cuboid.applications else frozenset[str]()
@@ -722,7 +735,9 @@ class CalculationPlan:
             last = replace(last, carried=True, before=walk.before, alone=alone, own=walk.own, empty=empty)
         else:
             base, reach = self._find_windowed(cuboid, walk, last.path)
-            last = replace(last, base=base, reach=reach, applications=self._own(cuboid, name)) if reach else last
+            last = replace(last, base=base, reach=reach)
+            if not isinstance(self.measure(base), AggregateMeasure):  # it may have a value in cells of others
+                last = replace(last, applications=self._own(cuboid, name), own_days=walk.merged)
         last = self._last(view, last)
         end = AtEnd(f"#each {name}", self._over_own_cells(cuboid, walk).of if carried else name, last)
         if carried or moves:  # otherwise the measure leaves them behind itself
