@@ -164,6 +164,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "sqlglot": ("engines",),
     "starlette": ("web", "*.http", "login", "mcp", "sql_endpoint", "studio"),
     "typing_extensions": (
+        "database.engine",
         "database.lakes",
         "studio",
         "*.http",

@@ -28,7 +28,6 @@ from app_framework._internal.machine import data_memory_bytes, processors
 from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.database.engine.scratch import ATTACH_SCRATCH, CATALOG
 from app_framework.database.errors import DatabaseError
-from app_framework.database.files.formats import LAKES
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError
@@ -71,7 +70,7 @@ def take_spare_engine(
 
 def _has_small_sources(tables: Sequence[Table]) -> bool:
     sources = [table.source for table in tables if table.source is not None]
-    if any(source.is_remote or source.format in LAKES for source in sources):
+    if any(source.is_remote or source._is_lake for source in sources):
         return False
     try:
         paths = [path for source in sources for path in source.resolve()]

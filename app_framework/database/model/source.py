@@ -53,10 +53,14 @@ class Source:
     catalog: Mapping[str, str] | None = field(default=None, repr=False, hash=False)
 
     def __post_init__(self) -> None:
-        if self.format in LAKES and len(self.files) != 1:
+        if self._is_lake and len(self.files) != 1:
             raise ValueError(f"{self.format} names one table")
         if self.catalog is not None and self.format != "iceberg":
             raise ValueError("catalog is for iceberg")
+
+    @property
+    def _is_lake(self) -> bool:
+        return self.format in LAKES
 
     @property
     def is_remote(self) -> bool:
