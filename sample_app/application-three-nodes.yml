@@ -10,7 +10,6 @@ documents:
 tables:
   gates: {copies: 2}                    # events by gate, such as JFK-B22: every node counts them with an atomic `add`
 database:
-  path: flights.duckdb                  # in the data folder of each node, so that reported flights survive a restart
   tables:
     flights: {source: {where: "origin = '${AIRPORT}'"}}
     notes:                              # follows the documents of the collection Notes, each node those of its airport

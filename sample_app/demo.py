@@ -73,7 +73,8 @@ class DemoNode:
         """The command that starts the node, also after its death. It needs the environment variable AIRPORT."""
         peer = () if self.peer is None else ("--peer", f"127.0.0.1:{self.peer.port}")
         named = ("--name", self.name, "--port", str(self.port), "--data-dir", str(self.folder))
-        return ("af", "node", "start", TARGET, "--profile", "three-nodes", *named, *peer, *self.arguments)
+        stored = f"--database.path={self.folder / 'flights.duckdb'}"  # so that reported flights survive a kill
+        return ("af", "node", "start", TARGET, "--profile", "three-nodes", *named, *peer, stored, *self.arguments)
 
     def start(self) -> None:
         """Start the node in a session of its own, so that only the demo receives a Ctrl+C and passes it on once."""
