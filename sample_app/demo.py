@@ -235,7 +235,7 @@ NYC Ops is running on three nodes, each with the flights out of one airport. Pre
 
 1. Report a flight out of JFK to the node ewr, and ask the node lga for the totals:
 
-  curl {first.url}/ops/flights -H 'content-type: application/json' \\
+  curl -w '\\n' {first.url}/ops/flights -H 'content-type: application/json' \\
     -d '{FLIGHT}'
   {af} query {BY_YEAR} --url {nodes[2].url}
 
