@@ -131,5 +131,6 @@ def test_a_forked_process_has_the_settings_of_its_parent(installer: Installer, t
 
 def test_a_command_needs_no_web_server(installer: Installer, tmp_path: Path) -> None:
     write_files("run-jobs-and-commands.md", tmp_path)
+    (tmp_path / "application.yml").unlink()  # it belongs to the example of schedules, which starts a server
     words = ("af", "exec", "--sql.url=sqlite:///shop.db", "restock", "tea")
     assert installer.install("sql").run(tmp_path, *words) == "tea is in stock\n"
