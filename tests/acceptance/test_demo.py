@@ -105,7 +105,7 @@ def test_the_demo_answers_over_three_nodes_and_names_the_one_that_is_killed(tmp_
             assert flights(url).json()["rows"] == [[336_776]]
         first, second = (step.split("\n\n")[1] for step in re.split(r"\n\d\. ", demo.printed)[1:3])
         assert re.search(r"2014 +JFK +1 +25.0", run_in_shell(first))
-        assert "jfk" in run_in_shell(second.rpartition("\n")[0])
+        assert "jfk" in run_in_shell(second.partition("AIRPORT=")[0])  # without the restart
         until(lambda: flights(nodes["lga"]).status_code == 503, "the killed node is missed", str)
         assert flights(nodes["lga"]).json()["node"] == "jfk"
         os.killpg(demo.process.pid, signal.SIGINT)
