@@ -4,7 +4,7 @@ import pytest
 from click.testing import CliRunner
 
 from app_framework.backup import BackupContent, BackupSource
-from app_framework.cli.commands import backup, restore
+from app_framework.cli.program import program
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
@@ -39,31 +39,31 @@ class Journals(BackupSource):
         return ["it has a blot"] if any("#" in file.read_text() for file in files) else []
 
 
-def call(module, node, *arguments):
-    return CliRunner().invoke(module.command, [*map(str, arguments), "--url", node.addresses["http"]])
+def call(command: str, node, *arguments):
+    return CliRunner().invoke(program, [command, *map(str, arguments), "--url", node.addresses["http"]])
 
 
 def test_full_and_incremental_backups_are_checked_and_restored(tmp_path):
     old, new = Journals({"day book": "abc", "Überträge": "", "drafts": "x"}), Journals({"drafts": "kept"})
     (tmp_path / "photos" / "2026").mkdir(parents=True)
     with WEB.sources(old).run() as node:
-        assert "3 letters" in call(backup, node, "--to", tmp_path).output
+        assert "3 letters" in call("backup", node, "--to", tmp_path).output
         old.texts["day book"] += "de"
         old.texts["drafts"] += "#"
-        assert call(backup, node, "--to", tmp_path, "--incremental").exit_code == 0
-        checked = call(backup, node, "check", tmp_path).output
+        assert call("backup", node, "--to", tmp_path, "--incremental").exit_code == 0
+        checked = call("backup", node, "check", tmp_path).output
     assert "incremental can be restored, 5 letters" in checked
     assert "journals/drafts: DAMAGED: it has a blot" in checked
     assert "photos" not in checked
     with WEB.sources(new).run() as node:
-        assert "journals/drafts" in str(call(restore, node, tmp_path).exception)
+        assert "journals/drafts" in call("restore", node, tmp_path).output
     assert new.texts == {"day book": "abcde", "Überträge": "", "drafts": "kept"}
 
 
 @pytest.mark.parametrize("name", ["..", "a/b", ""])
 def test_a_name_that_is_not_one_folder_is_refused(tmp_path, name):
     with WEB.sources(Journals({name: "abc"})).run() as node:
-        assert "is not a name for a backup" in call(backup, node, "--to", tmp_path / "to").output
+        assert "is not a name for a backup" in call("backup", node, "--to", tmp_path / "to").output
     assert not (tmp_path / "to").exists()
 
 
@@ -77,5 +77,5 @@ def test_two_sources_of_one_kind_stop_the_start():
 def test_the_analytic_database_needs_no_documents(tmp_path):
     runner = ContextRunner(auto=[WebAutoConfiguration, DatabaseAutoConfiguration])
     with runner.properties({"server.port": 0, "database.tables.t.columns.x": "bigint"}).run() as node:
-        assert call(backup, node, "--to", tmp_path).exit_code == 0
-        assert "can be restored, 1 tables, 0 rows" in call(backup, node, "check", tmp_path).output
+        assert call("backup", node, "--to", tmp_path).exit_code == 0
+        assert "can be restored, 1 tables, 0 rows" in call("backup", node, "check", tmp_path).output

@@ -9,7 +9,7 @@ from alembic.config import Config
 from click.testing import CliRunner
 
 from app_framework import Application, component
-from app_framework.cli.commands.messages import command as messages_command
+from app_framework.cli.program import program
 from app_framework.messaging import Messages, on_message
 from app_framework.outbox import tables
 from app_framework.sql import Migrations
@@ -31,7 +31,7 @@ def test_a_dead_letter_holds_back_only_its_key_and_listener(address: str) -> Non
     with make_runner(address, Invoices, Mails).properties(settings).run() as context, Client(context) as client:
 
         def af(*words: object, code: int = 0) -> str:
-            done = CliRunner().invoke(messages_command, [*map(str, words), "--url", context.addresses["http"]])
+            done = CliRunner().invoke(program, ["messages", *map(str, words), "--url", context.addresses["http"]])
             assert done.exit_code == code, done.output
             return done.output
 
