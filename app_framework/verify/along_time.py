@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, cast
 from app_framework.verify.aggregations import COUNTS, NotVerifiedError, aggregated
 from app_framework.verify.cell import Cell, LevelMember
 from app_framework.verify.conditions import NaiveCondition, is_among
-from app_framework.verify.days import Timeline
+from app_framework.verify.days import Timeline, open_ranges
 from app_framework.verify.naive_model import TIMES, NaiveLevel
 from app_framework.verify.periods import NaivePeriod, Window
 
@@ -174,6 +174,8 @@ def _find_way(
         raise NotVerifiedError(f"the members of {level.name} come back, so their order depends on the rows")
     walked = [each for each in path if each not in kept]
     around = statement.ignoring(measure, cell).filtered(lambda each: not each.levels <= {*path})
+    if (calendar := statement.find_calendar(level)) is not None:  # months that are shown without their year
+        around = open_ranges(around, calendar, past=past, future=future)
     return _Way(around.without(walked), walked, kept, path)
 
 

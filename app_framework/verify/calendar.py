@@ -33,6 +33,9 @@ if TYPE_CHECKING:
 DAY, START = "calendar_day", "calendar_start"
 """The columns with the day, and with the beginning of the member of the measure's level to which the day belongs."""
 
+OCCURS = "calendar_occurs"
+"""The column that is false for the midnights which only stand for their day. Tables of days do not have it."""
+
 UNDATED = "'infinity'"
 PREFIX = "calendar of "
 """The beginning of the names of the tables."""
@@ -56,6 +59,7 @@ class NaiveCalendar:
     levels: frozenset[NaiveLevel]  # the columns of the table
     decided: frozenset[NaiveLevel]  # the levels of which each member of `level` has one member, such as its year
     listed: frozenset[NaiveLevel]  # the levels that a calendar table has
+    timed: frozenset[NaiveLevel]  # those that change within a day
     within_days: frozenset[NaiveLevel]  # those of which every day has all members, such as the hour; none along hours
     path: tuple[NaiveLevel, ...]  # `level`, and the levels above it that tell its members apart
     first: str  # the first day with rows, as SQL
@@ -255,6 +259,7 @@ class NaiveCalendars:
             levels=frozenset(levels),
             decided=decided,
             listed=frozenset(date.listed),
+            timed=date.timed,
             within_days=frozenset(e for e in date.timed if e.family not in TIMES and level not in date.timed),
             path=tuple(path),
             first=first,
@@ -353,14 +358,16 @@ class NaiveCalendars:
         name = f"{PREFIX}times {len(self._built) + 1}"
         times = f"SELECT DISTINCT {_day_of(date, is_timed=True)} AS {DAY} FROM {ROWS}"
         for period in periods:
-            times = f"SELECT DISTINCT unnest([{DAY}, {period.after(DAY)}]) AS {DAY} FROM ({times})"
+            moved = f"{period.after(DAY)}, {period.before(DAY)}"
+            times = f"SELECT DISTINCT unnest([{DAY}, {moved}]) AS {DAY} FROM ({times})"
         timed = {
             level.column: f"CASE WHEN isfinite({DAY}) THEN {date.computed[level]} END AS {level.column}"
             for level in date.timed
         }
         self._raw.create(
             name,
-            f"SELECT *, {', '.join(timed.values())} FROM (SELECT times.{DAY}, days.* EXCLUDE ({DAY})"
+            f"SELECT *, {', '.join(timed.values())} FROM (SELECT times.{DAY}, days.* EXCLUDE ({DAY}),"
+            f" times.{DAY} IN ({times}) AS {OCCURS}"
             f" FROM ({times} UNION SELECT {DAY} FROM {named(days)}) AS times"
             f" JOIN {named(days)} AS days ON days.{DAY} = CAST(times.{DAY} AS DATE))",
         )

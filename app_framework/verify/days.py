@@ -19,11 +19,11 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
 from app_framework.verify.aggregations import COUNTS, NotVerifiedError, aggregated
-from app_framework.verify.calendar import DAY, START, UNDATED, NaiveCalendar
+from app_framework.verify.calendar import DAY, OCCURS, START, UNDATED, NaiveCalendar
 from app_framework.verify.cell import Cell, Days, LevelMember
-from app_framework.verify.conditions import NaiveCondition, is_among, without_end
+from app_framework.verify.conditions import is_among, without_end
 from app_framework.verify.naive_model import TIMES, NaiveLevel
-from app_framework.verify.names import named
+from app_framework.verify.names import ROWS, named
 from app_framework.verify.periods import NaivePeriod, Window
 
 if TYPE_CHECKING:
@@ -116,6 +116,8 @@ class Timeline:
         model, calendar = self._statement.model, self.calendar
         if level not in calendar.levels:
             raise NotVerifiedError(f"{level.name} is not a level of the calendar of {calendar.level.name}")
+        if self._cell.levels & calendar.timed - calendar.within_days:
+            raise NotVerifiedError("a shift by members of single times")
         above = [each for each in model.path(level) if each in calendar.levels]
         below = [each for each in model.hierarchies[level.hierarchy] if each in calendar.decided and each not in above]
         inner = [each for each in below if each.family not in TIMES and not (calendar.is_daily and _is_day(each))]
@@ -213,9 +215,11 @@ class Timeline:
         if statement.compares_cells(of, calendar.levels, period) or not calendar.decided >= {*levels}:
             raise NotVerifiedError("a window over a measure that compares periods and reads other ones")
         within = [self._is_reached(whole=False), *(f"{level.column} IS NOT NULL" for level in calendar.path)]
-        within += [member.of(level.column) for level, member in cell.members.items() if level in calendar.levels]
-        within += [each.sql for each in cell.filters if each.levels <= calendar.levels]
+        choosing = calendar.levels - calendar.within_days
+        within += [member.of(level.column) for level, member in cell.members.items() if level in choosing]
+        within += [each.sql for each in cell.filters if each.levels <= choosing]
         within += [f"{DAY} IN (FROM {days.table})" for date, days in cell.days.items() if date == calendar.date]
+        within += [OCCURS] if calendar.timed & {*levels} else []
         every = f"SELECT DISTINCT {_columns(levels)} FROM {self._table} WHERE {' AND '.join(within)}"
         each, both = statement.new_alias(), statement.new_alias()
         found = " OR ".join(statement.find_elsewhere(of, around.at(_members_in(each, levels))))
@@ -248,6 +252,9 @@ class Timeline:
             if self._statement.used & calendar.levels - calendar.decided:
                 raise NotVerifiedError("an earlier period of a measure whose level is longer than the cell or a filter")
             conditions.append(f"{DAY} IN (FROM {around.table})")
+        if not self._is_shown and calendar.level in calendar.timed:
+            is_moved = to_move or around is not None
+            conditions.append(OCCURS if is_moved else f"{DAY} IN (SELECT {calendar.day} FROM {ROWS})")
         if to_move:
             conditions.append(self._is_reached())
         elif not self._is_shown and around is None:  # a shift along years has chosen days up to the end of the last one
@@ -328,14 +335,9 @@ class Timeline:
     def look_past(self, *, future: bool, past: bool = True) -> Cell:
         """Return the cell without its time. A range of finer dates loses only the end that the measure crosses."""
         cell = self._statement.ignoring(self._measure, self._cell).without(self._left)
-        dates = {level for level in self.calendar.levels if level.family in TIMES}
-        left: list[NaiveCondition | None] = []
-        for each in cell.filters:
-            is_range = each.bounds and each.levels <= dates
-            if not each.levels <= self._left:
-                left.append(without_end(each, past=past, future=future) if is_range else each)
+        cell = open_ranges(cell.filtered(lambda e: not e.levels <= self._left), self.calendar, past=past, future=future)
         days = {date: each for date, each in cell.days.items() if date != self.calendar.date}
-        return replace(cell, filters=tuple(filter(None, left)), days=days, is_moved=True)
+        return replace(cell, days=days, is_moved=True)
 
     def write_on(self, day: str, around: Cell, write: Callable[[Cell], str]) -> str:
         """Write something for the cell that shows one day, which is null if there is no such day."""
@@ -381,6 +383,13 @@ _LAST = f"coalesce(max({START}) FILTER (isfinite({START})), max({START}))"
 def _is_day(level: NaiveLevel) -> bool:
     """Return whether a level is computed as the day of the month."""
     return level.sql.replace('"', "").lstrip("(").startswith("day(")
+
+
+def open_ranges(cell: Cell, calendar: NaiveCalendar, *, past: bool, future: bool) -> Cell:
+    """Return a cell whose ranges of dates have lost the ends that a measure crosses."""
+    dates = {level for level in calendar.levels if level.family in TIMES}
+    left = (without_end(e, past=past, future=future) if e.bounds and e.levels <= dates else e for e in cell.filters)
+    return replace(cell, filters=tuple(filter(None, left)))
 
 
 def _members_in(alias: str, levels: Iterable[NaiveLevel]) -> dict[NaiveLevel, LevelMember]:

@@ -100,6 +100,8 @@ class NaiveStatement:
             raise NotVerifiedError("`all-members` of levels that are not stretches of time")
         conditions = [f"{DAY} BETWEEN {' AND '.join(self.find_ends(calendar, Cell({}, self.filters)))}"]
         conditions += [each.sql for each in self.filters if each.levels <= calendar.levels]
+        if calendar.timed & {*levels}:  # the times between two rows are not listed
+            conditions.append(f"{DAY} IN (SELECT {calendar.day} FROM {ROWS})")
         columns = ", ".join(level.column for level in levels)
         return self._text(f"SELECT DISTINCT {columns} FROM {named(calendar.table)} WHERE {' AND '.join(conditions)}")
 

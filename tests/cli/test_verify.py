@@ -66,7 +66,8 @@ def test_a_verification_may_take_longer_than_other_requests(af: Af, tmp_path: Pa
     (tmp_path / "application.yml").write_text(MODEL)
     properties = {"server.port": 0, "server.request-timeout": "3s"}
     with ContextRunner(AUTO).directory(tmp_path).properties(properties).run() as context:
-        assert af("verify", "sales", "--url", context.addresses["http"], "--for", "4s").exit_code == 0
+        done = af("verify", "sales", "--url", context.addresses["http"], "--for", "4s")
+    assert done.exit_code == 0, done.output
 
 
 def test_a_wrong_time_is_refused(af: Af, url: str) -> None:

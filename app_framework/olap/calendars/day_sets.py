@@ -15,7 +15,7 @@ from app_framework.database.model.quoting import literal, quote
 from app_framework.olap.calendars.checks import write_is_period
 from app_framework.olap.calendars.levels import decides, is_date, tells_time
 from app_framework.olap.calendars.placeholders import write_is_ordinary, write_is_placeholder
-from app_framework.olap.calendars.table import COUNTS, HAS_FACTS, NUMBER, TIME, UNDATED, Calendar
+from app_framework.olap.calendars.table import COUNTS, DATE, HAS_FACTS, NUMBER, TIME, UNDATED, Calendar
 from app_framework.olap.model.calculation import DateShift, LastMember
 from app_framework.olap.model.dimension import Level
 
@@ -111,6 +111,7 @@ def write_pairs(
     days, reach = tables
     if move.period is None:
         days, same = f"({_write_positions(calendar, move, days)})", _match_positions(calendar, move, is_single)
+        same += ["t.since_midnight = s.since_midnight"] if calendar.has_times else []
     elif is_single:
         same = [f"s.{TIME} = {calendar.write_move(f't.{TIME}', move.period, back=True)}"]
     else:
@@ -121,6 +122,14 @@ def write_pairs(
     within = " AND ".join(map(write_is_reached, "ts"))
     columns = ", ".join([f"t.{NUMBER}", f"s.{NUMBER} AS {READ}", *(f"r.{name}" for name in apart)])
     return f"SELECT {columns}\nFROM {days} AS t JOIN {days} AS s ON {' AND '.join(same)}\nJOIN {reach} AS r ON {within}"
+
+
+def write_shifted_times(calendar: Calendar, move: DateShift, days: str) -> str:
+    """Write the single times of a calendar, and the same times on the days to which a shift by members leads."""
+    placed, same = _write_positions(calendar, move, days), _match_positions(calendar, move, is_single=False)
+    time = f"CAST(CAST(t.{TIME} AS DATE) + s.since_midnight AS {calendar.clock[-1].type.sql})"
+    targets = f"SELECT DISTINCT ON ({DATE}) * FROM ({placed})"
+    return f"SELECT {TIME} FROM {days} UNION SELECT {time} FROM ({targets}) AS t JOIN ({placed}) AS s ON {_all(same)}"
 
 
 def chain_pairs(outer: str, inner: str, apart: Sequence[str], carried: Sequence[str]) -> str:
@@ -175,6 +184,10 @@ def _write_positions(calendar: Calendar, move: DateShift, days: str) -> str:
         position = f"CASE WHEN {repeats} THEN CAST({column} AS VARCHAR) ELSE CAST({counted} AS VARCHAR) END"
         sql = f"SELECT *, {position} AS position{depth} FROM ({sql})"
     finest = f"OVER (PARTITION BY run{len(between)})"
+    if calendar.has_times:
+        first, last = (f"{end}({DATE}) {finest}" for end in ("min", "max"))
+        since = f"CAST({TIME} AS TIMESTAMP) - {DATE} AS since_midnight"
+        return f"SELECT *, {DATE} - {first} AS day, {last} - {first} + 1 AS days, {since} FROM ({sql})"
     return f"SELECT *, {NUMBER} - min({NUMBER}) {finest} AS day, count(*) {finest} AS days FROM ({sql})"
 
 
@@ -193,7 +206,7 @@ def _match_positions(calendar: Calendar, move: DateShift, is_single: bool) -> li
     if is_single:
         return [*same, "t.day = s.day"]
     # So it does along days, as with `P1M`. The fifth week of a retail period has no partner in one of four weeks.
-    is_month = f"t.{TIME} = last_day(t.{TIME}) AND s.days - t.days <= {_MONTHS_DIFFER_MAX}"
+    is_month = f"CAST(t.{TIME} AS DATE) = last_day(t.{TIME}) AND s.days - t.days <= {_MONTHS_DIFFER_MAX}"
     return [*same, f"(t.day = s.day OR ({nearest} AND {is_month}))"]
 
 

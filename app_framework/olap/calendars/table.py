@@ -36,6 +36,8 @@ from app_framework.olap.model.dimension import Condition, Level, shown
 
 TIME = quote("#time")
 """The column with the time of a row: its date, or the first day of its month. Null for facts without a date."""
+DATE = f"CAST({TIME} AS DATE)"
+"""The SQL of its date, also in a calendar of single times."""
 NUMBER = quote("#number")
 """The column that numbers the rows in the order of time."""
 UNDATED = 2**40
@@ -97,6 +99,16 @@ class Calendar:
     def is_exact(self) -> bool:
         """Whether there is one row for each time, so that times can be added and moved."""
         return bool(self.clock) and all(each in self.clock or decides(self.clock, each) for each in self.levels)
+
+    @property
+    def has_times(self) -> bool:
+        """Whether its rows are single times."""
+        return self.is_exact and self.clock[-1].timed
+
+    @property
+    def has_all_days(self) -> bool:
+        """Whether it also has the days without facts. Among single times, a midnight stands for its day."""
+        return self.is_exact and not self.path[-1].timed
 
     @property
     def listed(self) -> tuple[Level, ...]:
@@ -166,6 +178,7 @@ def write_calendar(
     facts: tuple[str, Columns],
     listed: tuple[str, Columns] | None,
     write_filter: Callable[[Condition], str],
+    times: str = "with_facts",
 ) -> str:
     """Write the calendar.
 
@@ -174,6 +187,7 @@ def write_calendar(
         facts: the table with the members that facts have, and its columns.
         listed: the same for the calendar table, if there is one.
         write_filter: writes a condition on the days `t`, and binds its values.
+        times: the table with the single times that it needs, if these are more than those of the facts.
     """
     tables = {"with_facts": _write_members(calendar, calendar.levels, *facts)}
     days = f"SELECT *, true AS {HAS_FACTS}, true AS {COUNTS} FROM with_facts"
@@ -186,9 +200,9 @@ def write_calendar(
     if calendar.selected:
         tables["selected"] = f"SELECT 1 FROM with_facts AS t WHERE {write_passes()}"
     if calendar.is_exact:
-        if not calendar.clock[-1].timed:
+        if calendar.has_all_days:
             tables["ends"] = _write_ends(calendar, is_listed=listed is not None)
-        tables["without_facts"] = _write_days_without_facts(calendar, is_listed=listed is not None)
+        tables["without_facts"] = _write_days_without_facts(calendar, times, is_listed=listed is not None)
         if listed is not None and any(level.period.is_doubtful for level in calendar.listed):
             days += f" WHERE (SELECT count(*) FROM ({_check_table(calendar)})) >= 0"
         days = _fill_gaps(calendar, f"{days}\nUNION ALL BY NAME\nSELECT * FROM without_facts")
@@ -230,13 +244,14 @@ def _write_members(calendar: Calendar, levels: Sequence[Level], table: str, colu
     return f"SELECT {', '.join(found)}, {time} AS {TIME} FROM {table} GROUP BY ALL"
 
 
-def _write_days_without_facts(calendar: Calendar, *, is_listed: bool) -> str:
+def _write_days_without_facts(calendar: Calendar, needed: str, *, is_listed: bool) -> str:
     """Write the other times, with the members that can be computed or read from the calendar table."""
     clock = calendar.clock[-1]
-    if clock.timed:
-        times, counts = _write_moved_times(calendar), "false"
-    else:
-        times, counts = _write_series(calendar)
+    single = _write_moved_times(calendar, needed) if clock.timed else ""
+    times, counts = _write_series(calendar) if calendar.has_all_days else (single, "false")
+    if calendar.has_all_days and clock.timed:
+        midnights = f'SELECT CAST("#day" AS {clock.type.sql}) FROM ({times})'
+        times = f"FROM ({single} UNION {midnights}), ends"
     computed = [level for level in calendar.levels if _is_computed(level, calendar)]
     columns = [f"CAST({level.of_day} AS {level.type.sql}) AS {calendar.column(level)}" for level in computed]
     columns += [f"{DAY} AS {TIME}", f"false AS {HAS_FACTS}", f"{counts} AS {COUNTS}"]
@@ -261,7 +276,7 @@ def _write_ends(calendar: Calendar, *, is_listed: bool) -> str:
         ahead = f"make_date(least(greatest({', '.join(years)}) + {_YEARS_AHEAD}, {LAST_DAY.year}), 12, 31)"
         horizon = f"CASE WHEN EXISTS (FROM selected) THEN high ELSE {ahead} END"
     ends = f"least({', '.join(low)}) AS low, greatest({', '.join(high)}) AS high, {listed} AS listed"
-    facts = f"SELECT {TIME} FROM with_facts QUALIFY {write_is_ordinary(TIME)}"
+    facts = f"SELECT {DATE} AS {TIME} FROM with_facts QUALIFY {write_is_ordinary(TIME)}"
     return f"SELECT *, {horizon} AS horizon FROM (SELECT {ends} FROM ({facts}))"
 
 
@@ -280,15 +295,15 @@ def _cut_after_selected(calendar: Calendar, days: str, passes: str) -> str:
     A filter that still selects days in the last year before the horizon, such as one on April, has no end of its own.
     It ends with the calendar table.
     """
-    first, last = (f"{end}({TIME}) FILTER ({_PASSES}) OVER ()" for end in ("min", "max"))
-    in_table = f"max({TIME}) FILTER ({_PASSES} AND {TIME} <= listed) OVER ()"
+    first, last = (f"{end}({DATE}) FILTER ({_PASSES}) OVER ()" for end in ("min", "max"))
+    in_table = f"max({DATE}) FILTER ({_PASSES} AND {DATE} <= listed) OVER ()"
     end = f"CASE WHEN {last} < horizon - {_MARGIN_DAYS} THEN {last} ELSE {in_table} END"
     end = f"greatest(high, CASE WHEN horizon > high AND {first} > high THEN {end} END) AS {_END}"
     marked = f"SELECT *, {TIME} >= low AND {passes} AS {_PASSES} FROM ({days}) AS t, ends"
-    counts = f"{COUNTS} OR ({TIME} > high AND {TIME} <= {_END}) AS {COUNTS}"
+    counts = f"{COUNTS} OR ({DATE} > high AND {DATE} <= {_END}) AS {COUNTS}"
     return (
         f"SELECT * EXCLUDE (low, high, listed, horizon, {_PASSES}, {_END}) REPLACE ({counts})"
-        f"\nFROM (SELECT *, {end} FROM ({marked}))\nWHERE {HAS_FACTS} OR {TIME} <= {_END} + {calendar.margin}"
+        f"\nFROM (SELECT *, {end} FROM ({marked}))\nWHERE {HAS_FACTS} OR {DATE} <= {_END} + {calendar.margin}"
     )
 
 
@@ -311,9 +326,9 @@ def _write_months_without_facts(calendar: Calendar, levels: Mapping[str, Level])
     return f"SELECT *, false AS {HAS_FACTS}, true AS {COUNTS} FROM ({added})"
 
 
-def _write_moved_times(calendar: Calendar) -> str:
+def _write_moved_times(calendar: Calendar, needed: str) -> str:
     """Write the times to and from which shifts lead. There are too many times to list those between the facts."""
-    times = f'SELECT {TIME} AS "#day" FROM with_facts WHERE {TIME} IS NOT NULL'
+    times = f'SELECT {TIME} AS "#day" FROM {needed} WHERE {TIME} IS NOT NULL'
     for period in (move.period for move in reversed(calendar.moves) if move.period is not None):
         moved = ", ".join(calendar.write_move('"#day"', period, back=back) for back in (False, True))
         times = f'SELECT DISTINCT unnest(["#day", {moved}]) AS "#day" FROM ({times})'

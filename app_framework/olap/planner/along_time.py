@@ -91,7 +91,7 @@ class TimePlanner:
         if selected and way.date:
             read += [level for one in selected for level in read_by(one)]
             wider = Calendar.of(path, read, moves, asked, forward=forward, in_time=in_time)
-            if (wider.is_exact and not wider.clock[-1].timed) or (wider.listed and not wider.clock):
+            if wider.has_all_days or (wider.listed and not wider.clock):
                 calendar = replace(wider, selected=tuple(selected))
         slicing = [key.level for key in cuboid.keys if key.level.slicing]
         facts = self._list_members(cuboid, [*calendar.levels, *slicing])

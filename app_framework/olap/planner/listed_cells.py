@@ -22,10 +22,18 @@ def find_finer(plan: CalculationPlan, cuboid: Cuboid) -> Cuboid | None:
         is_finer = other in computed and _has_all_rows(other) and levels <= {key.level for key in other.keys}
         if is_finer and _name_rows(plan, other) == _name_rows(plan, cuboid):
             # Cells that are listed from single days wait for these and for a calendar, which is made from cells apart.
-            twin = plan.find_moved_twin(other)
-            if twin is None or (cuboid.apart <= other.apart and plan.needs(plan.rows_of(twin)).aggregates):
+            twin = _find_moved_source(plan, other)
+            if twin is None or (cuboid.apart <= twin.apart and plan.needs(plan.rows_of(twin)).aggregates):
                 return other
     return None
+
+
+def _find_moved_source(plan: CalculationPlan, cuboid: Cuboid) -> Cuboid | None:
+    """Return the moved cuboid from whose single days the cells of a cuboid are listed, also by way of finer ones."""
+    if (twin := plan.find_moved_twin(cuboid)) is not None:
+        return twin
+    finer = find_finer(plan, cuboid)
+    return None if finer is None else _find_moved_source(plan, finer)
 
 
 def _name_rows(plan: CalculationPlan, cuboid: Cuboid) -> object:

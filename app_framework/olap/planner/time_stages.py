@@ -24,6 +24,7 @@ from app_framework.olap.calendars.day_sets import (
     write_pairs,
     write_places,
     write_reach,
+    write_shifted_times,
     write_starts,
 )
 from app_framework.olap.calendars.days import DayTable, valued_column
@@ -82,7 +83,13 @@ class TimeStageWriter:
             if source in self.known:
                 return self.known[source].write_table(self.where.bind)
             tables = read(source.facts), read(source.listed) if source.listed else None
-            return write_calendar(source.calendar, *tables, self.where.over(CalendarRows(source.calendar, {})).write)
+            calendar, write_filter = source.calendar, self.where.over(CalendarRows(source.calendar, {})).write
+            days = write_calendar(calendar, *tables, write_filter)
+            # Only a finished calendar tells where a shift by members leads.
+            for move in (each for each in reversed(calendar.moves) if each.members and calendar.has_times):
+                times = self.add("times", write_shifted_times(calendar, move, self.add("days", days)))
+                days = write_calendar(calendar, *tables, write_filter, times)
+            return days
 
         return self._add_once("days", source, write)
 
