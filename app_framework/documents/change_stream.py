@@ -24,7 +24,8 @@ WHERE l.partition=? AND l.sequence>? ORDER BY l.sequence LIMIT ?"""
 
 def position_of(database: DocumentDatabase) -> ChangeVector:
     """Return the position after everything that a replica has now."""
-    return database.file.known
+    known, restarts = database.file.knowledge
+    return restarts.mark(known)
 
 
 async def changes_after(
@@ -74,18 +75,20 @@ def _read(database: DocumentDatabase, position: ChangeVector) -> tuple[list[Docu
     log = database.file.log
     with database.file.snapshot() as connection:
         meta = dict(connection.execute("SELECT name, value FROM meta"))
+        restarts = database.file.restarts_in(connection)
+        position = restarts.rewind(position)
         base, _, known_then = meta["base"].partition(" ")
         if position[log] < int(base) and len(position) and position.covers(ChangeVector.parse(known_then)):
             position = position.advance(log, int(base))  # the file began as a copy, and the client knows all of it
         rows = connection.execute(_ROWS, (PARTITION, position[log], ROWS_AT_ONCE)).fetchall()
     found = []
     for sequence, key, text, collection, is_gone, state in rows:
-        position = position.advance(log, sequence)
+        position = restarts.mark(position.advance(log, sequence))
         if key is not None:
             is_conflicted = bool(is_gone) and state == CONFLICTED
             is_deleted = bool(is_gone) and not is_conflicted
             found.append(DocumentChange(key, collection, text, is_deleted, is_conflicted, position=str(position)))
     if len(rows) < ROWS_AT_ONCE:  # then everything that this replica knew at this moment is known
         position = position.merge(ChangeVector.parse(meta["seen"]).advance(log, int(meta["end"])))
-        return found, position, True
+        return found, restarts.mark(position), True
     return found, position, False

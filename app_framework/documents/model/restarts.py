@@ -25,6 +25,8 @@ RESTARTS_MAX = 16
 """The number of restarts that are remembered of each log."""
 IN_CURSORS = "restarts:"
 """Begins the key under which a reader that is no replica keeps its restarts. Version 0.3 ignores such a cursor."""
+MARK = ".restart"
+"""Ends the entries of a reader's vector that hold the time of a log's last restart. To version 0.3 they are logs."""
 
 
 class Fork(NamedTuple):
@@ -63,6 +65,28 @@ class Restarts:
         logs = {log: number for log, number in cursors.items() if not log.startswith(IN_CURSORS)}
         return logs | {f"{IN_CURSORS}{self.merge(Restarts.of_reader(cursors))}": 0}
 
+    def mark(self, position: ChangeVector) -> ChangeVector:
+        """Return the position of a reader together with these restarts, which tell what its numbers mean."""
+        times = {log + MARK: time_ms for log, time_ms, _ in self.entries if position[log]}
+        return position.merge(ChangeVector(times)) if times else position
+
+    def find_reused(self, position: ChangeVector) -> dict[str, int]:
+        """Return the logs that have given out numbers of a marked position again, with their last unambiguous one."""
+        unknown = [(after, log) for log, time_ms, after in self.entries if time_ms > position[log + MARK]]
+        return {log: after for after, log in sorted(unknown, reverse=True) if position[log] > after}
+
+    def rewind(self, position: ChangeVector) -> ChangeVector:
+        """Return a marked position without the numbers that may mean other changes to a replica with these restarts.
+
+        >>> restarts = NO_RESTARTS.add("A-x1", after=4, now_ms=1_000)
+        >>> str(position := restarts.rewind(ChangeVector.parse("A:7-x1,C:5-k9")))
+        'A:4-x1,A:1000-x1.restart,C:5-k9'
+        >>> restarts.rewind(position.advance("A-x1", 6))["A-x1"], str(NO_RESTARTS.rewind(position))
+        (6, 'C:5-k9')
+        """
+        numbers = {log: number for log, number in remove_marks(position) if position[log + MARK] <= self._last_ms(log)}
+        return self.mark(ChangeVector(numbers | self.find_reused(position)))
+
     def add(self, log: str, *, after: int, now_ms: int) -> Restarts:
         """Return these restarts with a new one."""
         return self.merge(Restarts(((log, max(now_ms, self._last_ms(log) + 1), after),)))
@@ -99,3 +123,13 @@ class Restarts:
 
 
 NO_RESTARTS = Restarts(())
+
+
+def remove_marks(position: ChangeVector) -> ChangeVector:
+    """Return only the changes of a marked position."""
+    return position.only(log for log, _ in position if not log.endswith(MARK))
+
+
+def select_marks(position: ChangeVector) -> ChangeVector:
+    """Return only the marks of a position."""
+    return position.only(log for log, _ in position if log.endswith(MARK))

@@ -918,7 +918,8 @@ class DatabaseFile:
         known = ChangeVector.parse(meta["seen"]).advance(self.log, end)
         ours, theirs = Restarts.parse(meta.get("restarts", "")), Restarts.of_reader(cursors)
         # Replicas rename lost changes themselves. Another reader would skip the new ones that have the same numbers.
-        if theirs is not None and (ours.forks(theirs, seen, own=self.log) or theirs.forks(ours, known, own=self.log)):
+        read_here = self.log if cursors.get(self.log, 0) >= seen[self.log] else ""
+        if theirs is not None and (ours.forks(theirs, seen, own=read_here) or theirs.forks(ours, known, own=self.log)):
             raise OutdatedReplicaError
         return Page(self.log, end, known, self._items(connection, after, seen), ours)
 

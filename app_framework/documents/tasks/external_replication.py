@@ -16,6 +16,7 @@ from urllib.parse import quote
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.model.query import DocumentQuery
+from app_framework.documents.model.restarts import Restarts, remove_marks, select_marks
 from app_framework.documents.replication.wire import page_chunks
 from app_framework.documents.search.results import QUERY_THREADS
 from app_framework.documents.storage.database_file import ChangedDocument, DatabaseFile, Item, Page, Pull
@@ -41,6 +42,7 @@ class ReplicationBatch:
     documents: int
     progress: ReadDocuments  # the progress when they are stored there
     is_last: bool  # whether there are no further ones
+    restarts: Restarts  # those that the file knew
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +91,11 @@ class ReplicationSender:
         ):
             former = self._read(database.file, progress, position)
         batch = await former.content
+        if any(batch.restarts.find_reused(span.known) for span in record.progress.spans):
+            raise DeliveryError(
+                "nodes with earlier disks have used the numbers of changes that the destination already has, "
+                "so it would skip the new ones; replicate into a new database"
+            )
         if not batch.is_last:
             self._next = self._read(database.file, batch.progress, position)
         known = batch.progress.known if self.query == DocumentQuery() else EMPTY
@@ -97,7 +104,10 @@ class ReplicationSender:
             position = DestinationState(position.url, position.replica, ChangeVector.parse(str(answer["known"])))
         # While there is more, its answer is the newest position. Later, others may have sent the same documents.
         self._position = None if batch.is_last else position
-        return record.sent(batch.progress, batch.documents, now, replica=position.replica), batch.is_last
+        # A replica that has been away may not know all restarts yet.
+        marks = EMPTY.merge(*(select_marks(span.known) for span in record.progress.spans))
+        progress = batch.progress.map_known(lambda each: batch.restarts.mark(each).merge(marks) if each else each)
+        return record.sent(progress, batch.documents, now, replica=position.replica), batch.is_last
 
     def _read(self, file: DatabaseFile, progress: ReadDocuments, position: DestinationState) -> NextBatch:
         """Begin to read documents. What the destination gets meanwhile is at most sent twice."""
@@ -112,11 +122,12 @@ class ReplicationSender:
 
         A replica may lack documents that another one of its database had accepted, before it was lost.
         """
+        progress = record.progress.map_known(remove_marks)
         if self.query != DocumentQuery():
-            return record.progress
-        known = record.progress.known
+            return progress
+        known = progress.known
         if position.known.covers(known) and position.replica == record.replica:
-            return record.progress
+            return progress
         return ReadDocuments.begin(known.common(position.known))
 
     async def _find(self) -> DestinationState:
@@ -207,7 +218,7 @@ def read_for_replica(
             if count >= DOCUMENTS_MAX or chars >= CHARS_MAX:
                 last = id_
                 break
-        after = progress.after(last, reader.known)
+        after, restarts = progress.after(last, reader.known), file.restarts_in(connection)
     seen = after.known if query == DocumentQuery() else EMPTY
     content = b"".join(page_chunks(Page(file.log, 0, seen, items)))
-    return ReplicationBatch(content, count, after, is_last=last is None)
+    return ReplicationBatch(content, count, after, is_last=last is None, restarts=restarts)

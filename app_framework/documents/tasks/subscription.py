@@ -20,7 +20,7 @@ import base64
 import binascii
 import functools
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, fields, replace
 from decimal import Decimal
 from typing import Any, Self
@@ -89,6 +89,10 @@ class ReadDocuments:
             spans += self.spans[number:]
             break
         return ReadDocuments(tuple(_joined(spans)))
+
+    def map_known(self, change: Callable[[ChangeVector], ChangeVector]) -> ReadDocuments:
+        """Return the progress with another vector in each range."""
+        return ReadDocuments(tuple(IdRange(span.last, change(span.known)) for span in self.spans))
 
     def as_json(self) -> list[list[str | None]]:
         """Return the progress for a record or a token."""

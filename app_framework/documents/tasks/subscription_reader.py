@@ -12,6 +12,7 @@ from typing import Literal
 
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.model.query import DocumentQuery
+from app_framework.documents.model.restarts import Restarts
 from app_framework.documents.search.sql import Parameters, add_functions, fulfils, in_collection
 from app_framework.documents.storage.database_file import CONFLICTED, PARTITION, SINGLE, DatabaseFile
 from app_framework.documents.storage.document import metadata_text, with_metadata
@@ -68,17 +69,19 @@ def read_batch(
         wanted: whether deletions belong to it, too. A deleted document is an object with only `@metadata`, in which
             `@deleted` is true.
     """
-    until_s = time.monotonic() + time_s
+    until_s, unconfirmed = time.monotonic() + time_s, file.unconfirmed
     with file.snapshot() as connection:
         reader = NewDocuments(connection, file.log, query, wanted=wanted)
+        restarts = file.restarts_in(connection)
+        progress, known = _rewind(progress, file.log, unconfirmed, restarts), restarts.mark(reader.known)
         documents: list[str] = []
         for id_, text in reader.documents(progress):
             if text:
                 documents.append(text)
                 chars_max -= len(text)
             if len(documents) >= size or chars_max <= 0 or time.monotonic() > until_s:
-                return SubscriptionBatch(tuple(documents), progress.after(id_, reader.known), is_last=False)
-        return SubscriptionBatch(tuple(documents), progress.after(None, reader.known), is_last=True)
+                return SubscriptionBatch(tuple(documents), progress.after(id_, known), is_last=False)
+        return SubscriptionBatch(tuple(documents), progress.after(None, known), is_last=True)
 
 
 def count_new(
@@ -89,8 +92,9 @@ def count_new(
     Among many changes, it also counts those that came from other nodes and are processed. This reads the file, so call
     it in a thread. See `read_batch`.
     """
-    until_s = time.monotonic() + time_s
+    until_s, unconfirmed = time.monotonic() + time_s, file.unconfirmed
     with file.snapshot() as connection:
+        progress = _rewind(progress, file.log, unconfirmed, file.restarts_in(connection))
         connection.set_progress_handler(lambda: time.monotonic() > until_s, STEPS_AT_ONCE)
         try:
             return NewDocuments(connection, file.log, query, wanted=wanted).count(progress)
@@ -98,6 +102,18 @@ def count_new(
             return None
         finally:
             connection.set_progress_handler(None, 0)
+
+
+def _rewind(progress: ReadDocuments, log: str, unconfirmed: int | None, restarts: Restarts) -> ReadDocuments:
+    """Return the progress without the numbers that nodes with earlier disks have given out again."""
+
+    def rewind(known: ChangeVector) -> ChangeVector:
+        # This file may be an earlier one, too, before it has recorded its own restart.
+        if unconfirmed is not None and restarts.find_reused(known):
+            known = ChangeVector({**dict(known), log: min(known[log], unconfirmed)})
+        return restarts.rewind(known)
+
+    return progress.map_known(rewind)
 
 
 class NewDocuments:

@@ -1,0 +1,147 @@
+"""Two nodes get earlier disks back and use change numbers again, while the third one is away with the lost changes."""
+
+import asyncio
+import io
+import json
+from contextlib import aclosing, asynccontextmanager
+from types import SimpleNamespace
+
+import pytest
+
+from app_framework.documents.change_stream import changes_after, position_of
+from app_framework.documents.errors import OutdatedReplicaError
+from app_framework.documents.model.change_vector import EMPTY
+from app_framework.documents.model.query import DocumentQuery
+from app_framework.documents.storage.document import change_of
+from app_framework.documents.tasks.definition import ReplicationTarget
+from app_framework.documents.tasks.errors import DeliveryError
+from app_framework.documents.tasks.external_replication import ReplicationSender
+from app_framework.documents.tasks.outgoing_http import HttpAnswer
+from app_framework.documents.tasks.record import TaskRecord
+from app_framework.documents.tasks.replication_receiver import take_page
+from app_framework.documents.tasks.subscriptions import Subscriptions
+from tests.documents.placement.test_records import Nodes
+from tests.documents.replication.test_earlier_folders import has, snapshot, stop_all
+from tests.tables.hive import hive, simulate
+
+LOST, NEW = ([f"{name}/{number}" for number in range(3)] for name in ("lost", "new"))
+
+
+async def put(nodes, ids):
+    for id_ in ids:
+        await nodes.databases["a"]["Shop"].write([change_of(id_, b"{}")])
+    await nodes.until(lambda: has(nodes, "Shop", ids[-1]), 60)
+
+
+async def start(nodes, names):
+    for name in names:
+        await nodes.start(name)
+    await asyncio.sleep(10)
+
+
+@asynccontextmanager
+async def prepare(folder, *, is_restored=True):
+    """Yield the nodes with the changes that will be lost, and a function that goes on without the third node."""
+    async with hive(folder, "abc") as nodes:
+        await nodes.databases["a"].create("Shop", nodes=["a", "b", "c"])
+        await put(nodes, ["first/1"])
+        await asyncio.sleep(10)
+        await stop_all(nodes)
+        restore = await snapshot(nodes, "ab")
+        ages = await nodes.store.entries("folders")
+        await start(nodes, "abc")
+        await put(nodes, LOST)
+
+        async def go_on():
+            await stop_all(nodes)
+            if is_restored:
+                restore()
+                for entry in ages:  # the decisions of a majority return with its disks
+                    await nodes.store.update(entry.key, entry.value, (await nodes.store.get(entry.key)).revision)
+            await start(nodes, "ab")
+            await put(nodes, NEW)
+
+        yield nodes, go_on
+
+
+@pytest.mark.parametrize("is_restored", [True, False])
+@pytest.mark.parametrize("node", "ab")
+def test_a_subscription_gets_the_new_documents_once(tmp_path, node, is_restored):
+    async def receive(databases):
+        subscriptions = Subscriptions(databases)
+        batch = await subscriptions.next_batch("Shop", "all", "worker")
+        await subscriptions.keep("Shop", "all", "worker", acknowledge=batch.token)
+        return [json.loads(each)["@metadata"]["@id"] for each in batch.documents]
+
+    async def main():
+        async with prepare(tmp_path, is_restored=is_restored) as (nodes, go_on):
+            await Subscriptions(nodes.databases["c"]).create("Shop", "all", {})
+            assert await receive(nodes.databases["c"]) == ["first/1", *LOST]
+            await go_on()
+            assert await receive(nodes.databases[node]) == NEW
+            assert await receive(nodes.databases[node]) == []
+
+    simulate(main)
+
+
+@pytest.mark.parametrize("is_restored", [True, False])
+@pytest.mark.parametrize("node", "ab")
+def test_a_reader_of_changes_gets_the_new_ones_once(tmp_path, node, is_restored):
+    async def read(databases, position):
+        async with aclosing(changes_after(databases["Shop"], position, idle_s=1)) as pages:
+            changes, position = await anext(pages)
+        return [change.id for change in changes], position
+
+    async def main():
+        async with prepare(tmp_path, is_restored=is_restored) as (nodes, go_on):
+            position = position_of(nodes.databases[node]["Shop"])
+            await go_on()
+            ids, position = await read(nodes.databases[node], position)
+            assert ids == NEW
+            assert (await read(nodes.databases[node], position))[0] == []
+
+    simulate(main)
+
+
+@pytest.mark.parametrize("is_restored", [True, False])
+def test_a_replication_to_another_database_stops_rather_than_skip_them(tmp_path, is_restored):
+    async def replicate(source, copy, record):
+        async def answer(method, url, *, content, **_):
+            if method == "POST":
+                await take_page(copy, io.BytesIO(content))
+            return HttpAnswer(200, json.dumps({"replica": copy.file.log, "known": str(copy.file.known)}).encode())
+
+        sender = ReplicationSender(ReplicationTarget(("there",), "Copy"), DocumentQuery(), SimpleNamespace(send=answer))
+        return (await sender.send(source["Shop"], record, ""))[0]
+
+    async def main():
+        async with prepare(tmp_path, is_restored=is_restored) as (nodes, go_on), Nodes(tmp_path).alone("z") as there:
+            await there.create("Copy")
+            record = await replicate(nodes.databases["c"], there["Copy"], TaskRecord("copy", {}))
+            await go_on()
+            if is_restored:
+                with pytest.raises(DeliveryError, match="earlier disks"):
+                    await replicate(nodes.databases["b"], there["Copy"], record)
+            else:
+                for node in "bab":
+                    record = await replicate(nodes.databases[node], there["Copy"], record)
+                assert record.documents == 1 + len(LOST) + len(NEW)
+                assert (
+                    there["Copy"].file.known.only(dict(record.progress.known))
+                    == nodes.databases["b"]["Shop"].file.known
+                )
+
+    simulate(main)
+
+
+@pytest.mark.parametrize("node", "ab")
+def test_a_feed_begins_again_also_on_the_node_that_used_its_numbers_twice(tmp_path, node):
+    async def main():
+        async with prepare(tmp_path) as (nodes, go_on):
+            with nodes.databases["c"]["Shop"].file.changes({}, EMPTY) as page:
+                position = page.advance({}), page.seen.only([nodes.databases["a"]["Shop"].file.log])
+            await go_on()
+            with pytest.raises(OutdatedReplicaError), nodes.databases[node]["Shop"].file.changes(*position):
+                pass
+
+    simulate(main)
