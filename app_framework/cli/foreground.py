@@ -14,7 +14,7 @@ from app_framework.cli.selection import Selection
 
 if TYPE_CHECKING:
     from app_framework.boot import Application, ApplicationContext
-    from app_framework.cli.reload import ReloaderLink
+    from app_framework.cli.reload.reloader import ReloaderLink
 
 READY_FILE: Callable[[Callable[..., Any]], Callable[..., Any]] = click.option(
     "--ready-file",

@@ -22,9 +22,9 @@ from typing import Any
 
 import pytest
 
-from app_framework.cli import reload
-from app_framework.cli.reload_ports import OpenPorts
-from app_framework.cli.source_files import SourceFiles
+from app_framework.cli.reload import reloader as reload
+from app_framework.cli.reload.ports import OpenPorts
+from app_framework.cli.reload.source_files import SourceFiles
 from tests.cli.test_run import DEADLINE_S
 
 MAIN = """

@@ -9,11 +9,11 @@ import pytest
 
 from app_framework.cli.commands.shell import _reader
 from app_framework.cli.connection import Connection
-from app_framework.cli.documents import query_of
-from app_framework.cli.entries import Entries
 from app_framework.cli.failures import CommandError
 from app_framework.cli.query_words import definitions
-from app_framework.cli.shell import Shell
+from app_framework.cli.shell.documents import query_of
+from app_framework.cli.shell.entries import Entries
+from app_framework.cli.shell.interpreter import Shell
 
 TABLE: Any = None
 

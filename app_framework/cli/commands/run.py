@@ -26,13 +26,13 @@ def command(selection: Selection, ready_file: Path | None, reload: bool, reload_
     if selection.overlooks_main and reload_socket is None:
         say(selection.suggest_main())
     if reload:
-        from app_framework.cli.reload import Reloader
+        from app_framework.cli.reload.reloader import Reloader
 
         given = sys.argv[sys.argv.index("run") + 1 :]
         raise click.exceptions.Exit(Reloader([each for each in given if each != "--reload"], Path.cwd()).run())
     reloader = None
     if reload_socket is not None:
-        from app_framework.cli.reload import ReloaderLink
+        from app_framework.cli.reload.reloader import ReloaderLink
 
         reloader = ReloaderLink(reload_socket)
         reloader.wait_until_read()

@@ -13,7 +13,7 @@ from app_framework.cli.cluster_call import cluster_call
 from app_framework.cli.connection import Connection, connecting
 from app_framework.cli.failures import report
 from app_framework.cli.output import say
-from app_framework.cli.shell import COMMANDS, ExitShellError, Shell
+from app_framework.cli.shell.interpreter import COMMANDS, ExitShellError, Shell
 
 FAILED = 1
 

@@ -31,8 +31,8 @@ from typing import TYPE_CHECKING, Any
 
 from app_framework._internal import listening
 from app_framework.cli.output import say
-from app_framework.cli.reload_ports import OpenPorts
-from app_framework.cli.source_files import SourceFiles
+from app_framework.cli.reload.ports import OpenPorts
+from app_framework.cli.reload.source_files import SourceFiles
 
 if TYPE_CHECKING:
     from app_framework.boot import ApplicationContext

@@ -15,11 +15,11 @@ from urllib.parse import quote
 
 from app_framework.cli.cluster_text import node_line, nodes_table, status_lines
 from app_framework.cli.connection import Connection
-from app_framework.cli.documents import Documents
-from app_framework.cli.entries import Entries
 from app_framework.cli.failures import CommandError
 from app_framework.cli.output import as_json, description_list, say, table
-from app_framework.cli.shell_words import split_words
+from app_framework.cli.shell.documents import Documents
+from app_framework.cli.shell.entries import Entries
+from app_framework.cli.shell.words import split_words
 from app_framework.client.errors import ProblemError
 from app_framework.errors import did_you_mean, near_matches
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.json_text import parse, write
 from app_framework.cli.failures import CommandError
-from app_framework.cli.shell_words import QuotedWord
+from app_framework.cli.shell.words import QuotedWord
 from app_framework.client.errors import ProblemError
 
 if TYPE_CHECKING:

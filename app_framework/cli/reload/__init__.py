@@ -1,0 +1,1 @@
+"""`af run --reload`: replaces the process of an application when its files change."""
