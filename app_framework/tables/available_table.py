@@ -29,7 +29,7 @@ from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.model.resolution import own_logs, resolve
 from app_framework.documents.model.versions import Version
 from app_framework.documents.storage.database_file import CONFLICTED, Change, ChangedDocument, DatabaseFile, Item
-from app_framework.documents.subjects import ROOT
+from app_framework.documents.subjects import subject_of
 from app_framework.messaging.errors import MessengerError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
@@ -87,7 +87,7 @@ class AvailableTables(ForwardingEngine):
 
     async def serve(self, messenger: Messenger) -> Service:
         """Answer nodes without a copy of a table."""
-        return await messenger.serve(f"{ROOT}.{self.nodes.name}.conflicts", self._answer)
+        return await messenger.serve(subject_of(self.nodes.name, "conflicts"), self._answer)
 
     async def create(self, name: str, id_: str, settings: TableSettings) -> str:
         """Create the database of a table.
@@ -213,7 +213,7 @@ class AvailableTables(ForwardingEngine):
         request = json.dumps({"table": record.name, "what": what, "arguments": arguments}).encode()
         for node in copies:
             with suppress(MessengerError):
-                reply = await messenger.request(f"{ROOT}.{node}.conflicts", request, timeout_s=timeout_s)
+                reply = await messenger.request(subject_of(node, "conflicts"), request, timeout_s=timeout_s)
                 return json.loads(await unpack(messenger, reply.data))
         raise PartitionUnavailableError(record.name, 0, ", ".join(copies))
 

@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 
-from app_framework.documents.subjects import ROOT
+from app_framework.documents.subjects import subject_of
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
@@ -66,7 +66,7 @@ class TableChanges:
 
     async def serve(self, messenger: Messenger) -> Service:
         """Answer the requests of other nodes."""
-        return await messenger.serve(f"{ROOT}.{self._node}.changes", self._answer, direct=True)
+        return await messenger.serve(subject_of(self._node, "changes"), self._answer, direct=True)
 
     async def read_all(self, table: str, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
         """Yield the changes of a table after some positions, until every partition has had no more at some moment.
@@ -169,7 +169,7 @@ class TableChanges:
             listed = [(number, *_numbers(position)) for number, position in after.items()]
             request = json.dumps({"table": table, "after": listed, "all": all_}).encode()
             with suppress(MessengerError, RemoteError, TimeoutError):
-                chunks = self._messenger.stream(f"{ROOT}.{node}.changes", request, timeout_s=TIMEOUT_S)
+                chunks = self._messenger.stream(subject_of(node, "changes"), request, timeout_s=TIMEOUT_S)
                 async with asyncio.timeout(SILENT_S):
                     first = await anext(chunks)
                 return dict(_decoded(first + b"".join([chunk async for chunk in chunks])))

@@ -7,7 +7,7 @@ import json
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from app_framework.documents.subjects import ROOT
+from app_framework.documents.subjects import subject_of
 from app_framework.messaging.errors import DeadlineExceededError, MessengerError, RemoteError
 from app_framework.tables.engine import TableEngine
 from app_framework.tables.errors import PartitionUnavailableError, UnclearOutcomeError
@@ -125,7 +125,7 @@ class ForwardingEngine(TableEngine):
                 if can_repeat:
                     self._asked[limit] = request.table, request.number, node
                 data = await pack(messenger, request.to_bytes())
-                reply = await messenger.request(f"{ROOT}.{node}.execute", data, timeout_s=timeout_s)
+                reply = await messenger.request(subject_of(node, "execute"), data, timeout_s=timeout_s)
                 outcome, result = json.loads(await unpack(messenger, reply.data))
         except (DeadlineExceededError, TimeoutError):
             return "unknown", None
@@ -151,7 +151,7 @@ class ForwardingEngine(TableEngine):
         assert self.nodes.messenger is not None
         request = json.dumps({"table": record.name, **wanted}).encode()
         try:
-            reply = await self.nodes.messenger.request(f"{ROOT}.{node}.keys", request, timeout_s=TIMEOUT_S)
+            reply = await self.nodes.messenger.request(subject_of(node, "keys"), request, timeout_s=TIMEOUT_S)
             return json.loads(await unpack(self.nodes.messenger, reply.data))
         except (MessengerError, RemoteError):
             return None

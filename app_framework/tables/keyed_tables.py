@@ -29,7 +29,7 @@ from app_framework.cluster.store.records import KnownEntries, wait_for_records
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import DatabaseChangeError, DatabaseExistsError, explain_name
 from app_framework.documents.placement.record import NAME
-from app_framework.documents.subjects import ROOT
+from app_framework.documents.subjects import subject_of
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
@@ -179,15 +179,15 @@ class KeyedTables(WaitingStorage):
         """Answer other nodes, and follow their messages."""
         self._services = [
             await messenger.serve(
-                f"{ROOT}.{self.node}.execute", self._answer_execute, concurrency_max=REQUESTS_AT_ONCE
+                subject_of(self.node, "execute"), self._answer_execute, concurrency_max=REQUESTS_AT_ONCE
             ),
-            await messenger.serve(f"{ROOT}.{self.node}.keys", self._answer_scan),
+            await messenger.serve(subject_of(self.node, "keys"), self._answer_scan),
             await self._available.serve(messenger),
             await self._owned.serve(messenger),
             await serve(self, messenger),
         ]
         for subject, handler in (
-            (f"{ROOT}.{self.node}.partitions", self._owned.receive),
+            (subject_of(self.node, "partitions"), self._owned.receive),
             (BEACONS, self._nodes.hear),
         ):
             self._unsubscribe.append((await messenger.subscribe(subject, handler)).unsubscribe)

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from app_framework._internal.background import BackgroundTasks
-from app_framework.documents.subjects import ROOT
+from app_framework.documents.subjects import subject_of
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.bus import Message
 from app_framework.messaging.errors import MessengerError
@@ -258,7 +258,7 @@ class OwnedTables(ForwardingEngine):
             return
         data = json.dumps({"table": table_id, "messages": messages}).encode()
         with suppress(MessengerError):  # the follower asks again
-            await messenger.publish(f"{ROOT}.{node}.partitions", await pack(messenger, data))
+            await messenger.publish(subject_of(node, "partitions"), await pack(messenger, data))
 
     async def receive(self, message: Message) -> None:
         """Hand messages from the replicas of another node over to those of this one."""
