@@ -103,8 +103,8 @@ def inserts_of(messages: Sequence[PendingMessage], table: TableSchema, on_error:
 def _newest(messages: Sequence[Sequence[IncomingRow]], key: Sequence[str]) -> list[IncomingRow]:
     """Return the rows of all messages, without those that a later message replaces by a row with the same key.
 
-    Separate commits would have the same result. If one message contains a key twice, both rows are kept, so that the
-    database refuses the message.
+    The values of a replaced row are never checked. If one message contains a key twice, all its rows are kept, so that
+    the database refuses the message.
     """
     if not key:
         return [row for message in messages for row in message]
@@ -113,7 +113,7 @@ def _newest(messages: Sequence[Sequence[IncomingRow]], key: Sequence[str]) -> li
         own: dict[object, list[IncomingRow]] = {}
         for place, row in enumerate(message):
             own.setdefault(_key_of(row, key) or (number, place), []).append(row)
-        newest.update(own)
+        newest.update(own if len(own) == len(message) else {number: [*message]})
     return [row for rows in newest.values() for row in rows]
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import pyarrow as pa
 import pytest
-from hypothesis import given, settings, strategies as st
+from hypothesis import example, given, settings, strategies as st
 
 from app_framework.boot import ApplicationContext
 from app_framework.database import Condition, Database, DatabaseError, Delete, Insert, Table
@@ -253,6 +253,7 @@ def database() -> Iterator[Database]:
 
 
 @settings(max_examples=examples(6), deadline=None)
+@example(messages=[[{"id": 0, "item": "a"}] * 2, [{"id": 0, "item": "b"}]])
 @given(messages=st.lists(st.lists(ROWS, max_size=3), max_size=5))
 def test_one_commit_of_many_messages_is_what_commits_of_their_own_are(
     database: Database, messages: list[list[dict[str, object]]]
