@@ -169,13 +169,20 @@ class BadDay:
             raise
         wanted = where.get("region", REGIONS)
         expected: Held = {}
+        misplaced = {e["node"]: e["members"]["region"] for e in answer.missing if e.get("reason") == "misplaced"}
         for name, version in answer.versions.items():
-            held = {region: count for region, count in self.held[name][version].items() if region in wanted}
-            assert not expected.keys() & held.keys(), "a region was counted on two nodes"
+            of_others = {region for other in {*NODES} - {name} for held in self.held[other].values() for region in held}
+            assert of_others.issuperset(misplaced.get(name, ())), "a region is misplaced that no other node had"
+            counted = {*wanted}.difference(misplaced.get(name, ()))
+            held = {region: count for region, count in self.held[name][version].items() if region in counted}
+            # The two equal copies of a region that is being moved count once.
+            assert all(expected.get(region, count) == count for region, count in held.items()), "unmarked copies differ"
             expected |= held
         assert answer.table == expected
-        assert answer.partial <= (unavailable == "partial")
-        for name in set(NODES) - self.left - answer.versions.keys() if unavailable == "fail" else ():
+        assert answer.partial == bool(answer.missing)
+        marked = {each["node"] for each in answer.missing if "reason" in each}
+        assert unavailable == "partial" or all("reason" in each for each in answer.missing), "a silent node is left out"
+        for name in set(NODES) - self.left - marked - answer.versions.keys() if unavailable == "fail" else ():
             assert not all(held.keys() & set(wanted) for held in self.held[name].values()), f"{name} is left out"
 
     @property
@@ -197,6 +204,7 @@ class BadDay:
         self.distribution.advance(10)
         answer = self.world.query(["revenue.sum"], ["region"])
         assert answer.table == {region: count for name in NODES for region, count in self.now(name).items()}
+        assert not answer.missing
 
     # -- beneath -----------------------------------------------------------------------------------------------------
 
@@ -222,11 +230,12 @@ class BadDay:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", seeds(0, 259))
+@pytest.mark.parametrize("seed", seeds(0, 33, 44, 259))
 def test_an_answer_is_that_of_its_versions_or_there_is_none(seed: int, spare_engines: EnginePool) -> None:
     """AA6, AA13: nothing is counted twice, nothing is left out without a word; in the end all of it is there.
 
-    With seed 259, a question comes between the first word of a node and what it has.
+    With seed 259, a question comes between the first word of a node and what it has. With 33 and 44, one comes
+    while two nodes have the same region.
     """
     with DistributionTestHelper(seed=seed, engines=spare_engines) as distribution:
         BadDay(distribution, seed).run(STEPS)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Callable, Iterator, Mapping
+from datetime import date
 from decimal import Decimal
 from functools import partial
 from pathlib import Path
@@ -317,7 +318,7 @@ MEASURES: dict[str, Mapping[str, Any]] = {
 ROWS = st.lists(
     st.fixed_dictionaries({
         "shop": st.sampled_from(["a", "b", None]),
-        "day": st.sampled_from(["2025-01-01", "2025-01-02", None]),
+        "day": st.sampled_from([date(2025, 1, 1), date(2025, 1, 2), None]),
         "units": st.none() | st.integers(-9, 9),
         "price": st.none() | st.integers(-99, 99).map(lambda n: Decimal(n) / 100),
     }),
@@ -360,7 +361,7 @@ def test_functions_and_the_oracle_agree(
             "mixed": oracle.formula(lambda a, b: None if a is None else a - (b or 0.0), "four", "spread"),
             "place": oracle.rank("four", ["shop"]),
             "part": oracle.ancestor("twice", ["shop"], share=True),
-            "early": oracle.filtered("twice", lambda row: row["day"] is not None and row["day"] <= "2025-01-01"),
+            "early": oracle.filtered("twice", lambda row: row["day"] is not None and row["day"] <= date(2025, 1, 1)),
             "running": oracle.cumulative("twice", ["day"], "day", total),
             "by_day": oracle.per("four", ["day"], lambda found: max(found, default=None)),
             "again": double("by_day"),
