@@ -1,6 +1,5 @@
 """Two nodes get earlier disks back and use change numbers again, while the third one is away with the lost changes."""
 
-import asyncio
 import io
 import json
 from contextlib import aclosing, asynccontextmanager
@@ -36,7 +35,8 @@ async def put(nodes, ids):
 async def start(nodes, names):
     for name in names:
         await nodes.start(name)
-    await asyncio.sleep(10)
+    await nodes.until(lambda: has(nodes, "Shop"), 60)
+    await nodes.until(lambda: all(each["Shop"].file.unconfirmed is None for each in nodes.databases.values()), 60)
 
 
 @asynccontextmanager
@@ -45,7 +45,9 @@ async def prepare(folder, *, is_restored=True):
     async with hive(folder, "abc") as nodes:
         await nodes.databases["a"].create("Shop", nodes=["a", "b", "c"])
         await put(nodes, ["first/1"])
-        await asyncio.sleep(10)
+        await nodes.until(
+            lambda: all(len(each["Shop"].file.telling_nodes) == 2 for each in nodes.databases.values()), 60
+        )
         await stop_all(nodes)
         restore = await snapshot(nodes, "ab")
         ages = await nodes.store.entries("folders")
