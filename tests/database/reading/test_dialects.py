@@ -8,11 +8,13 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import date, timedelta
+from itertools import combinations
+from math import isclose
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
-from hypothesis import given, settings, strategies as st
+from hypothesis import example, given, settings, strategies as st
 
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.settings import FileSettings
@@ -39,6 +41,7 @@ ROWS = st.lists(
 )
 FIRST: Row = ("x", 1, 12.5, date(2024, 12, 31), True, "x")
 """A row that shows the kind of each column, because a table may have only missing values."""
+WITH_TOTAL: list[Row] = [("xx", 998, None, FIRST[3], False, "xx"), ("xx", 999, None, FIRST[3], False, "")]
 NAMES = ["name", "number", "price", "day", "paid", "note"]
 
 
@@ -160,6 +163,18 @@ def line(cells: list[object] | list[str], dialect: Dialect) -> str:
     return text.getvalue()
 
 
+def may_have_total(rows: list[Row]) -> bool:
+    """Return whether a row has an empty note and, by chance, the rounded sum of others. Its user has to decide."""
+    return any(
+        isclose(row[column], sum(other[column] or 0 for other in others), rel_tol=1e-3)
+        for place, row in enumerate(rows)
+        for column in (1, 2)
+        if row[column] and not row[5]
+        for count in range(2, len(rows))
+        for others in combinations(rows[:place] + rows[place + 1 :], count)
+    )
+
+
 def read(reader: FileReader, written: bytes, given: dict[str, object]) -> list[object]:
     """Return the rows of a file."""
     with TemporaryDirectory() as folder:
@@ -174,11 +189,14 @@ def read(reader: FileReader, written: bytes, given: dict[str, object]) -> list[o
 @pytest.mark.slow
 @settings(max_examples=examples(25), deadline=timedelta(seconds=20))
 @given(rows=ROWS, dialect=dialects())
+@example(rows=WITH_TOTAL, dialect=Dialect())
 def test_a_table_comes_back_from_every_dialect(reader: FileReader, rows: list[Row], dialect: Dialect) -> None:
     """Without settings it comes back as well, or is refused with the cause."""
     rows = [FIRST, *rows]
     if dialect.delimiter == "\t":
         dialect.settings["quote"] = '"'  # some of the texts contain a line with tabs
+    if may_have_total(rows):
+        dialect.settings["skip_totals"] = False
     written = content(rows, dialect)
     expected = [(*row[:5], row[5] or None) for row in rows]
     assert read(reader, written, dialect.settings) == expected
@@ -194,3 +212,8 @@ def test_the_page_lists_every_dialect() -> None:
     page = (ROOT / "docs" / "reference" / "file-formats.md").read_text(encoding="utf-8")
     text = page.partition("## Text files")[2].partition("\n## ")[0]
     assert {*re.findall(r"^\| ([A-Z][^|]*?) +\|", text, re.MULTILINE)} == {*DIALECTS, "Header", "Booleans", "Codes"}
+
+
+def test_a_row_that_may_be_a_total_is_refused_without_a_setting(reader: FileReader) -> None:
+    with pytest.raises(FileRefusedError, match="may be a row of the table, or a footer"):
+        read(reader, content([FIRST, *WITH_TOTAL], Dialect()), {})
