@@ -28,8 +28,13 @@ class SharedDatabases:
         database = self._idle.pop() if self._idle else self._opened()
         everything = [Delete(name, Condition("true")) for name in self._columns]
         database.commit([*everything, *(Insert(name, found) for name, found in rows.items() if found)])
-        yield database
-        self._idle.append(database)  # not after a failure
+        try:
+            yield database
+        except BaseException:  # shrinking an example repeats its failure thousands of times
+            atexit.unregister(database.close)
+            database.close()
+            raise
+        self._idle.append(database)
 
     def _opened(self) -> Database:
         tables = [Table(name, columns=columns) for name, columns in self._columns.items()]
