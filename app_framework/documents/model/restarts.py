@@ -27,6 +27,8 @@ IN_CURSORS = "restarts:"
 """Begins the key under which a reader that is no replica keeps its restarts. Version 0.3 ignores such a cursor."""
 MARK = ".restart"
 """Ends the entries of a reader's vector that hold the time of a log's last restart. To version 0.3 they are logs."""
+AFTER = ".after"
+"""Precedes, in such an entry, the number after which the log went on."""
 
 
 class Fork(NamedTuple):
@@ -59,6 +61,21 @@ class Restarts:
         """Return the restarts that a reader knows; None if it does not tell."""
         texts = (key.removeprefix(IN_CURSORS) for key in cursors if key.startswith(IN_CURSORS))
         return next(map(Restarts.parse, texts), None)
+
+    @staticmethod
+    def of_marks(marks: ChangeVector) -> Restarts:
+        """Return the restarts of a vector from `as_marks`.
+
+        >>> restarts = NO_RESTARTS.add("A-x1", after=4, now_ms=1_000)
+        >>> str(restarts.as_marks()), Restarts.of_marks(restarts.as_marks()) == restarts
+        ('A:1000-x1.after4.restart', True)
+        """
+        parts = ((*key.removesuffix(MARK).rpartition(AFTER), time_ms) for key, time_ms in marks)
+        return Restarts(tuple(sorted((log, time_ms, int(after)) for log, _, after, time_ms in parts if log)))
+
+    def as_marks(self) -> ChangeVector:
+        """Return all restarts as marks, for a reader that cannot go back and so must recognize lost changes."""
+        return ChangeVector({f"{log}{AFTER}{after}{MARK}": time_ms for log, time_ms, after in self.entries})
 
     def tell_reader(self, cursors: Mapping[str, int]) -> dict[str, int]:
         """Return the cursors of a reader that has learned these restarts."""

@@ -16,7 +16,7 @@ from urllib.parse import quote
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.model.query import DocumentQuery
-from app_framework.documents.model.restarts import Restarts, remove_marks, select_marks
+from app_framework.documents.model.restarts import AFTER, Restarts, remove_marks, select_marks
 from app_framework.documents.replication.wire import page_chunks
 from app_framework.documents.search.results import QUERY_THREADS
 from app_framework.documents.storage.database_file import ChangedDocument, DatabaseFile, Item, Page, Pull
@@ -43,6 +43,7 @@ class ReplicationBatch:
     progress: ReadDocuments  # the progress when they are stored there
     is_last: bool  # whether there are no further ones
     restarts: Restarts  # those that the file knew
+    seen: ChangeVector  # every change that the file knew
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,10 +92,17 @@ class ReplicationSender:
         ):
             former = self._read(database.file, progress, position)
         batch = await former.content
+        marks = EMPTY.merge(*(select_marks(span.known) for span in record.progress.spans))
+        restarts = Restarts.of_marks(marks)
         if any(batch.restarts.find_reused(span.known) for span in record.progress.spans):
             raise DeliveryError(
                 "nodes with earlier disks have used the numbers of changes that the destination already has, "
                 "so it would skip the new ones; replicate into a new database"
+            )
+        if restarts.forks(batch.restarts, batch.seen, own=database.file.log):
+            raise DeliveryError(
+                "nodes with earlier disks have used the numbers of changes that this node has, "
+                "so it sends nothing until it has met one of them"
             )
         if not batch.is_last:
             self._next = self._read(database.file, batch.progress, position)
@@ -105,7 +113,7 @@ class ReplicationSender:
         # While there is more, its answer is the newest position. Later, others may have sent the same documents.
         self._position = None if batch.is_last else position
         # A replica that has been away may not know all restarts yet.
-        marks = EMPTY.merge(*(select_marks(span.known) for span in record.progress.spans))
+        marks = marks.only(key for key, _ in marks if AFTER not in key).merge(restarts.merge(batch.restarts).as_marks())
         progress = batch.progress.map_known(lambda each: batch.restarts.mark(each).merge(marks) if each else each)
         return record.sent(progress, batch.documents, now, replica=position.replica), batch.is_last
 
@@ -221,4 +229,4 @@ def read_for_replica(
         after, restarts = progress.after(last, reader.known), file.restarts_in(connection)
     seen = after.known if query == DocumentQuery() else EMPTY
     content = b"".join(page_chunks(Page(file.log, 0, seen, items)))
-    return ReplicationBatch(content, count, after, is_last=last is None, restarts=restarts)
+    return ReplicationBatch(content, count, after, is_last=last is None, restarts=restarts, seen=reader.known)

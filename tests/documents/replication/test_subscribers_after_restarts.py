@@ -2,7 +2,7 @@
 
 import io
 import json
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing, asynccontextmanager, nullcontext
 from types import SimpleNamespace
 
 import pytest
@@ -37,6 +37,16 @@ async def start(nodes, names):
         await nodes.start(name)
     await nodes.until(lambda: has(nodes, "Shop"), 60)
     await nodes.until(lambda: all(each["Shop"].file.unconfirmed is None for each in nodes.databases.values()), 60)
+
+
+async def replicate(source, copy, record):
+    async def answer(method, url, *, content, **_):
+        if method == "POST":
+            await take_page(copy, io.BytesIO(content))
+        return HttpAnswer(200, json.dumps({"replica": copy.file.log, "known": str(copy.file.known)}).encode())
+
+    sender = ReplicationSender(ReplicationTarget(("there",), "Copy"), DocumentQuery(), SimpleNamespace(send=answer))
+    return (await sender.send(source["Shop"], record, ""))[0]
 
 
 @asynccontextmanager
@@ -107,15 +117,6 @@ def test_a_reader_of_changes_gets_the_new_ones_once(tmp_path, node, is_restored)
 
 @pytest.mark.parametrize("is_restored", [True, False])
 def test_a_replication_to_another_database_stops_rather_than_skip_them(tmp_path, is_restored):
-    async def replicate(source, copy, record):
-        async def answer(method, url, *, content, **_):
-            if method == "POST":
-                await take_page(copy, io.BytesIO(content))
-            return HttpAnswer(200, json.dumps({"replica": copy.file.log, "known": str(copy.file.known)}).encode())
-
-        sender = ReplicationSender(ReplicationTarget(("there",), "Copy"), DocumentQuery(), SimpleNamespace(send=answer))
-        return (await sender.send(source["Shop"], record, ""))[0]
-
     async def main():
         async with prepare(tmp_path, is_restored=is_restored) as (nodes, go_on), Nodes(tmp_path).alone("z") as there:
             await there.create("Copy")
@@ -132,6 +133,33 @@ def test_a_replication_to_another_database_stops_rather_than_skip_them(tmp_path,
                     there["Copy"].file.known.only(dict(record.progress.known))
                     == nodes.databases["b"]["Shop"].file.known
                 )
+
+    simulate(main)
+
+
+@pytest.mark.parametrize("is_restored", [True, False])
+@pytest.mark.parametrize("more", [0, 2])
+def test_a_replication_that_moves_to_the_third_node_skips_nothing(tmp_path, more, is_restored):
+    lost = [*LOST, *(f"lost/more{number}" for number in range(more))]
+
+    async def main():
+        async with prepare(tmp_path, is_restored=is_restored) as (nodes, go_on), Nodes(tmp_path).alone("z") as there:
+            await there.create("Copy")
+            if more:
+                await put(nodes, lost[-more:])
+            await go_on()
+            record = await replicate(nodes.databases["b"], there["Copy"], TaskRecord("copy", {}))
+            record = TaskRecord.from_bytes(record.to_bytes(), 1)
+            await put(nodes, ["new/last"])
+            await stop_all(nodes)
+            await nodes.start("c")
+            await nodes.until(lambda: has(nodes, "Shop"), 60)
+            with pytest.raises(DeliveryError, match="until it has met") if is_restored else nullcontext():
+                record = await replicate(nodes.databases["c"], there["Copy"], record)
+            await start(nodes, "ab")
+            await nodes.until(lambda: has(nodes, "Shop", lost[-1]) and has(nodes, "Shop", "new/last"), 60)
+            await replicate(nodes.databases["c"], there["Copy"], record)
+            assert [id_ for id_ in (*lost, *NEW, "new/last") if not there["Copy"].file.read(id_)] == []
 
     simulate(main)
 
