@@ -26,7 +26,7 @@ from tests.olap.shared_databases import SharedDatabases
 from tests.olap.test_cube_oracle import database
 
 Rows = Mapping[str, Sequence[Mapping[str, Any]]]
-Opened = Callable[[Sequence[Mapping[str, Any]]], AbstractContextManager[Database]]
+Opened = Callable[[Rows], AbstractContextManager[Database]]
 
 
 class SplitCube:
@@ -88,21 +88,20 @@ def _in_a_thread(members: Coroutine[Any, Any, tuple[object, ...]]) -> tuple[obje
 
 
 @contextmanager
-def split_over(
-    definition: CubeDefinition, facts: Sequence[Mapping[str, Any]], nodes: Sequence[int], opened: Opened
-) -> Iterator[SplitCube]:
-    """Give each fact to the node whose number stands at its place."""
+def split_over(definition: CubeDefinition, rows: Rows, nodes: Sequence[int], opened: Opened) -> Iterator[SplitCube]:
+    """Give each fact to the node whose number stands at its place. Like a query cube, the merger has no rows at all."""
     with ExitStack() as stack:
-        whole, merging = stack.enter_context(opened(facts)), stack.enter_context(opened([]))
+        whole, merging = stack.enter_context(opened(rows)), stack.enter_context(opened({}))
+        facts = rows[definition.base]
         shares = [[fact for fact, at in zip(facts, nodes, strict=True) if at == node] for node in sorted(set(nodes))]
-        databases = [stack.enter_context(opened(share)) for share in shares or [[]]]
+        databases = [stack.enter_context(opened({**rows, definition.base: share})) for share in shares or [[]]]
         cubes = [Cube.of(definition, each) for each in databases]
         yield SplitCube(Cube.of(definition, whole), cubes, databases, merging, whole)
 
 
 def split_cube(definition: CubeDefinition, rows: Rows, nodes: Sequence[int]) -> AbstractContextManager[SplitCube]:
-    """Split the facts of the generated tables; the other tables are everywhere."""
-    return split_over(definition, rows["facts"], nodes, lambda facts: database({**rows, "facts": facts}))
+    """Split the facts of the generated tables; the other tables are on every node."""
+    return split_over(definition, rows, nodes, database)
 
 
 def split_table(
@@ -113,7 +112,7 @@ def split_table(
 ) -> AbstractContextManager[SplitCube]:
     """Split the rows of the one table of a cube."""
     databases = _databases(definition.base, tuple(columns.items()))
-    return split_over(definition, facts, nodes, lambda share: databases.filled({definition.base: share}))
+    return split_over(definition, {definition.base: facts}, nodes, databases.filled)
 
 
 @cache
