@@ -29,12 +29,15 @@ from tests.olap.planner.test_measure_pairs import (
     sales,
     same,
 )
+from tests.olap.shared_databases import SharedDatabases
 from tests.olap.test_cube_oracle import (
     CITIES,
+    COLUMNS as JOINED_COLUMNS,
     CUBE,
     FACTS,
     FILTERS,
     LEVELS as JOINED_LEVELS,
+    REFERENCES,
     REGIONS,
     SHOPS,
     database,
@@ -151,7 +154,7 @@ def test_every_read_is_that_of_a_database_without_the_other_rows(
     everything = {"facts": facts, "shops": shops, "regions": regions, "cities": cities}
     oracle, rule = oracle_cube(everything), filters_of({"any": where})
     kept = [fact for fact, row in zip(facts, oracle.facts, strict=True) if oracle.keeps(row, rule)]
-    with database(everything) as all_rows, database({**referenced(kept, everything), "facts": kept}) as some_rows:
+    with database(everything) as all_rows, with_targets({**referenced(kept, everything), "facts": kept}) as some_rows:
         readable, truth = ReadableCube(Cube.of(CUBE, all_rows), ReadablePart(tuple(where))), Cube.of(CUBE, some_rows)
         for question in asked:
             query = CubeQuery.parse(question)
@@ -164,14 +167,21 @@ def test_every_read_is_that_of_a_database_without_the_other_rows(
         assert asyncio.run(readable.members(level)) == asyncio.run(truth.members(level)), (where, level)
 
 
+# A readable row reveals its origin only as an origin, so each reference to the cities gets a table of its own.
+with_targets = SharedDatabases(
+    {**JOINED_COLUMNS, "targets": JOINED_COLUMNS["cities"]},
+    [*REFERENCES[:-1], "facts.to_city -> targets.code as target"],
+).filled
+
+
 def referenced(facts: Sequence[Row], everything: Mapping[str, Sequence[Row]]) -> dict[str, list[Row]]:
     """Return the rows of the other tables to which these rows lead."""
     shops = [row for row in everything["shops"] if row["id"] in {fact["shop"] for fact in facts}]
-    codes = {fact[name] for fact in facts for name in ("from_city", "to_city")}
     return {
         "shops": shops,
         "regions": [row for row in everything["regions"] if row["id"] in {shop["region"] for shop in shops}],
-        "cities": [row for row in everything["cities"] if row["code"] in codes],
+        "cities": [row for row in everything["cities"] if row["code"] in {fact["from_city"] for fact in facts}],
+        "targets": [row for row in everything["cities"] if row["code"] in {fact["to_city"] for fact in facts}],
     }
 
 
