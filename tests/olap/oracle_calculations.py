@@ -139,6 +139,10 @@ class Cells:
         found = {tuple(self.cube.levels[level](row) for level in more) for row in self.rows(within)}
         return [{**within, **dict(zip(more, members, strict=True))} for members in found]
 
+    def is_asked(self, level: str) -> bool:
+        """Return whether the question names a level."""
+        return level in self._names
+
     def chosen(self, name: str) -> Sequence[str]:
         """Return the levels of which a measure chooses the member itself."""
         return getattr(self._calculations.get(name), "chosen", ())
@@ -333,6 +337,9 @@ def cumulative(
         cells = cells.beyond(cell, hierarchy, level)
         walked = path(cell, hierarchy, level)
         around = cells.around(cell, [each for each in walked if each not in path(cell, hierarchy, partition)])
+        if level == "day" and partition and not cells.is_asked(partition):  # a date tells its month
+            period_of = cells.cube.levels[partition]
+            around = [other for other in around if period_of(other) == period_of(cell)]
         if any(window):  # it counts members, of which only those with a value have a place
             around = [other for other in around if has_value(cells, of, other, passing)]
             if dict(cell) not in around:

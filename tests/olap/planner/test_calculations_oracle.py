@@ -95,7 +95,6 @@ OWN = "own "
 
 WALKED: dict[str, list[tuple[str, list[str]]]] = {
     "tomorrow": [("month", ["day"])],
-    "rolling": [("month", ["day"])],
     "two_before": [("shop_name", ["shop"])],
     "name_after": [("region", ["shop_name", "shop"]), ("shop_name", ["shop"])],
     "running_rows": [("region", ["shop"])],
