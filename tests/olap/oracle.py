@@ -10,7 +10,7 @@ import math
 import operator
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import date
+from datetime import date, timedelta
 from decimal import Decimal
 from fractions import Fraction
 from itertools import product as every_combination
@@ -88,7 +88,8 @@ class OracleCube:
             read = {name: self.read_by(name, wanted) for name, wanted in filters.items()}
             own = {name: filters[name] for name in filters if read[name] <= {*family}}
             more = self.referenced({*keys, *(level for name in own for level in read[name])})
-            rows = [row for row in (*self.facts, *more) if self.keeps(row, own)]
+            days = self._days(own) if "day" in family else []
+            rows = [row for row in (*self.facts, *more, *days) if self.keeps(row, own)]
             paths = {tuple(self.levels[key](row) for key in keys) for row in rows}
             choices.append([dict(zip(keys, path, strict=True)) for path in paths])
         rest = [name for name in names if not any(name in family for family in families)]
@@ -96,6 +97,14 @@ class OracleCube:
             shown = {tuple(cell[name] for name in rest) for cell in details}
             choices.append([dict(zip(rest, path, strict=True)) for path in shown])
         return [{name: each[name] for each in chosen for name in each} for chosen in every_combination(*choices)]
+
+    def _days(self, filters: Mapping[str, Any]) -> list[Row]:
+        """Return every day from the first row to the last one, and further to the ends of the filters on days."""
+        known = [row["day"] for row in self.facts if row["day"] is not None]
+        ranges = [each["day"] for each in (filters, *filters.get(f"{ANY} day", ())) if "day" in each]
+        firsts, lasts = ([date.fromisoformat(each[end]) for each in ranges if end in each] for end in ("from", "to"))
+        first, last = min([*known, *firsts], default=date.max), max([*known, *lasts], default=date.min)
+        return [{"day": first + timedelta(n)} for n in range((last - first).days + 1)]
 
     def _rowless(
         self,

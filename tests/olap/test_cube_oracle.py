@@ -106,6 +106,7 @@ def maybe(strategy: st.SearchStrategy[Any]) -> st.SearchStrategy[Any]:
 KEYS = st.integers(0, 4)
 CODES = st.sampled_from(["p", "q", "r", "s"])
 DAYS = st.dates(date(2024, 1, 30), date(2024, 3, 2))
+DAY_RANGES = st.fixed_dictionaries({}, optional={"from": DAYS.map(str), "to": DAYS.map(str)}).filter(bool)
 PRICES = st.decimals("-9999999999.99", "9999999999.99", places=2, allow_nan=False)
 FACTS = st.lists(
     st.fixed_dictionaries({
@@ -142,7 +143,7 @@ FILTERS = st.fixed_dictionaries({}, optional={
     "flag": maybe(st.booleans()),
     "small": st.fixed_dictionaries({"from": st.integers(-40000, 0), "to": st.integers(0, 2**130)}),
     "price": st.fixed_dictionaries({"above": st.sampled_from([0, 0.005, -0.5]), "below": PRICES.map(abs)}),
-    "day": st.fixed_dictionaries({}, optional={"from": DAYS.map(str), "to": DAYS.map(str)}).filter(bool),
+    "day": DAY_RANGES,
     "Shop": st.one_of(
         st.fixed_dictionaries({"path": st.lists(PATHS, max_size=2)}),
         st.fixed_dictionaries({"path": st.lists(PATHS, max_size=2).map([[w, "a"] for w in FILLER].__add__)}),
@@ -215,7 +216,25 @@ def test_the_engine_and_the_oracle_agree(
     asked: list[dict[str, Any]],
 ) -> None:
     """Nulls, missing references, duplicates, unicode, decimals, huge integers and negative zero included."""
-    rows = {"facts": facts, "shops": shops, "regions": regions, "cities": cities}
+    compare({"facts": facts, "shops": shops, "regions": regions, "cities": cities}, asked)
+
+
+ON_DAYS = st.fixed_dictionaries({"day": DAY_RANGES})
+
+
+@settings(max_examples=examples(10))
+@given(
+    st.lists(maybe(DAYS), max_size=3),
+    st.sampled_from([["day"], ["month"], ["month", "day"], ["day", "month"]]),
+    st.fixed_dictionaries({}, optional={"where": ON_DAYS, "any": st.lists(ON_DAYS, min_size=1, max_size=2)}),
+)
+def test_all_members_of_dates_have_no_gaps(days: list[date | None], levels: list[str], filters: dict[str, Any]) -> None:
+    facts = [dict.fromkeys(COLUMNS["facts"]) | {"day": day} for day in days]
+    question = {"measures": ["rows"], "levels": levels, "all-members": levels}
+    compare({"facts": facts, "shops": [], "regions": [], "cities": []}, [{**question, **filters, "totals": "all"}])
+
+
+def compare(rows: Mapping[str, Sequence[Mapping[str, Any]]], asked: Sequence[Mapping[str, Any]]) -> None:
     oracle = oracle_cube(rows)
     with database(rows) as opened:
         cube = Cube.of(CUBE, opened)
