@@ -1,7 +1,8 @@
 """Finds the statements whose answer can depend on how rounding errors add up.
 
 In PostgreSQL, a sum of floats depends on the order of the rows, and `1 / 3.0 * 2` differs from `2 / 3.0` in the last
-digit. `GROUP BY`, `UNION`, `ORDER BY` or `ceil` can turn that digit into other rows.
+digit. The endpoint's quotients have 15 digits, of which the last can be off by one. `GROUP BY`, `UNION`, `ORDER BY` or
+`ceil` can turn such a digit into other rows.
 """
 
 from __future__ import annotations
@@ -20,13 +21,17 @@ Columns = dict[str, Fragment]
 
 
 def accumulates_rounding_errors(statement: Statement) -> bool:
-    """Return whether a statement adds up rounded floats, or computes with a numeric quotient."""
+    """Return whether a statement adds up rounded floats, or computes with or groups by a numeric quotient."""
     fragments = [*statement.tree.walk()]
     columns = {
         _own_text(each).removeprefix(" AS "): each.parts[0]
         for each in fragments
         if each.tag and _own_text(each).startswith(" AS ")
     }
+    keys = {key.tag for each in fragments if _own_text(each).startswith(" GROUP BY ") for key in each.walk() if key.tag}
+    grouped = (value for each in fragments if each.tag in keys for value in _operands(each))
+    if any(value.type == "num" and _is_rounded(value, columns) for value in grouped):
+        return True
     return any(_accumulates(each, columns) for each in fragments if each.type in ("num", "float"))
 
 
