@@ -432,3 +432,26 @@ def test_a_body_that_was_damaged_on_the_way_never_fails_the_node(
         body[data.draw(st.integers(0, len(body) - 1))] = data.draw(st.integers(0, 255))
     answer = post(client, bytes(body[: data.draw(st.integers(0, len(body)))]), content_type)
     assert answer.status_code in (200, 400), answer.text
+
+
+@pytest.mark.parametrize(
+    ("mark", "offset", "value"),
+    [
+        pytest.param(b"PK\3\4", 49, 7, id="packed bytes"),
+        pytest.param(b"PK\1\2", 0, 0, id="directory"),
+        pytest.param(b"PK\1\2", 6, 255, id="version"),
+        pytest.param(b"PK\1\2", 8, 1, id="encryption"),
+        pytest.param(b"PK\1\2", 10, 99, id="compression"),
+    ],
+)
+def test_a_damaged_workbook_is_refused(mark: bytes, offset: int, value: int, client: Client) -> None:
+    body = bytearray(BODIES[XLSX])
+    body[body.index(mark) + offset] = value
+    answer = post(client, bytes(body), XLSX)
+    assert (answer.status_code, "the workbook is damaged" in answer.text) == (400, True)
+
+
+def test_a_workbook_that_states_an_impossible_size_is_not_too_large(client: Client) -> None:
+    body = bytearray(BODIES[XLSX])
+    body[body.index(b"PK\1\2") + 27] = 127
+    assert post(client, bytes(body), XLSX).json()["rows"] == len(SALES)

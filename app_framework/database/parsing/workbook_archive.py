@@ -19,6 +19,7 @@ UNPACKED_BYTES_MAX = 1 << 30
 """The largest workbook after unpacking. A cell needs about 40 bytes, so this is a sheet of 25 million cells."""
 
 PIECE_BYTES = 1 << 20
+_DEFLATE_RATIO_MAX = 1032
 _CELL_BYTES_MAX = 1 << 16
 _WORKBOOK = "xl/workbook.xml"
 _FORMULA = re.compile(
@@ -33,11 +34,18 @@ _PLACE = re.compile(rb'\br="([A-Z]+)([0-9]+)"')
 
 
 def unpacked_size(path: Path, _bytes_max: int = 0) -> int:
-    """Return the size of a workbook after unpacking, 0 for formats without an archive."""
-    if not zipfile.is_zipfile(path):
+    """Return the size of a workbook after unpacking; 0 if it has no archive, or one that `check_archive` refuses."""
+    try:
+        with zipfile.ZipFile(path) as archive:
+            return sum(map(_find_size, archive.infolist()))
+    except (zipfile.BadZipFile, NotImplementedError, OSError, ValueError):
         return 0
-    with zipfile.ZipFile(path) as archive:
-        return sum(entry.file_size for entry in archive.infolist())
+
+
+def _find_size(entry: zipfile.ZipInfo) -> int:
+    """Return the most bytes that a part can have. A damaged directory may state gigabytes for a small one."""
+    is_deflated = entry.compress_type == zipfile.ZIP_DEFLATED
+    return min(entry.file_size, _DEFLATE_RATIO_MAX * entry.compress_size) if is_deflated else entry.file_size
 
 
 def check_archive(path: Path, file: str) -> None:
@@ -49,9 +57,13 @@ def check_archive(path: Path, file: str) -> None:
     if unpacked_size(path) > UNPACKED_BYTES_MAX:
         text = f"the workbook has more than {UNPACKED_BYTES_MAX:,} bytes when it is unpacked"
         raise FileRefusedError(text, file=file, advice="Save the sheet as CSV")
-    with zipfile.ZipFile(path) as archive:
-        if damaged := archive.testzip():  # a part may also be larger than the directory of the archive says
-            raise FileRefusedError(f"the workbook is damaged: {damaged!r} fails its checksum", file=file)
+    try:
+        with zipfile.ZipFile(path) as archive:
+            damaged = archive.testzip()  # a part may also be larger than the directory of the archive says
+    except Exception as error:
+        raise FileRefusedError(f"the workbook is damaged: {str(error) or 'it ends early'}", file=file) from None
+    if damaged:
+        raise FileRefusedError(f"the workbook is damaged: {damaged!r} fails its checksum", file=file)
 
 
 def packed_again(path: Path, target: Path) -> Path:
