@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import IO, TYPE_CHECKING, cast
@@ -12,6 +13,7 @@ from app_framework.database.model.rows import ArrowBatch, ArrowStream, ArrowTabl
 from app_framework.olap.cellset import CellColumn, CellSet, shown_in, value_text
 from app_framework.olap.execution.cellstream import CellStream
 from app_framework.olap.execution.drillthrough import RowSet, RowSetColumn
+from app_framework.olap.execution.parquet_footer import check_footer
 from app_framework.olap.execution.unpacked_size import (
     BATCH_ROWS_MAX,
     UnpackedLimit,
@@ -136,6 +138,7 @@ def read_parquet(file: IO[bytes], limit: UnpackedLimit | None = None) -> ArrowSt
         parquet = pq.ParquetFile(file)
         if limit is None:
             return _checked(parquet.schema_arrow, parquet.iter_batches(BATCH_ROWS_MAX), None)
+        check_footer(parquet.metadata, file.seek(0, io.SEEK_END))
         check_chunks(parquet, limit)
         rows = batch_rows(parquet, limit)
         parquet = pq.ParquetFile(file, read_dictionary=repeated_texts(parquet))

@@ -9,6 +9,7 @@ import struct
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import cycle
 from typing import IO, TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -115,9 +116,10 @@ def check_chunks(parquet: pq.ParquetFile, limit: UnpackedLimit) -> None:
 
 def repeated_texts(parquet: pq.ParquetFile) -> list[str]:
     """Return the columns whose texts are written once and referred to by number. They are also read in this form."""
-    texts = [each for each in _chunks(parquet) if each.physical_type == "BYTE_ARRAY"]
-    found = {each.path_in_schema for each in texts if _has(each, "DICTIONARY")}
-    return sorted(found - {each.path_in_schema for each in _chunks(parquet) if _has(each, "DELTA")})
+    chunks = zip(cycle(parquet.schema), _chunks(parquet))  # the reader ignores the name and type that a chunk states
+    texts = [(column.path, chunk) for column, chunk in chunks if column.physical_type == "BYTE_ARRAY"]
+    found = {path for path, chunk in texts if _has(chunk, "DICTIONARY")}
+    return sorted(found - {path for path, chunk in texts if _has(chunk, "DELTA")})
 
 
 def batch_rows(parquet: pq.ParquetFile, limit: UnpackedLimit) -> int:
@@ -129,7 +131,7 @@ def batch_rows(parquet: pq.ParquetFile, limit: UnpackedLimit) -> int:
 def _chunks(parquet: pq.ParquetFile) -> Iterator[pq.ColumnChunkMetaData]:
     metadata = parquet.metadata
     for group in map(metadata.row_group, range(metadata.num_row_groups)):
-        yield from map(group.column, range(group.num_columns))
+        yield from map(group.column, range(metadata.num_columns))
 
 
 def _has(chunk: pq.ColumnChunkMetaData, encoding: str) -> bool:
