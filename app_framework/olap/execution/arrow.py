@@ -13,13 +13,13 @@ from app_framework.database.model.rows import ArrowBatch, ArrowStream, ArrowTabl
 from app_framework.olap.cellset import CellColumn, CellSet, shown_in, value_text
 from app_framework.olap.execution.cellstream import CellStream
 from app_framework.olap.execution.drillthrough import RowSet, RowSetColumn
-from app_framework.olap.execution.parquet_footer import check_footer
 from app_framework.olap.execution.unpacked_size import (
     BATCH_ROWS_MAX,
     UnpackedLimit,
     UnpackedSize,
     batch_rows,
     check_chunks,
+    check_footer,
     check_messages,
     repeated_texts,
 )

@@ -5,12 +5,13 @@ The sizes of compressed parts and the numbers of repeated values are read before
 
 from __future__ import annotations
 
+import io
 import struct
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import cycle
-from typing import IO, TYPE_CHECKING
+from typing import IO, TYPE_CHECKING, NoReturn
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -103,6 +104,22 @@ def check_messages(file: IO[bytes], limit: UnpackedLimit) -> None:
                 size.add(each)
 
 
+def check_footer(metadata: pq.FileMetaData, size: int) -> None:
+    """Check the descriptions of all column chunks in a file of `size` bytes, without unpacking anything.
+
+    PyArrow ends the whole process when `RowGroupMetaData.column` meets a damaged description. Its reader raises an
+    error instead, and with `pre_buffer` it looks at all descriptions before its first read. So call this first.
+
+    Raises:
+        OSError: one of them is damaged.
+    """
+    import pyarrow.parquet as pq
+
+    with suppress(_FirstReadError):
+        reader = pq.ParquetFile(_WithoutContent(size), metadata=metadata, pre_buffer=True)
+        next(reader.iter_batches(1, use_threads=False), None)
+
+
 def check_chunks(parquet: pq.ParquetFile, limit: UnpackedLimit) -> None:
     """Check the sizes stated by a Parquet file, without reading a row.
 
@@ -181,6 +198,27 @@ def _buffer_sizes(metadata: bytes, body: pa.Buffer | None) -> Iterator[int]:
     for offset, length in header.pairs(2):
         stated = struct.unpack_from("<q", body, offset)[0] if compressed and length else NOT_COMPRESSED
         yield length if stated == NOT_COMPRESSED else stated
+
+
+class _FirstReadError(Exception):
+    """Stops the reader, because the size of the rows is not checked yet."""
+
+
+class _WithoutContent(io.RawIOBase):
+    """A file that only has a size."""
+
+    def __init__(self, size: int) -> None:
+        self._size, self._position = size, 0
+
+    def readable(self) -> bool:
+        return True
+
+    def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
+        self._position = offset + (0, self._position, self._size)[whence]
+        return self._position
+
+    def read(self, size: int = -1) -> NoReturn:
+        raise _FirstReadError
 
 
 class _UnpackedTable:
