@@ -115,9 +115,10 @@ def check_footer(metadata: pq.FileMetaData, size: int) -> None:
     """
     import pyarrow.parquet as pq
 
+    file = _WithoutContent(size)
+    # The reader keeps the error, whose traceback has this frame. In a variable, it would never be freed.
     with suppress(_FirstReadError):
-        reader = pq.ParquetFile(_WithoutContent(size), metadata=metadata, pre_buffer=True)
-        next(reader.iter_batches(1, use_threads=False), None)
+        next(pq.ParquetFile(file, metadata=metadata, pre_buffer=True).iter_batches(1, use_threads=False), None)
 
 
 def check_chunks(parquet: pq.ParquetFile, limit: UnpackedLimit) -> None:
