@@ -21,7 +21,7 @@ from tests.sql_endpoint.differential.comparison import (
     Report,
 )
 from tests.sql_endpoint.differential.fragments import Fragment, Statement, sql
-from tests.sql_endpoint.differential.statements import draw_statements
+from tests.sql_endpoint.differential.statements import generate
 
 TOOL_STATEMENTS = Path(__file__).parent / "catalogue" / "tool_statements.sql"
 TOOLS = dict(re.findall(r"^-- (\w+: .*)\n([^;]*);", TOOL_STATEMENTS.read_text(encoding="utf-8"), re.MULTILINE))
@@ -36,17 +36,12 @@ def comparison() -> Iterator[Comparison]:
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "seed"),
-    [
-        (60, 1),
-        pytest.param(2_000, 4711, marks=pytest.mark.soak),
-        pytest.param(10_000, None, marks=pytest.mark.soak, id="fresh seed"),
-    ],
+    [(60, 1), pytest.param(10_000, None, marks=pytest.mark.soak, id="fresh seed")],
 )
 def test_generated_statements_get_the_same_answers(comparison: Comparison, count: int, seed: int | None) -> None:
-    """Only fixed seeds have statements that accumulate rounding errors, since a few of these have no single answer."""
-    is_fresh, seed = seed is None, seed or secrets.randbelow(1_000_000)
-    report = Report.of(map(comparison.compare, draw_statements(seed, count, stable=is_fresh)))
-    summary = f"python -m tests.sql_endpoint.differential {count} {seed}{' --stable' * is_fresh}\n{report.summarize()}"
+    seed = seed or secrets.randbelow(1_000_000)
+    report = Report.of(comparison.compare(generate(seed, number)) for number in range(count))
+    summary = f"python -m tests.sql_endpoint.differential {count} {seed}\n{report.summarize()}"
     assert report.faults == 0, "\n".join([summary, *report.explain(comparison, FAULTS, 5)])
     assert report.refused_share <= 0.02, "\n".join([summary, *report.explain(comparison, [REFUSED], 0)])
     assert report.counts[INVALID] <= count / 20, "the grammar writes too much that PostgreSQL refuses"

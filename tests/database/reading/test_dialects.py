@@ -8,13 +8,11 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import date, timedelta
-from itertools import combinations
-from math import isclose
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
-from hypothesis import example, given, settings, strategies as st
+from hypothesis import given, settings, strategies as st
 
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.settings import FileSettings
@@ -41,7 +39,6 @@ ROWS = st.lists(
 )
 FIRST: Row = ("x", 1, 12.5, date(2024, 12, 31), True, "x")
 """A row that shows the kind of each column, because a table may have only missing values."""
-WITH_TOTAL: list[Row] = [("xx", 998, None, FIRST[3], False, "xx"), ("xx", 999, None, FIRST[3], False, "")]
 NAMES = ["name", "number", "price", "day", "paid", "note"]
 
 
@@ -163,18 +160,6 @@ def line(cells: list[object] | list[str], dialect: Dialect) -> str:
     return text.getvalue()
 
 
-def may_have_total(rows: list[Row]) -> bool:
-    """Return whether a row has an empty note and, by chance, the rounded sum of others. Its user has to decide."""
-    return any(
-        isclose(row[column], sum(other[column] or 0 for other in others), rel_tol=1e-3)
-        for place, row in enumerate(rows)
-        for column in (1, 2)
-        if row[column] and not row[5]
-        for count in range(2, len(rows))
-        for others in combinations(rows[:place] + rows[place + 1 :], count)
-    )
-
-
 def read(reader: FileReader, written: bytes, given: dict[str, object]) -> list[object]:
     """Return the rows of a file."""
     with TemporaryDirectory() as folder:
@@ -189,14 +174,11 @@ def read(reader: FileReader, written: bytes, given: dict[str, object]) -> list[o
 @pytest.mark.slow
 @settings(max_examples=examples(25), deadline=timedelta(seconds=20))
 @given(rows=ROWS, dialect=dialects())
-@example(rows=WITH_TOTAL, dialect=Dialect())
 def test_a_table_comes_back_from_every_dialect(reader: FileReader, rows: list[Row], dialect: Dialect) -> None:
     """Without settings it comes back as well, or is refused with the cause."""
     rows = [FIRST, *rows]
     if dialect.delimiter == "\t":
         dialect.settings["quote"] = '"'  # some of the texts contain a line with tabs
-    if may_have_total(rows):
-        dialect.settings["skip_totals"] = False
     written = content(rows, dialect)
     expected = [(*row[:5], row[5] or None) for row in rows]
     assert read(reader, written, dialect.settings) == expected
@@ -215,5 +197,6 @@ def test_the_page_lists_every_dialect() -> None:
 
 
 def test_a_row_that_may_be_a_total_is_refused_without_a_setting(reader: FileReader) -> None:
+    rows = [FIRST, ("xx", 998, None, FIRST[3], False, "xx"), ("xx", 999, None, FIRST[3], False, "")]
     with pytest.raises(FileRefusedError, match="may be a row of the table, or a footer"):
-        read(reader, content([FIRST, *WITH_TOTAL], Dialect()), {})
+        read(reader, content(rows, Dialect()), {})

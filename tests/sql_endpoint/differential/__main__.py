@@ -13,7 +13,7 @@ import sys
 
 from tests.sql_endpoint.differential.comparison import FAULTS, INVALID, REFUSED, Comparison, Report
 from tests.sql_endpoint.differential.fragments import Statement, sql
-from tests.sql_endpoint.differential.statements import draw_statements
+from tests.sql_endpoint.differential.statements import generate
 
 KINDS = dict(
     zip(
@@ -31,14 +31,11 @@ def main() -> int:
     parser.add_argument("--show", nargs="*", choices=KINDS, default=list(KINDS)[:-1], help="differences to print")
     parser.add_argument("--shrink", type=int, default=10, metavar="N", help="statements of each kind to shrink")
     parser.add_argument("--match", default="", metavar="TEXT", help="run only the statements with this text")
-    parser.add_argument("--stable", action="store_true", help="draw no statements that accumulate rounding errors")
     parser.add_argument("--sql", nargs="+", metavar="STATEMENT", help="compare these statements instead")
     parser.add_argument("--zone", default="UTC", help="time zone for --sql")
     options = parser.parse_args()
     statements = [Statement(sql(text), options.zone) for text in options.sql or []] or [
-        each
-        for each in draw_statements(options.seed, options.count, stable=options.stable)
-        if options.match in str(each)
+        each for n in range(options.count) if options.match in str(each := generate(options.seed, n))
     ]
     with Comparison.start() as comparison:
         report = Report.of(map(comparison.compare, statements))

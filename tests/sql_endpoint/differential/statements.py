@@ -9,12 +9,10 @@ from __future__ import annotations
 
 import itertools
 import random
-from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
 from tests.sql_endpoint.differential.expressions import ZONES, Expressions, Scope, read_rules
 from tests.sql_endpoint.differential.fragments import Fragment, Statement, listed, optional, sql
-from tests.sql_endpoint.differential.rounding import accumulates_rounding_errors
 
 LEVELS = {
     "country": "text", "city": "text", "product": "text", "qty": "int", "price": "num", "discount": "float",
@@ -153,12 +151,6 @@ def generate(seed: int, number: int) -> Statement:
     """Return a statement of a seed."""
     draw = random.Random(f"{seed}/{number}")
     return Statement(Statements(draw).statement(), draw.choice(["UTC", "UTC", *ZONES]))
-
-
-def draw_statements(seed: int, count: int, *, stable: bool = False) -> Iterator[Statement]:
-    """Yield the first statements of a seed. Stable ones accumulate no rounding errors."""
-    statements = (generate(seed, number) for number in itertools.count())
-    return itertools.islice((each for each in statements if not (stable and accumulates_rounding_errors(each))), count)
 
 
 class Statements(Expressions):
