@@ -6,6 +6,7 @@ import gzip
 import io
 import json
 import sys
+import zipfile
 from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
@@ -449,6 +450,16 @@ def test_a_damaged_workbook_is_refused(mark: bytes, offset: int, value: int, cli
     body[body.index(mark) + offset] = value
     answer = post(client, bytes(body), XLSX)
     assert (answer.status_code, "the workbook is damaged" in answer.text) == (400, True)
+
+
+@pytest.mark.parametrize("part", ["xl/workbook.xml", "xl/_rels/workbook.xml.rels"])
+def test_a_workbook_with_malformed_xml_is_refused(part: str, client: Client) -> None:
+    body = io.BytesIO()
+    with zipfile.ZipFile(io.BytesIO(BODIES[XLSX])) as whole, zipfile.ZipFile(body, "w") as damaged:
+        for name in whole.namelist():
+            damaged.writestr(name, whole.read(name) + (b"<x" if name == part else b""))
+    answer = post(client, body.getvalue(), XLSX)
+    assert (answer.status_code, "the spreadsheet cannot be read" in answer.text) == (400, True)
 
 
 def test_a_workbook_that_states_an_impossible_size_is_not_too_large(client: Client) -> None:

@@ -14,12 +14,13 @@ from datetime import date, datetime, time, timedelta
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from xml.etree.ElementTree import ParseError
 
 from app_framework.database.files.errors import FileRefusedError, setting
 from app_framework.database.files.settings import ALL_SHEETS
 from app_framework.database.parsing.cell_range import CellRange
 from app_framework.database.parsing.notation import ERROR_WORDS, NULL_WORDS, kind_of
-from app_framework.database.parsing.workbook_archive import Area, check_archive, packed_again, sheet_details
+from app_framework.database.parsing.workbook_archive import Area, check_archive, is_archive, packed_again, sheet_details
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
@@ -187,7 +188,7 @@ def _opened(path: Path, copy: Path, file: str) -> Iterator[CalamineWorkbook]:
     import python_calamine as calamine
 
     try:
-        if zipfile.is_zipfile(path):  # all but the oldest format
+        if is_archive(path):
             check_archive(path, file)
         try:
             book = calamine.load_workbook(path)
@@ -197,7 +198,7 @@ def _opened(path: Path, copy: Path, file: str) -> Iterator[CalamineWorkbook]:
             yield book
     except calamine.PasswordError:
         raise FileRefusedError("it is password-protected", file=file) from None
-    except (calamine.CalamineError, zipfile.BadZipFile, OSError) as error:
+    except (calamine.CalamineError, zipfile.BadZipFile, ParseError, OSError) as error:
         raise FileRefusedError(f"the spreadsheet cannot be read: {str(error).rstrip('.')}", file=file) from None
 
 

@@ -33,6 +33,12 @@ _AGGREGATION = re.compile(r"\b(?:SUM|SUBTOTAL|AGGREGATE|AVERAGE|COUNTA?)\(", re.
 _PLACE = re.compile(rb'\br="([A-Z]+)([0-9]+)"')
 
 
+def is_archive(path: Path) -> bool:
+    """Return whether a workbook is an archive, as all but those of the oldest format are. It may be damaged."""
+    with path.open("rb") as content:
+        return content.read(4) == b"PK\3\4" or zipfile.is_zipfile(content)
+
+
 def unpacked_size(path: Path, _bytes_max: int = 0) -> int:
     """Return the size of a workbook after unpacking; 0 if it has no archive, or one that `check_archive` refuses."""
     try:
@@ -91,7 +97,7 @@ class SheetDetails:
 
 def sheet_details(path: Path, sheet: str, cells: CellRange) -> SheetDetails:
     """Return the details of a range of a sheet. Formats without XML have none."""
-    if not zipfile.is_zipfile(path):
+    if not is_archive(path):
         return SheetDetails()
     with zipfile.ZipFile(path) as archive:
         if _DOCUMENT in archive.namelist():
