@@ -120,3 +120,27 @@ def test_only_the_replicas_with_a_version_or_a_branch_answer_for_it(distribution
     distribution.kill(a)
     assert isinstance(world.error(["amount"], branch="trial"), ServiceUnavailableError)
     assert query_as(world, {"region": "north"}, ["amount"]).value == 11
+
+
+def test_the_tables_of_a_node_that_is_refused_since_its_restart_are_compared(distribution, shop):
+    a, _, world = shop
+    open_shop(distribution, "c", sale(4, "west"))
+    a.add("sales", [sale(5, "south")])
+    a.add("rates", rate(3, since=2))
+    distribution.kill("a")
+    distribution.restart("a", check=False)
+    late = distribution.query_node("late", REGIONS, cube="world", check=False)
+    for each in (world, late):
+        assert each.nodes["a"].state == "refused"
+        assert ("a", "differs") in reasons(each.query(["euros"], where={"region": "west"}))
+        assert not each.query(["amount"], where={"region": "west"}).partial
+
+
+def test_a_partial_answer_also_names_the_new_members_of_a_node_that_it_leaves_out(distribution, shop):
+    a, _, world = shop
+    a.add("sales", [sale(3, "south", 10), sale(5, "east")])
+    distribution.kill("a")
+    distribution.restart("a", check=False)
+    answer = world.query(["amount"], ["region"], unavailable="partial")
+    assert answer.table == {"south": 10}
+    assert {region for each in answer.missing for region in each["members"]["region"]} == {"north", "east"}

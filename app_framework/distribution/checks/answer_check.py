@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 from app_framework._internal.marks import BEHIND, DIFFERS, Mark
@@ -49,18 +49,34 @@ class AnswerCheck:
             if (cuboids := reads.get(unread.application, ())) and self._may_count(id_, unread.application, cuboids):
                 self._add([{**missing_of(unread.node, {}), "reason": unread.reason}])
         for application, cuboids in reads.items():
-            cubes = [each for each in known[application].cubes if each.joined or each.behind]
+            cubes = [each for each in self._cubes if each.application == application and (each.joined or each.behind)]
             if cuboids and cubes:
                 await self._check_tables(application, cubes, cuboids)
 
     async def check_lookup(self, own: TableCopy, behind: Mapping[str, str]) -> None:
         """Add the marks for a table of this node that lookups read."""
         name = own.described.table
-        cubes = (each for each in self.view.topology.contributions.values() if each.id.node != own.node)
+        cubes = (each for each in self._cubes if each.id.node != own.node)
         copies = [own, *self._list_copies(cubes, LOOKED_UP + name, frozenset())]
         columns = set(own.described.readers[""]).intersection(*(each.described.readers[""] for each in copies))
         await self._compare(LOOKED_UP + name, columns, copies)
         self._add(_mark_behind(own.node, behind, {name}) if own.state[0] == MASTER else ())
+
+    @cached_property
+    def _refused(self) -> Mapping[str, Contribution]:
+        """The required data cubes that are refused since they started. They may have the only copy of a correction."""
+        view, registry = self.view, self.reader.registry
+        return {
+            id_: cube
+            for id_, cube in view.refused.items()
+            if id_ in view.required and id_ not in view.foreign and not registry.beacon.is_silent(id_)
+        }
+
+    @cached_property
+    def _cubes(self) -> Sequence[Contribution]:
+        """The data cubes whose tables are checked."""
+        admitted = {str(cube.id): cube for each in self.view.topology.applications.values() for cube in each.cubes}
+        return [*{**admitted, **self._refused}.values()]
 
     async def _check_tables(
         self, application: str, cubes: Sequence[Contribution], cuboids: Sequence[PartialCuboid]
@@ -96,7 +112,7 @@ class AnswerCheck:
 
     def _list_copies(self, cubes: Iterable[Contribution], path: str, read: Set[str]) -> list[TableCopy]:
         """Return the copies of a table, also on nodes that filters leave out, because a correction may be there."""
-        usable, versions, found = self.reader.registry.usable, self.reader.versions, []
+        usable, versions, found = self.reader.registry.usable.union(self._refused), self.reader.versions, []
         for cube in cubes:
             id_, state, table = str(cube.id), self.reader.find_state(cube), (cube.joined or {}).get(path)
             if table and (id_ in self.asked or (id_ in usable and (not versions or cube.id.node in versions))):

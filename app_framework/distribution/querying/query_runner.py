@@ -289,8 +289,7 @@ class QueryRunner:
         if check.marks and check.is_strict and self.on_incomplete == "refuse":
             action = "The query cube refuses it (`on-incomplete`), unless the query requests a partial answer."
             raise IncompleteAnswerError(check.marks, action)
-        named = {each["node"] for each in unavailable}
-        missing = (*unavailable, *(each for each in check.marks if each["node"] not in named))
+        missing = (*unavailable, *(each for each in check.marks if not any(_covers(one, each) for one in unavailable)))
         return without_names(missing) if self.registry.is_restricted else missing
 
     async def _run(
@@ -323,3 +322,11 @@ def _find_all_versions(view: View, usable: frozenset[str]) -> dict[str, int]:
     if missing:
         raise DataNodeUnavailableError(missing, why_undiscovered(view.undiscovered) if view.undiscovered else "")
     return {each.contribution.id.node: each.contribution.version for each in view.published.values()}
+
+
+def _covers(unavailable: Mark, mark: Mark) -> bool:
+    """Return whether the entry for a node that does not answer names all members of a mark."""
+    named = unavailable["members"]
+    return unavailable["node"] == mark["node"] and all(
+        not named.get(level) or {*members} <= {*named[level]} for level, members in mark["members"].items()
+    )
