@@ -261,9 +261,9 @@ class ServiceSimulation:
             if node.databases is None:
                 continue
             if chance.random() < 0.2:
-                node.living.begin(_quietly(self._use_once(f"x{number}-{self.loop.time():.3f}", node.databases)))
+                node.living.begin(_quietly(self._use_once(f"x{number}-{self.loop.time()}", node.databases)))
             elif chance.random() < 0.2:
-                node.living.begin(_quietly(self._reserve(node, f"u{number}-{self.loop.time():.3f}")))
+                node.living.begin(_quietly(self._reserve(node, f"u{number}-{self.loop.time()}")))
             else:
                 copies = chance.choice([0, 0, 1])
                 node.living.begin(_quietly(self._append(chance.choice(KEYS), node.databases, copies)))
