@@ -76,3 +76,10 @@ def test_a_planted_difference_is_found_and_shrunk(
     )
     assert outcome.kind == kind
     assert str(comparison.shrink(outcome).statement) == f"SELECT {for_cubes} AS x, count(*) FROM sales"
+
+
+@pytest.mark.parametrize("factor", ["1.19", "0.7", "1.077"])
+def test_equal_quotients_are_one_group(comparison: Comparison, factor: str) -> None:
+    text = f"SELECT price * qty / nullif(price * qty * {factor}, 0), count(*) FROM sales GROUP BY 1"
+    rows = comparison.endpoint.execute(text).fetchall()
+    assert len([quotient for quotient, _ in rows if quotient is not None]) == 1

@@ -119,12 +119,21 @@ class Calls:
         if result.family in NUMBERS and not _is_sign(name) and row.result != "T":  # DuckDB has other types for many
             node = tree.cast(node, result.node(), keeps_value=row.kind == "aggregate")
         if is_computed:
-            return self._casts.from_double(node)
+            shown = self._write_scalar(chosen, self._to_whole(values), result) if name == "/" else node
+            return replace(self._casts.from_double(shown), unrounded=node)
         return (
             self._with_scale(name, TypedValue(node, result), values)
             if row.kind == "scalar"
             else TypedValue(node, result)
         )
+
+    def _to_whole(self, values: Sequence[TypedValue]) -> Sequence[TypedValue]:
+        """Return decimals as whole numbers in the same ratio. Doubles hold these, so equal quotients stay equal."""
+        scales = [each.type.scale for each in values if each.type.scale is not None]
+        if len(scales) < len(values) or not any(scales):
+            return values
+        casts, template = self._casts, f"round($1 * 1e{max(scales)})"
+        return [TypedValue(casts.templates.fill(template, casts.to_double(each)), INEXACT) for each in values]
 
     def _with_scale(self, name: str, result: TypedValue, values: Sequence[TypedValue]) -> TypedValue:
         """Return a result with its scale in each row, if that follows from the arguments."""
