@@ -149,7 +149,7 @@ def same(one: object, other: object) -> bool:
     return one == other or (isinstance(one, float) and isinstance(other, float) and isclose(one, other))
 
 
-IN_CI = (0, 14, 20, 41, 49)
+IN_CI = (0, 14, 20, 41, 49, 286)
 """Seeds that have found mistakes."""
 
 

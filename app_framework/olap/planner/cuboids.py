@@ -463,8 +463,10 @@ class CuboidView:
         if isinstance(calculation, Per | ExtremeMember):
             finer = self.cuboid.divided_by(calculation.levels).of(calculation.applications)
             reached = (self.cuboid, replace(calculation, of="")) if calculation.reach else None
-            if finer.reached and not reached:  # it must not be the view that is waiting for this one
-                finer = replace(finer, apart=finer.apart + 1)
+            if (finer.reached or finer.has_empty) and not reached:
+                # Only cells with rows count, and it must not be the view that is waiting for this one.
+                ends = None if finer.has_ends else finer.ends
+                finer = replace(finer, ends=ends, beside_of=None, apart=finer.apart + 1)
             return replace(self, cuboid=replace(finer, reached=reached))
         return self
 

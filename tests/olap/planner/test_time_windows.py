@@ -356,3 +356,17 @@ def test_a_month_to_date_begins_in_its_own_year_without_a_level_for_it(levels: l
             (12, date(2024, 12, 31), 50, 2, 50, 10, 10),
         ]
         assert sales.query(["to_date", "sizes_to_date", "two_years"], ["month"]) == [(12, 50, 2, 50)]
+
+
+@pytest.mark.parametrize("levels", [[], ["shop"], ["shop", "day"]])
+def test_a_window_over_per_counts_no_member_without_rows_on_the_last_day(levels):
+    rows = [{"shop": shop, "day": date(2024, 1, day)} for shop, day in [("a", 1), ("b", 2), ("b", 2), ("b", 2)]]
+    measures = {
+        "lines": {"count": "*"},
+        "filled": {"formula": "coalesce(lines, 0)"},
+        "per_shop": {"per": ["shop"], "aggregate": "avg", "of": "filled"},
+        "mean": {"cumulative": "per_shop", "level": "day", "aggregate": "avg"},
+    }
+    dimensions = {"Shop": ["shop"], "Time": {"levels": {"day": "day"}}}
+    with CubeTester.of({"sales": rows}, dimensions=dimensions, measures=measures, derive=False) as cube:
+        assert (*[None] * len(levels), 2.0) in cube.query(["mean"], levels, totals="all").rows
