@@ -116,7 +116,8 @@ def _variants(statement: Statement) -> Iterator[tuple[object, Statement]]:
     yield "zone", replace(statement, zone="UTC")
     fragments = list(tree.walk())
     for inner in fragments[1:]:
-        if inner.type == "query":
+        # Alone, the rows of a cube always differ, since most measures are null. That would hide the cause.
+        if inner.type == "query" and inner.parts[0] != "SELECT * FROM ":
             yield inner, replace(statement, tree=inner)
     for tag in dict.fromkeys(each.tag for each in fragments if each.tag):
         dropped = {each: None for each in fragments if each.tag is tag}
