@@ -17,7 +17,7 @@ from app_framework.sql_endpoint.translation.constants import reads_columns
 from app_framework.sql_endpoint.translation.cube_reads import CubeRead, LevelRead, MeasureRead, RowsNeededError
 from app_framework.sql_endpoint.translation.level_aggregates import OF_LEVELS, OF_MEMBERS
 from app_framework.sql_endpoint.translation.merging import own_nodes
-from app_framework.sql_endpoint.typing.calls import TRUNCATES
+from app_framework.sql_endpoint.typing.calls import TRUNCATES, list_operands
 from app_framework.sql_endpoint.typing.values import CopyBudget
 
 SAME_KINDS: Mapping[str, Collection[str]] = {
@@ -106,7 +106,7 @@ class AggregateWriter:
             return self._measure(self._checked(call, argument, is_lenient=self._is_lenient), where)
         if argument["class"] == "CASE":
             return self._sum_of_branches(call, argument, where)
-        operands = argument.get("children") or arguments_of(argument)
+        operands = list_operands(argument)
         if argument["type"] == "OPERATOR_COALESCE" and len(operands) == 2 and tree.float_of(operands[1]) == 0:
             total = tree.operator("OPERATOR_COALESCE", self._sum(call, operands[0], where), operands[1])
             return self._if_rows(total, where)

@@ -26,7 +26,7 @@ from app_framework.sql_endpoint.translation.merging import (
     tables_in,
     with_columns,
 )
-from app_framework.sql_endpoint.typing.calls import AGGREGATE, TRUNCATES
+from app_framework.sql_endpoint.typing.calls import AGGREGATE, TRUNCATES, list_operands
 from app_framework.sql_endpoint.typing.expressions import RANDOM
 from app_framework.sql_endpoint.typing.sources import CUBE
 from app_framework.sql_endpoint.typing.sql_types import type_of_arrow
@@ -173,7 +173,7 @@ class _MeasureUse:
         if node["class"] == "CASE":
             results = [node["else_expr"], *(each["then_expr"] for each in node["case_checks"])]
             return self._count(results) == self._count(node) and all(self._is_linear(e, function) for e in results)
-        operands = node.get("children") or arguments_of(node)
+        operands = list_operands(node)
         if function != "sum" or len(operands) != 2:
             return False
         if node["type"] == "OPERATOR_COALESCE":

@@ -14,6 +14,7 @@ from app_framework.sql_endpoint.syntax.syntax_tree import Node, arguments_of, ke
 from app_framework.sql_endpoint.translation.constants import reads_columns
 from app_framework.sql_endpoint.translation.cube_reads import CubeRead
 from app_framework.sql_endpoint.translation.filters import parts_of
+from app_framework.sql_endpoint.typing.calls import list_operands
 from app_framework.sql_endpoint.typing.function_rules import HAS_DOMAIN
 
 CHECKS_MAX = 200
@@ -96,7 +97,7 @@ def _of_value(node: Node, reached: tuple[Node, ...]) -> Iterator[RowError]:
 
 def _failing(call: Node) -> Sequence[Node]:
     """Return the conditions under which a call has no result, none if it always has one."""
-    arguments = arguments_of(call)
+    arguments = list_operands(call)
     if call.get(HAS_DOMAIN):
         finite = [tree.call("isfinite", arguments=[each]) for each in (call, *arguments)]
         return [tree.all_of([tree.operator("OPERATOR_NOT", finite[0]), *finite[1:]])]

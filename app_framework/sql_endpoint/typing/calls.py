@@ -8,7 +8,7 @@ from dataclasses import replace
 from app_framework.errors import did_you_mean, near_matches
 from app_framework.sql_endpoint.errors import UNKNOWN_FUNCTION, UNSUPPORTED, SqlError
 from app_framework.sql_endpoint.syntax import syntax_tree as tree
-from app_framework.sql_endpoint.syntax.syntax_tree import CHECKED, Node
+from app_framework.sql_endpoint.syntax.syntax_tree import CHECKED, Node, arguments_of
 from app_framework.sql_endpoint.typing.casts import Casts, call_catalogue, check_writable
 from app_framework.sql_endpoint.typing.function_rules import HAS_DOMAIN, INTERVAL_PARTS, RULES, RuleCall
 from app_framework.sql_endpoint.typing.scales import with_row_scale, with_scales_of
@@ -33,6 +33,8 @@ AGGREGATE = "is_aggregate"
 """The key of a call that aggregates the rows of a group."""
 TRUNCATES = "truncates"
 """The key of a division of integers."""
+_IS_SCALED = "is_scaled"
+"""The key of a division of decimals that have both been multiplied to whole numbers."""
 
 _WITH_DOMAIN = ("sqrt", "exp", "ln", "log", "log10", "asin", "acos", "atanh")
 _KEEP_PADDING = ("~~", "~~*", "!~~", "!~~*", "~", "~*", "!~", "!~*", "similar_to", "like_escape", "octet_length")
@@ -119,21 +121,12 @@ class Calls:
         if result.family in NUMBERS and not _is_sign(name) and row.result != "T":  # DuckDB has other types for many
             node = tree.cast(node, result.node(), keeps_value=row.kind == "aggregate")
         if is_computed:
-            shown = self._write_scalar(chosen, self._to_whole(values), result) if name == "/" else node
-            return replace(self._casts.from_double(shown), unrounded=node)
+            return self._casts.from_double(node)
         return (
             self._with_scale(name, TypedValue(node, result), values)
             if row.kind == "scalar"
             else TypedValue(node, result)
         )
-
-    def _to_whole(self, values: Sequence[TypedValue]) -> Sequence[TypedValue]:
-        """Return decimals as whole numbers in the same ratio. Doubles hold these, so equal quotients stay equal."""
-        scales = [each.type.scale for each in values if each.type.scale is not None]
-        if len(scales) < len(values) or not any(scales):
-            return values
-        casts, template = self._casts, f"round($1 * 1e{max(scales)})"
-        return [TypedValue(casts.templates.fill(template, casts.to_double(each)), INEXACT) for each in values]
 
     def _with_scale(self, name: str, result: TypedValue, values: Sequence[TypedValue]) -> TypedValue:
         """Return a result with its scale in each row, if that follows from the arguments."""
@@ -243,6 +236,11 @@ class Calls:
         row, nodes = chosen.signature, [each.node for each in values]
         if row.result.startswith("numeric") and result.is_inexact:
             nodes = [self._casts.to_double(each) for each in values]
+            scales = [each.type.scale for each in values if each.type.scale is not None]
+            if row.name == "/" and len(scales) == 2 and any(scales):
+                # Doubles hold whole numbers exactly, so equal quotients get the same last digit.
+                whole = [self._casts.templates.fill(f"round($1 * 1e{max(scales)})", each) for each in nodes]
+                return {**tree.call("//", arguments=whole), _IS_SCALED: True}
         elif row.name in ("%", "mod") and result.scale is not None:  # DuckDB would use doubles for different scales
             nodes = [tree.cast(each, result.node(), keeps_value=True) for each in nodes]
         elif row.result.startswith("numeric") and _is_sign(row.name) and not _is_wide(nodes[0]):
@@ -255,6 +253,12 @@ class Calls:
         if row.name in _WITH_DOMAIN:
             return {**node, HAS_DOMAIN: True}
         return {**node, TRUNCATES: True} if row.name == "/" and result.family in INTEGERS else node
+
+
+def list_operands(node: Node) -> Sequence[Node]:
+    """Return the operands of an operator or a call, those of a division without their common factor."""
+    operands = node.get("children") or arguments_of(node)
+    return [arguments_of(arguments_of(each)[0])[0] for each in operands] if _IS_SCALED in node else operands
 
 
 def _write_aggregate(chosen: ChosenSignature, arguments: list[Node], call: Node) -> Node:

@@ -261,3 +261,7 @@ SELECT TIMESTAMPTZ '2024-03-31 12:00' - INTERVAL '1 month 1 day', INTERVAL '-1 m
 SELECT count(*) FROM sales WHERE paid > TIMESTAMPTZ '2024-11-04 01:30' - INTERVAL '1 day 30 minutes' -- America/New_York
 SELECT t, t + INTERVAL '1 day', t - INTERVAL '1 day 1 hour', t + INTERVAL '1:30', t + NULL::interval FROM generate_series(TIMESTAMPTZ '2024-11-02 00:00', '2024-11-04 05:00', INTERVAL '30 minutes') t -- America/New_York
 SELECT date_trunc('hour', paid), date_trunc('minute', paid, 'America/New_York'), count(*) FROM sales GROUP BY 1, 2 -- Europe/Vienna
+SELECT count(*) FROM sales WHERE price * qty / 1.19 <> price * qty / 1.19 + 0
+SELECT count(DISTINCT abs(price * qty / nullif(price * qty * 1.19, 0))) FROM sales
+SELECT sum(revenue / 1.19 * 2) FROM sales
+SELECT sum(s.revenue / 1.19), sum(s.revenue / t.year) FROM sales s JOIN targets t ON s.country = t.country
