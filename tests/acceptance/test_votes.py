@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
 import pytest
@@ -56,3 +57,26 @@ def test_a_machine_that_a_power_cut_has_destroyed_is_deregistered(tmp_path: Path
         assert leader.post("/api/cluster/deregister", {"url": nodes["node3"].url}).status_code == 200
         witnessed = [("node1", "voter"), ("node2", "voter"), (leader.name, "witness")]
         until(lambda: votes(leader) == sorted(witnessed), "a witness", nodes.describe)
+
+
+@acceptance
+@pytest.mark.parametrize("is_new", [True, False], ids=["new machine", "same machine"])
+def test_a_node_that_takes_a_deregistered_name_at_once_votes(tmp_path: Path, is_new: bool) -> None:
+    """The leader has not removed the former server by then."""
+    with cluster(tmp_path) as nodes:
+        nodes.trio()
+        leader = nodes.leader()
+        node = next(each for each in reversed(nodes.alive) if each is not leader)
+        if is_new:
+            node.kill_machine()
+            shutil.rmtree(node.folder)
+            node = nodes.start(node.name).ready()
+        assert leader.post("/api/cluster/deregister", {"node": node.name}).status_code == 200
+        if not is_new:
+            until(lambda: node.view()["state"] == "PASSIVE", "it has left", nodes.describe)
+        answer = leader.post("/api/cluster/register", {"url": node.url})
+        assert answer.status_code == 200, answer.text
+        until(lambda: votes(leader) == [(name, "voter") for name in nodes.nodes], "three voters", nodes.describe)
+        nodes.until_tolerates(1)
+        leader.kill_machine()
+        nodes.until_agreed(2, members=3)

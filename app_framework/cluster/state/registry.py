@@ -247,9 +247,18 @@ def _register(
     status: NodeStatus = "ACTIVE" if active else (there.status if there else "INACTIVE")
     base = there or Member(node, uid, url, route)
     member = replace(base, url=url, route=route, wants=wants, status=status, stopped=False)
-    changed = _with(registry, member)
+    changed = _with(registry if there else _disown_voter(registry, node), member)
     # A founder that reports its URL does not count as the first operation of its cluster.
     return changed if there is not None and len(registry.members) == 1 else _tagged(changed)
+
+
+def _disown_voter(registry: Registry, node: str) -> Registry:
+    """Keep a new member from inheriting the voting server of a former one with its name, which it would never run."""
+    servers = (
+        replace(each, node=f"{node} (former)") if (each.node, each.kind) == (node, "voter") else each
+        for each in registry.servers
+    )
+    return replace(registry, servers=tuple(servers))
 
 
 def _deregister(registry: Registry, *, node: str) -> Registry:

@@ -179,7 +179,7 @@ def test_one_new_disk_of_three_needs_a_deregistration(tmp_path: Path) -> None:
         assert "deregister that member when it is gone for good" in str(refusal)
         await nodes.agents["a"].deregister("c")
         await nodes.start("c", "a", folder="c2")
-        await nodes.until(lambda: nodes.agree(3))
+        await nodes.until(lambda: nodes.agree(3) and nodes.views()[0].tolerates == 1)
 
     run(tmp_path, scenario)
 

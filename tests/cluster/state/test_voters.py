@@ -187,6 +187,22 @@ def test_ja7_when_one_of_three_is_deregistered_a_witness_takes_its_place_first()
         assert len(servers.group) == 3
 
 
+@pytest.mark.parametrize("steps", range(5))
+def test_a_new_machine_with_the_name_of_a_lost_one_gets_a_server_of_its_own(steps: int) -> None:
+    """It can join before the leader has removed the lost server."""
+    servers = Servers(cluster("a", "b", "c"))
+    servers.settle()
+    servers.node_of["c-4"] = "lost"
+    servers.down.add("lost")
+    servers._command("cluster_deregister", node="c")
+    for _ in range(steps):
+        servers.take(next_step(servers.registry, observed(servers)))
+    servers._command("cluster_register", node="c", uid="new", url="http://c", route="c", wants="voter", active=True)
+    assert servers.settle()[-1] == VotersComplete()
+    assert [server.node for server in servers.registry.servers] == ["a", "b", "c"]
+    assert tolerates(servers.registry, observed(servers)) == 1
+
+
 def test_a_server_whose_node_went_away_before_it_ran_is_forgotten() -> None:
     """It does not hold up the others."""
     servers = Servers(cluster("a", "b", "c"))
