@@ -213,8 +213,6 @@ def test_no_kill_loses_an_acknowledged_write(tmp_path: Path) -> None:
             for _ in range(KILLS):
                 await kill_some(group, random)
                 await writable(group.stores[0])
-            # Unlike a write, a listing needs the leader of the meta group, which the last kill may have hit.
-            await repeated(lambda: group.stores[1].entries("counter"))
             # A busy machine writes less between the kills.
             await until(lambda: len(acknowledged) > 20 * KILLS, timeout_s=RECOVERY_S)
             stop.set()
