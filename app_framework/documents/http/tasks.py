@@ -30,6 +30,7 @@ from app_framework.documents.tasks.ongoing_task import OngoingTasks
 from app_framework.documents.tasks.record import TaskRecord
 from app_framework.documents.tasks.replication_receiver import check_replica, take_page
 from app_framework.documents.tasks.runner import DatabaseTasks
+from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.bodies import json_response, parts_of
 from app_framework.web.encoding import read_json
@@ -173,9 +174,13 @@ async def write_task(database: Name, name: TaskName, request: Request, tasks: Ta
 
 @records.get("/databases/{database}/tasks/{name}")
 @answers(Task, "NO_QUORUM", "UNAVAILABLE")
-async def read_task(database: Name, name: TaskName, tasks: Tasks) -> Response:
-    """Read a task that sends documents to another system, with `***` in the place of secrets."""
-    return _task_response(await tasks.get(database, name))
+async def read_task(database: Name, name: TaskName, request: Request, tasks: Tasks) -> Response:
+    """Read a task that sends documents to another system, with `***` in the place of secrets.
+
+    Users who may not change the task see only the scheme and host of its address.
+    """
+    may_change = access_of(request).may("PUT", f"/databases/{database}/tasks/{name}")
+    return _task_response(await tasks.get(database, name), shows_address=may_change)
 
 
 @records.delete("/databases/{database}/tasks/{name}")
@@ -266,10 +271,10 @@ async def take_attachment(
     return json_response({"hash": digest, "size": size})
 
 
-def _task_response(record: TaskRecord) -> Response:
+def _task_response(record: TaskRecord, *, shows_address: bool = True) -> Response:
     answer = {
         "name": record.name,
-        **hide_secrets(record.document),
+        **hide_secrets(record.document, shows_address=shows_address),
         "kind": record.definition.kind,
         "documents": record.documents,
         "lastRun": record.last_run or None,

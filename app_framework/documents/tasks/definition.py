@@ -70,8 +70,8 @@ class WebhookTarget:
 
     @property
     def shown_url(self) -> str:
-        """The address without its query, which may have a secret."""
-        return self.urls[0].partition("?")[0]
+        """The address as readers may see it."""
+        return shorten_address(self.urls[0])
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +146,17 @@ class TaskDefinition:
         return TaskDefinition(parsers[kinds[0]](content), query, node)
 
 
-def hide_secrets(document: Mapping[str, Any]) -> dict[str, Any]:
+def shorten_address(url: str) -> str:
+    """Return the scheme and host of an address. Many receivers have their key in the rest.
+
+    >>> shorten_address("https://hooks.example:8443?key=7")
+    'https://hooks.example:8443'
+    """
+    parts = urlsplit(url)
+    return f"{parts.scheme}://{parts.netloc}"
+
+
+def hide_secrets(document: Mapping[str, Any], *, shows_address: bool = True) -> dict[str, Any]:
     """Return a definition with `HIDDEN` in the place of secrets.
 
     >>> hide_secrets({"webhook": {"url": "http://localhost/", "headers": {"Authorization": "Bearer 7"}}})
@@ -155,6 +165,8 @@ def hide_secrets(document: Mapping[str, Any]) -> dict[str, Any]:
 
     def shown(target: Mapping[str, Any]) -> dict[str, Any]:
         found = {key: HIDDEN if key in SECRETS else value for key, value in target.items()}
+        if "url" in found and not shows_address:
+            found["url"] = shorten_address(found["url"])
         if "headers" in found:
             found["headers"] = dict.fromkeys(found["headers"], HIDDEN)
         return found

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.json_text import parse
+from app_framework.documents.tasks.definition import shorten_address
 from app_framework.documents.tasks.errors import DeliveryError
 
 if TYPE_CHECKING:
@@ -92,7 +93,7 @@ class OutgoingHttp:
                         break
                 return HttpAnswer(answer.status_code, bytes(received))
         except (httpx.HTTPError, httpx.InvalidURL, TimeoutError, OSError, ValueError) as error:
-            raise DeliveryError(f"{_shown(url)} does not answer: {_reason(error)}") from None
+            raise DeliveryError(f"{shorten_address(url)} does not answer: {_reason(error)}") from None
 
     def _client(self, url: str) -> httpx.AsyncClient:
         import httpx
@@ -119,11 +120,6 @@ async def _extending(limit: asyncio.Timeout, parts: AsyncIterator[bytes]) -> Asy
     async for part in parts:
         limit.reschedule(asyncio.get_running_loop().time() + TIMEOUT_S)
         yield part
-
-
-def _shown(url: str) -> str:
-    """Return the server of an address. The rest may have a secret."""
-    return "/".join(url.split("/", 3)[:3])
 
 
 def _reason(error: Exception) -> str:

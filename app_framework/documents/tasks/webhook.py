@@ -7,8 +7,10 @@ receiver refuses is set aside, so that the others arrive.
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from urllib.parse import unquote, urlsplit
 
 from app_framework._internal.json_text import parse, quoted
 from app_framework.documents.database import DocumentDatabase
@@ -17,7 +19,7 @@ from app_framework.documents.model.query import DocumentQuery
 from app_framework.documents.search.results import in_query_thread
 from app_framework.documents.storage.document import document_text, metadata_text, with_metadata
 from app_framework.documents.tasks.dead_letters import RefusedDocument
-from app_framework.documents.tasks.definition import WebhookTarget
+from app_framework.documents.tasks.definition import HIDDEN, WebhookTarget
 from app_framework.documents.tasks.errors import DeliveryError
 from app_framework.documents.tasks.outgoing_http import HttpAnswer, OutgoingHttp
 from app_framework.documents.tasks.record import TaskRecord
@@ -26,6 +28,7 @@ from app_framework.documents.tasks.subscription_reader import DELETED, read_batc
 CHARS_MAX = 4 << 20
 """The size of its documents after which a request ends. It always has one document."""
 READING_S = 2.0
+KEY_CHARS_MIN = 10
 _BUSY = frozenset({408, 425, 429, 502, 503, 504})
 """Answers of a receiver that is away or overloaded. They say nothing about the documents."""
 _OF_THE_ADDRESS = frozenset({401, 402, 403, 404, 405, 407, 410, 421, 426, 451, 511})
@@ -128,7 +131,20 @@ class WebhookSender:
             "Content-Type": "application/json",
             "Idempotency-Key": hashlib.sha256(content).hexdigest()[:32],
         }
-        return await self.http.send("POST", self.target.urls[0], content=content, headers=headers)
+        url = self.target.urls[0]
+        answer = await self.http.send("POST", url, content=content, headers=headers)
+        return answer if answer.is_success else HttpAnswer(answer.status, _hide_address(answer.content, url))
+
+
+def _hide_address(content: bytes, url: str) -> bytes:
+    """Remove what may be a key from an error page. Such pages often repeat the address, and readers see them."""
+    parts = urlsplit(url)
+    pieces = [*parts.path.split("/"), *(each.split("=", 1)[-1] for each in parts.query.split("&"))]
+    for piece in sorted({*pieces, *map(unquote, pieces)} - {""}, key=len, reverse=True):
+        # A short piece may be an ordinary word, so it counts only within an address.
+        before = b"" if len(piece) >= KEY_CHARS_MIN else b"(?<=[/?=])"
+        content = re.sub(before + re.escape(piece.encode()), HIDDEN.encode(), content)
+    return content
 
 
 def _refusal(answer: HttpAnswer, now: str) -> RefusedDocument:
