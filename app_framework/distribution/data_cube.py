@@ -32,6 +32,7 @@ from app_framework.distribution.writing.guard import WriteGuard
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, near_matches
 from app_framework.messaging.beacon import Beacon
 from app_framework.messaging.bus import Subscription
+from app_framework.olap.model.hidden_columns import list_unused_columns
 from app_framework.olap.protected_tables import list_looked_up
 from app_framework.olap.query import member_json
 from app_framework.security.cube_rules import CubeRules
@@ -295,6 +296,7 @@ class DataCube:
         """Answer queries and send announcements. Everything is ready before the first announcement."""
         self._incarnation = uuid4().hex
         visible = self._concealed.visible(self.cube.model)
+        unused = list_unused_columns(visible, {visible.joins.base.name})
         contribution = Contribution(
             self.id,
             self.application,
@@ -304,6 +306,7 @@ class DataCube:
             priority=self.priority,
             sources=self._sources,
             tables=dict(sorted((dict.fromkeys(self._looked_up, JOINED) | self._tables).items())),
+            unused_columns=tuple(name for name in self.outline.columns or () if ((), name) in unused),
         )
         self._publisher = Publisher(
             contribution, visible, self._database, hidden=self._concealed.branches, limits=self.limits

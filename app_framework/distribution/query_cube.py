@@ -610,9 +610,14 @@ class ReadableQueryCube(QueryCube):
         if runner is None:
             return None
         if runner is not self._made_for:
+            from app_framework.distribution.discovery.closed_columns import ClosedColumnsRegistry
             from app_framework.distribution.discovery.readable_registry import ReadableRegistry
 
-            registry = cast("DataCubeRegistry", ReadableRegistry(runner.registry, self._part))
+            registry = runner.registry
+            if self._part.is_restricted:
+                registry = cast("DataCubeRegistry", ReadableRegistry(registry, self._part))
+            if self._part.closed and not self._part.hide:  # `hide` takes away all unused columns
+                registry = cast("DataCubeRegistry", ClosedColumnsRegistry(registry, self._part.closed))
             self._readable, self._made_for = replace(runner, registry=registry, dates=self._dates), runner
         return self._readable
 
@@ -628,12 +633,14 @@ class ReadableQueryCube(QueryCube):
     def discovery(self) -> dict[str, object]:
         """Describe the readable part of the model. It is empty while nothing can be shown."""
         try:
-            return without_definitions(super().discovery())
+            return without_definitions(super().discovery()) if self._part.is_restricted else super().discovery()
         except ServiceUnavailableError:
             return {**self._nothing, "model": self.fingerprint, **self.describe()}
 
     def describe(self) -> dict[str, object]:
         """Describe the data cubes without the number of their members, and without reasons, which may name them."""
+        if not self._part.is_restricted:
+            return self._whole.describe()
         described = {**self._whole.describe(), "problems": []}
         return without_members(
             {k: each for k, each in described.items() if k not in ("differences", "unchecked_tables")}

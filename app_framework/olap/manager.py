@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from app_framework.olap.model.definition import CubeDefinition
     from app_framework.olap.modeler import ModelChange, Modeler
     from app_framework.olap.query import CubeQuery
+    from app_framework.security.closed_tables import ClosedTables
     from app_framework.security.cube_rules import CubeRules, ReadablePart
     from app_framework.security.principal import Principal
 
@@ -119,7 +120,8 @@ class Manager:
     ) -> None:
         self.name = name
         self._rules = rules
-        self._seen = RecentValues[str, Manager](SEEN_MAX)
+        self._find_closed_tables: Callable[[Principal | None], ClosedTables | None] = lambda principal: None
+        self._seen = RecentValues[object, Manager](SEEN_MAX)
         self.batch_max = batch_max
         self.batch_rows_max = batch_rows_max
         self._current = _Cubes.of(catalogs)
@@ -143,15 +145,15 @@ class Manager:
 
         Components of the application have the whole cubes. Handlers of requests receive this manager.
         """
-        if not self._rules:
+        rules, closed = self._rules, self._find_closed_tables(principal)
+        if not rules and not closed:
             return self
-        key = self._rules.key(principal)
+        key = rules.key(principal) if rules else "", closed
         seen = self._seen.get(key)
         if seen is None:
-            from app_framework.olap.restricted_manager import ReadableManager
+            from app_framework.olap.restricted_manager import ReadableManager, find_part
 
-            rules = self._rules
-            seen = self._seen.keep(key, ReadableManager(self, lambda cube: rules.part(cube, principal)))
+            seen = self._seen.keep(key, ReadableManager(self, lambda cube: find_part(cube, principal, rules, closed)))
         return seen
 
     def restricts(self, cube: str) -> bool:

@@ -57,6 +57,11 @@ class ReadableCube(Cube):
         self._optimizer, self._keys, self._trees = whole._optimizer, whole._keys, whole._trees
 
     @property
+    def fingerprint(self) -> str:
+        """The fingerprint of the model, which keeps the answers for users with other columns apart."""
+        return f"{super().fingerprint}-{self._part.digest}" if self._part.closed else super().fingerprint
+
+    @property
     def aggregates(self) -> AggregateStore:
         """The aggregates of the whole cube. Those with the levels of the rule answer queries of the readable part."""
         return self._whole.aggregates
@@ -67,18 +72,20 @@ class ReadableCube(Cube):
 
     def _with_left_out(self, cells: Cells) -> Cells:
         """Return an answer without the number of documents that the tables lack. Most may belong to other users."""
-        return cells
+        return cells if self._part.is_restricted else super()._with_left_out(cells)
 
     def _mark_behind(self, tables: Collection[str], branch: str) -> tuple[Mark, ...]:
-        return without_names(super()._mark_behind(tables, branch))
+        marks = super()._mark_behind(tables, branch)
+        return without_names(marks) if self._part.is_restricted else marks
 
     def discovery(self) -> dict[str, object]:
         """Describe dimensions, hierarchies, levels and measures, without their definitions."""
-        return without_definitions(super().discovery())
+        return without_definitions(super().discovery()) if self._part.is_restricted else super().discovery()
 
     def _explain_reading(self, reading: Reading[list[Row]], query: CubeQuery, elapsed_ms: float) -> dict[str, object]:
         """Return how long a query took, without the rule and the definitions of the model."""
-        return without_statement(super()._explain_reading(reading, query, elapsed_ms), query)
+        explained = super()._explain_reading(reading, query, elapsed_ms)
+        return without_statement(explained, query) if self._part.is_restricted else explained
 
 
 def without_names(marks: Iterable[Mark]) -> tuple[Mark, ...]:

@@ -1,15 +1,19 @@
-"""The manager that a user sees if there are cube rules: with the readable parts of the cubes."""
+"""The manager that a user sees if rules restrict her: with the readable parts of the cubes."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
+from app_framework.olap.cube import Cube
 from app_framework.olap.manager import Catalog, Manager, Queryable
+from app_framework.olap.model.hidden_columns import list_unused_columns
 from app_framework.security.cube_rules import WHOLE, UserValues
 
 if TYPE_CHECKING:
     from app_framework.olap.modeler import ModelChange, Modeler
+    from app_framework.security.closed_tables import ClosedTables
     from app_framework.security.cube_rules import CubeRules, ReadablePart
     from app_framework.security.principal import Principal
 
@@ -52,8 +56,9 @@ class ReadableManager(Manager):
         self._whole.listen(listener)
 
     def restricts(self, cube: str) -> bool:
-        """Return whether the user sees only a part of a cube."""
-        return self._part_of(cube) != WHOLE
+        """Return whether the user sees only some rows or names of a cube."""
+        part = self._part_of(cube)
+        return part is None or part.is_restricted
 
     def explain_rules(self, cube: str, principal: Principal) -> dict[str, object]:
         """Return what a user would see of a cube. See `Manager.explain_rules`."""
@@ -76,6 +81,14 @@ class ReadableManager(Manager):
             made = {}
             self._read = self._whole.catalogs, made
         return made
+
+
+def find_part(
+    cube: str, principal: Principal | None, rules: CubeRules | None, closed: ClosedTables | None
+) -> ReadablePart | None:
+    """Return the part of a cube that both cube rules and access rules leave to a user."""
+    part = rules.part(cube, principal) if rules else WHOLE
+    return replace(part, closed=closed) if part and closed else part
 
 
 def explain_rules(whole: Queryable, seen: Manager, rules: CubeRules, principal: Principal) -> dict[str, object]:
@@ -107,6 +120,12 @@ def _shown(body: object) -> object:
     return list(body.values) if isinstance(body, UserValues) else body
 
 
+def _is_whole(cube: Queryable, part: ReadablePart) -> bool:
+    if isinstance(cube, Cube) and not part.is_restricted:
+        return not list_unused_columns(cube.model, part.closed)
+    return part == WHOLE
+
+
 class _ReadableCubes(Mapping[str, Queryable]):
     """The readable parts of some cubes. Each is made when it is first needed."""
 
@@ -120,7 +139,7 @@ class _ReadableCubes(Mapping[str, Queryable]):
             cube, part = self._whole[name], self._part_of(name)
             if part is None:
                 raise KeyError(name)
-            self._made[name] = cube if part == WHOLE else cube.readable(part)
+            self._made[name] = cube if _is_whole(cube, part) else cube.readable(part)
         return self._made[name]
 
     def __iter__(self) -> Iterator[str]:

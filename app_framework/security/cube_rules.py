@@ -17,6 +17,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
 
+from app_framework.security.closed_tables import NO_TABLES, ClosedTables
 from app_framework.security.principal import Principal
 
 EVERYBODY = "*"
@@ -50,11 +51,18 @@ class ReadablePart:
     rows: tuple[Mapping[str, object], ...] = ALL_ROWS
     # The names of levels, hierarchies and measures that are as unknown as names that do not exist.
     hide: frozenset[str] = frozenset()
+    # The tables of which only the columns that the model uses are readable. Access rules decide this.
+    closed: ClosedTables = field(default=NO_TABLES, repr=False)
+
+    @property
+    def is_restricted(self) -> bool:
+        """Whether cube rules take away rows or names."""
+        return self.rows != ALL_ROWS or bool(self.hide)
 
     @property
     def digest(self) -> str:
         """A text that is the same for equal parts only."""
-        text = json.dumps([self.rows, sorted(self.hide)], sort_keys=True, default=repr)
+        text = json.dumps([self.rows, sorted(self.hide), self.closed], sort_keys=True, default=repr)
         return hashlib.blake2b(text.encode(), digest_size=8).hexdigest()
 
 

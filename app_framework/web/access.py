@@ -14,6 +14,7 @@ from urllib.parse import quote, unquote, urlsplit
 from app_framework.security import ANYONE, AccessRules, ForbiddenError, Principal, UnauthenticatedError
 from app_framework.security.access_rules import WEBSOCKET, Needs
 from app_framework.security.audit import AuditedRead
+from app_framework.security.closed_tables import ClosedTables
 from app_framework.security.credentials import NO_CREDENTIALS
 from app_framework.security.errors import MissingGroupError
 from app_framework.web.autowired import REQUEST_CONTEXT
@@ -197,6 +198,18 @@ class AccessCheck:
 
     def __repr__(self) -> str:
         return f"<AccessCheck of {self._principal.name if self._principal else 'nobody'}>"
+
+
+def find_closed_tables(rules: AccessRules, principal: Principal | None) -> ClosedTables:
+    """Return the analytic tables whose rows a user has no right to GET."""
+    access = AccessCheck(rules, principal)
+
+    def is_closed(table: str) -> bool:
+        return not access.may("GET", f"/database/tables/{table}/rows")
+
+    by_default = is_closed("*")  # only a wildcard matches this name
+    named = {step for rule in rules._given for step in rule.path.split("/")[3:4]}
+    return ClosedTables(by_default, tuple(sorted(table for table in named if is_closed(table) != by_default)))
 
 
 def _filters(query: _Query) -> Iterable[str]:

@@ -78,6 +78,8 @@ class Contribution:
     joined: Mapping[str, JoinedTable] | None = None  # by path; None from release 0.3, which sends no digests
     tables: Mapping[str, TableRole] = field(default_factory=dict)  # the tables that query cubes may write to
     behind: Mapping[str, str] = field(default_factory=dict)  # see `Database.behind`
+    # the columns of the base table that the published model does not use; None from releases before 0.5
+    unused_columns: tuple[str, ...] | None = None
 
     def having(self, members: Mapping[str, Paths], version: int) -> Contribution:
         """Return the same contribution with the members of another version."""
@@ -125,6 +127,7 @@ class Contribution:
             **({} if self.joined is None else {"joined": {path: asdict(each) for path, each in self.joined.items()}}),
             **({"tables": dict(self.tables)} if self.tables else {}),
             **({"behind": dict(self.behind)} if self.behind else {}),
+            **({} if self.unused_columns is None else {"unused_columns": list(self.unused_columns)}),
         }
 
     @staticmethod
@@ -180,6 +183,7 @@ class ContributionDocument:
     joined: Mapping[str, JoinedTable] | None = None
     tables: Mapping[str, TableRole] = field(default_factory=dict)
     behind: Mapping[str, str] = field(default_factory=dict)
+    unused_columns: tuple[str, ...] | None = None
 
     def contribution(self, aggregations: Aggregations) -> Contribution:
         """Return the contribution. Its measures may use only these aggregations.
@@ -201,6 +205,7 @@ class ContributionDocument:
             joined=self.joined,
             tables=self.tables,
             behind=self.behind,
+            unused_columns=self.unused_columns,
         )
 
 

@@ -16,6 +16,7 @@ from app_framework.olap.long_queries import run_aside
 from app_framework.olap.model.cube_model import CubeModel
 from app_framework.olap.partial.executor import bind
 from app_framework.olap.partial.query import PartialCuboid, Restriction, are_long
+from app_framework.security.closed_tables import NO_TABLES, ClosedTables
 
 if TYPE_CHECKING:
     from app_framework.database import Database
@@ -32,6 +33,7 @@ class RowsQuery:
     version: int | None = None
     timeout_s: float = 30.0
     hide: tuple[str, ...] = ()  # the levels, hierarchies and measures whose columns the user must not see
+    closed: ClosedTables = NO_TABLES  # the tables whose unused columns the user must not see
 
     def to_bytes(self) -> bytes:
         """Return the query as it is sent."""
@@ -44,6 +46,7 @@ class RowsQuery:
                 "version": self.version,
                 "timeout_ms": max(1, round(self.timeout_s * 1000)),
                 **({"hide": self.hide} if self.hide else {}),
+                **({"closed": self.closed} if self.closed else {}),
             }
         )
 
@@ -57,7 +60,9 @@ class RowsQuery:
         found = read_json(_RowsDocument, data, "a query for rows")
         where = PartialCuboid.parse(found.frame).where
         timeout_s = found.timeout_ms / 1000
-        return RowsQuery(where, found.columns, found.limit, found.branch, found.version, timeout_s, found.hide)
+        return RowsQuery(
+            where, found.columns, found.limit, found.branch, found.version, timeout_s, found.hide, found.closed
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +76,7 @@ class _RowsDocument:
     version: Whole | None
     timeout_ms: Whole
     hide: tuple[str, ...] = ()
+    closed: ClosedTables = NO_TABLES
 
 
 class DataCubeRowReader:
@@ -115,7 +121,7 @@ class DataCubeRowReader:
 
     def _plan(self, query: RowsQuery) -> RowPlan:
         bound = bind(drillable(self._whole, self._concealed), PartialCuboid(where=query.where))
-        shown = drillable_part(self._whole, self._concealed, query.hide)
+        shown = drillable_part(self._whole, self._concealed, query.hide, query.closed)
         plan = plan_rows(shown, Drillthrough(columns=query.columns, limit=query.limit))
         # Only the conditions of the query apply. They already contain the defaults of slicing hierarchies.
         joins = self._tree.needed(bound.joins)

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from copy import copy
 from dataclasses import replace
@@ -19,6 +19,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelError, ModelProblem
+from app_framework.database.expressions.parser import UnresolvedNameError
 from app_framework.database.model.quoting import literal, quote
 from app_framework.errors import near_matches
 from app_framework.olap.access.hidden_fields import Concealed, drillable, revealing, without_columns
@@ -34,10 +35,12 @@ from app_framework.olap.model.dimension import (
     Subtrees,
     levels_of,
 )
+from app_framework.olap.model.hidden_columns import ColumnKey, list_unused_columns
 from app_framework.olap.model.tree import name_parts
 from app_framework.olap.planner.cells import BaseRows, ConditionWriter, RowSource
 from app_framework.olap.protected_tables import Origins, unruled_cubes
 from app_framework.olap.query import FilterShapeError, In, MemberError, member_text, parse_member, read_filter
+from app_framework.security.closed_tables import NO_TABLES, ClosedTables
 from app_framework.security.cube_rules import CubeRules, ReadablePart, UserValues
 
 if TYPE_CHECKING:
@@ -112,7 +115,8 @@ def readable_model(
         dimensions=tuple(_declared(model.definition.dimensions, visible)),
         measures=tuple(measure for measure in model.definition.measures if measure.name in visible.measures),
     )
-    return replace(visible, joins=ReadableRows(model.joins, rule, columns), definition=definition)
+    joins = ReadableRows(model.joins, rule, columns, list_unused_columns(visible, part.closed))
+    return replace(visible, joins=joins, definition=definition)
 
 
 def _declared(dimensions: Iterable[DimensionDefinition], visible: CubeModel) -> Iterator[DimensionDefinition]:
@@ -131,16 +135,20 @@ def _declared(dimensions: Iterable[DimensionDefinition], visible: CubeModel) -> 
             yield replace(dimension, hierarchies=tuple(kept))
 
 
-def drillable_part(model: CubeModel, concealed: Concealed, hide: Collection[str]) -> CubeModel:
+def drillable_part(
+    model: CubeModel, concealed: Concealed, hide: Collection[str], closed: ClosedTables = NO_TABLES
+) -> CubeModel:
     """Return the model whose columns a drillthrough of another node may show.
 
     Args:
         model: the model of the whole cube.
         concealed: the parts that no other node may see.
         hide: the names that the user must not see. Those that the cube does not have are left out.
+        closed: the tables whose unused columns the user must not see. With `hide`, this holds for all tables.
     """
     if not hide:
-        return drillable(model, concealed)
+        shown = drillable(model, concealed)
+        return replace(shown, joins=ReadableRows(model.joins, None, shown.joins, list_unused_columns(shown, closed)))
     hidden = _PartReader(model, ()).concealed(sorted(hide))
     both = replace(
         concealed,
@@ -293,11 +301,14 @@ class ReadableRows(JoinTree):
         whole: the tables with all rows and columns.
         rule: the condition that readable rows pass, None for all rows.
         names: the tables with the columns that queries may name.
+        closed: the columns among these that the user has no right to read.
     """
 
-    def __init__(self, whole: JoinTree, rule: Condition | None, names: JoinTree) -> None:
+    def __init__(self, whole: JoinTree, rule: Condition | None, names: JoinTree, closed: Set[ColumnKey]) -> None:
+        self._closed = closed
+        self._open = without_columns(names, closed) if closed else names
         self.joins = whole.joins
-        self.base = names.base
+        self.base = self._open.base
         self.rule = rule
         self.rule_sql = "" if rule is None else write_rule(rule, BaseRows(whole))
         self._names = names
@@ -344,7 +355,15 @@ class ReadableRows(JoinTree):
 
     def column(self, parts: tuple[str, ...]) -> tuple[Join, Column]:
         """Return the column with a dotted name, and its table. Hidden columns are unknown."""
-        join, column = self._names.column(parts)
+        try:
+            join, column = self._names.column(parts)
+        except UnresolvedNameError:
+            join, column = self._open.column(parts)  # whose error suggests no closed column
+        if (join.path, column.name) in self._closed:
+            # As an unknown name, it could silently stand for a column of another table.
+            raise UnresolvedNameError(
+                f"the cube does not use column {column.name!r}, and the access rules do not let you read its table"
+            )
         return self.joins[join.path], column
 
 

@@ -158,7 +158,7 @@ class DefinedMeasures:
 
     def _explained(self, problem: ModelProblem) -> ModelProblem:
         """Return a problem in the words of a query cube, whose own table has other names."""
-        if self.columns is None or problem.code != "UNKNOWN_COLUMN":
+        if self.columns is None or problem.code != "UNKNOWN_COLUMN" or not problem.word:
             return problem
         if problem.word in self.model.measures:
             text = f"{problem.word!r} is a measure, not a column; `per` aggregates a measure."

@@ -227,6 +227,9 @@ def _row_columns(model: CubeModel, names: Sequence[str], problems: list[QueryPro
     tree = model.joins
     refused = {problem.field for problem in problems}
     if not names:
+        if not tree.base.columns:
+            text = "you may read no column of the base table. List columns of joined tables, or levels by full name."
+            problems.append(QueryProblem(INVALID_QUERY, "columns", text))
         return tuple(_column(tree, name, (name,)) for name in tree.base.columns)
     found = []
     for position, name in enumerate(names):

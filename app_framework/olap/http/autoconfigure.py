@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.lazy_exports import lazy_exports
@@ -10,8 +12,10 @@ from app_framework.boot import ApplicationContext, Environment, Metrics, auto_co
 from app_framework.olap.http.answer_cache import AnswerCache
 from app_framework.olap.http.section import CubePages, CubesSection
 from app_framework.olap.http.streams import CubeStreams, StreamSettings
-from app_framework.security import AccessRule, DataUse, Role
+from app_framework.security import AccessRule, DataUse, Principal, Role
 from app_framework.security.access_rules import WEBSOCKET
+from app_framework.security.closed_tables import ClosedTables
+from app_framework.security.cube_rules import USERS_MAX
 from app_framework.security.lineage import Lineage
 from app_framework.web.app import Direct, Routes, WebApp, import_later
 from app_framework.web.properties import ServerProperties
@@ -22,6 +26,7 @@ if TYPE_CHECKING:
     from starlette.responses import Response
 
     from app_framework.olap.continuous.service import FollowLimits
+    from app_framework.olap.manager import Manager
 
 __getattr__, __dir__ = lazy_exports(globals())
 
@@ -56,6 +61,20 @@ DATA_USE = {
 }
 
 
+@dataclass(frozen=True, slots=True)
+class ColumnAccess:
+    """The link by which access rules for tables decide which columns cubes show."""
+
+    app: WebApp
+
+    def find_closed_tables(self, principal: Principal | None) -> ClosedTables:
+        """Return the tables of which a user may read only the columns that a model uses."""
+        from app_framework.web.access import find_closed_tables
+
+        rules = self.app.settings.access_rules
+        return ClosedTables() if rules is None else find_closed_tables(rules, principal)
+
+
 @auto_configuration(
     on_component(WebApp),
     on_component("app_framework.olap:Manager"),
@@ -79,6 +98,14 @@ class OlapHttpAutoConfiguration:
             access_rules=ACCESS_RULES,
             data_use=DATA_USE,
         )
+
+    @bean(node_only=True)
+    def column_access(self, app: WebApp, managers: list[Manager]) -> ColumnAccess:
+        """Apply the access rules for tables to all managers, also to those that the application defines."""
+        access = ColumnAccess(app)
+        for manager in managers if app.settings.access_rules else ():
+            manager._find_closed_tables = lru_cache(USERS_MAX)(access.find_closed_tables)
+        return access
 
     @bean
     def cube_streams(self, context: ApplicationContext, metrics: Metrics | None) -> CubeStreams:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from dataclasses import dataclass
 
 from app_framework.olap.model.aggregation import COUNTS
@@ -66,6 +66,14 @@ def list_field_columns(model: CubeModel) -> Iterator[FieldColumns]:
             and is_column_name(source.argument)
         )
         yield FieldColumns(name, model.measures[name].visible, columns, is_plain)
+
+
+def list_unused_columns(model: CubeModel, tables: Container[str]) -> set[ColumnKey]:
+    """Return the columns of some tables that no level, order or aggregation reads. As in a view, joins do not count."""
+    used = {name for level in model.levels for name in (*level.expression.names, *level.order.names)}
+    used |= {name for each in model.measures.values() if isinstance(each, AggregateMeasure) for name in each.columns}
+    joins = (join for join in model.joins.joins.values() if join.table.name in tables and not join.flat)
+    return {(join.path, name) for join in joins for name in join.table.columns if (join.path, name) not in used}
 
 
 def is_column_name(expression: str) -> bool:

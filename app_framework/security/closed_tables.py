@@ -1,0 +1,26 @@
+"""The analytic tables that a user may read only through cubes, which show the columns that their models use."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class ClosedTables:
+    """A set of tables, which may be on other nodes. So it can also be "all but these".
+
+    >>> "staff" in ClosedTables(exceptions=("staff",)), "staff" in ClosedTables(by_default=True, exceptions=("staff",))
+    (True, False)
+    """
+
+    by_default: bool = False  # whether a table that no access rule names is closed
+    exceptions: tuple[str, ...] = ()
+
+    def __contains__(self, table: object) -> bool:
+        return self.by_default != (table in self.exceptions)
+
+    def __bool__(self) -> bool:
+        return self.by_default or bool(self.exceptions)
+
+
+NO_TABLES = ClosedTables()
