@@ -98,15 +98,17 @@ __all__ = [
 ]
 
 
-def __getattr__(name: str) -> object:
-    if name not in __all__:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from importlib import import_module
+if not TYPE_CHECKING:
 
-    package = import_module(".web" if name in _FROM_WEB else ".boot", __name__)
-    value: object = getattr(package, name)
-    globals()[name] = value
-    return value
+    def __getattr__(name: str) -> object:
+        if name not in __all__:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from importlib import import_module
+
+        package = import_module(".web" if name in _FROM_WEB else ".boot", __name__)
+        value: object = getattr(package, name)
+        globals()[name] = value
+        return value
 
 
 def __dir__() -> list[str]:

@@ -5,7 +5,10 @@ The imports that type checkers read are the only declaration. As for them, `impo
     if TYPE_CHECKING:
         from app_framework.olap.cube import Cube as Cube
 
-    __getattr__, __dir__ = lazy_exports(globals())
+    if not TYPE_CHECKING:
+        __getattr__, __dir__ = lazy_exports(globals())
+
+A type checker that sees a `__getattr__` accepts every misspelt name, so it is hidden from them.
 """
 
 from __future__ import annotations
@@ -32,8 +35,9 @@ def lazy_exports(namespace: dict[str, Any]) -> tuple[Callable[[str], object], Ca
     >>> olap.Cube, "Cube" in olap.__all__
     (<class 'app_framework.olap.cube.Cube'>, True)
     """
-    with open(namespace["__file__"], encoding="utf-8") as source:  # noqa: PTH123 - `af --help` does not load pathlib
-        declarations = _COMMENT.sub("", "".join(_BLOCK.findall(source.read())))
+    # The loader also reads zip files. Unlike `get_source`, every loader has `get_data`, including that of pytest.
+    source = namespace["__spec__"].loader.get_data(namespace["__file__"].removesuffix("c"))
+    declarations = _COMMENT.sub("", "".join(_BLOCK.findall(source.decode().replace("\r\n", "\n"))))
     imports = [(module, *each) for module, names in _IMPORT.findall(declarations) for each in _NAME.findall(names)]
     origins = {alias or name: (module, name) for module, name, alias in imports}
     if exported := sorted(alias for _, name, alias in imports if alias == name):

@@ -16,4 +16,5 @@ if TYPE_CHECKING:
     from app_framework.backup.storage import open_storage as open_storage
 
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

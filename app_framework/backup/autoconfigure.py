@@ -30,7 +30,8 @@ if TYPE_CHECKING:
     from app_framework.backup.node import NodeBackups
     from app_framework.backup.schedule import BackupSchedule
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 COPIES = "outgoing"
 """The folder of a node for backups on their way."""

@@ -55,4 +55,5 @@ if TYPE_CHECKING:
     from app_framework.client.following import Following as Following
 
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

@@ -208,10 +208,12 @@ class Rows(Sequence[Row]):
         place = known.index(index)
         return [row[place] for row in self.rows]
 
-    def __getattr__(self, name: str) -> Any:
-        """Say where the methods of data frames are."""
-        hint = "" if name.startswith("_") else "; to_pandas() and to_polars() return data frames"
-        raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}{hint}")
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            """Say where the methods of data frames are."""
+            hint = "" if name.startswith("_") else "; to_pandas() and to_polars() return data frames"
+            raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}{hint}")
 
     def __arrow_c_stream__(self, requested_schema: object | None = None) -> object:
         """Return the rows for libraries that read Arrow data, such as DuckDB, polars and Altair."""

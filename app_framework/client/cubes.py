@@ -405,10 +405,16 @@ class Cube:
         link = f'<p><a href="{page}" target="_blank" rel="noopener">Open a pivot table in the Studio</a></p>'
         return or_reason(f"Cube {self.name!r} of {self._client.url}", lambda: cube_html(self._read()) + link, escape)
 
-    def __getattr__(self, name: str) -> Any:
-        """Say which methods return data."""
-        hint = "" if name.startswith("_") else "; query(measures, levels) returns an answer, drillthrough() single rows"
-        raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}{hint}")
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            """Say which methods return data."""
+            hint = (
+                ""
+                if name.startswith("_")
+                else "; query(measures, levels) returns an answer, drillthrough() single rows"
+            )
+            raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}{hint}")
 
     def _read(self) -> Document:
         """Return the description of the cube. A display waits less for it than a query."""

@@ -32,4 +32,5 @@ if TYPE_CHECKING:
     from app_framework.cluster.store.interface import Change as Change, ConsensusStore as ConsensusStore, Entry as Entry
 
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

@@ -58,7 +58,8 @@ if TYPE_CHECKING:
     from app_framework.cluster.state.timings import ClusterRules
     from app_framework.cluster.state.view import ClusterView
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 """These types are imported only on nodes that have a cluster, or after a failure."""
 
 _logger = logging.getLogger(__name__)

@@ -59,4 +59,5 @@ if TYPE_CHECKING:
     from app_framework.database.versions.version import Branch as Branch
 
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

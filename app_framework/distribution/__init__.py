@@ -44,5 +44,6 @@ if TYPE_CHECKING:
     from app_framework.distribution.writing.cube_writer import CubeCommit as CubeCommit
 
 
-_get, __dir__ = lazy_exports(globals())
-__getattr__ = renamed_exports(_get, {"Outline": "PublishedModel", "World": "FederatedModel"})
+if not TYPE_CHECKING:
+    _get, __dir__ = lazy_exports(globals())
+    __getattr__ = renamed_exports(_get, {"Outline": "PublishedModel", "World": "FederatedModel"})

@@ -51,7 +51,8 @@ if TYPE_CHECKING:
     from app_framework.olap.manager import Manager
     from app_framework.olap.modeler import ModelChange
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 """These types are imported only on nodes that have distributed cubes."""
 
 _logger = logging.getLogger(__name__)

@@ -35,4 +35,5 @@ if TYPE_CHECKING:
     from app_framework.documents.transactions.compare_exchange import CompareExchange as CompareExchange
 
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

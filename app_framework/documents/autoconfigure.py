@@ -59,7 +59,8 @@ if TYPE_CHECKING:
     from app_framework.documents.tasks.table_tasks import TableTasks
     from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 _logger = logging.getLogger(__name__)
 

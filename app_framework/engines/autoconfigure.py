@@ -16,7 +16,8 @@ if TYPE_CHECKING:
     from app_framework.engines.health import EngineHealth
     from app_framework.engines.tables import EngineTables
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 
 def engine_names(environment: Environment) -> Iterable[str]:

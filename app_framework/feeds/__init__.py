@@ -17,4 +17,5 @@ if TYPE_CHECKING:
     from app_framework.feeds.subject import FeedOverloadedError as FeedOverloadedError, SubjectFeed as SubjectFeed
 
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

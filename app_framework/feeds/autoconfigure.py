@@ -35,7 +35,8 @@ if TYPE_CHECKING:
     from app_framework.feeds.subject import SubjectFeed
     from app_framework.olap.execution.row_formats import RowFormat
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 _logger = logging.getLogger(__name__)
 

@@ -21,4 +21,5 @@ if TYPE_CHECKING:
     from app_framework.inference.model import InferredCube as InferredCube
 
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

@@ -15,4 +15,5 @@ if TYPE_CHECKING:
     from app_framework.login.session import Session as Session, SessionKey as SessionKey
 
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

@@ -35,7 +35,8 @@ if TYPE_CHECKING:
     from app_framework.login.company import CompanyAuthenticator, CompanyLogin
     from app_framework.login.session import Session
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 """These types are imported only on nodes that have logins or a cluster."""
 
 _logger = logging.getLogger(__name__)

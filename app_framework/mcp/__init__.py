@@ -14,4 +14,5 @@ if TYPE_CHECKING:
     from app_framework.mcp.tools import CubeTools as CubeTools
 
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

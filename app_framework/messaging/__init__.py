@@ -72,4 +72,5 @@ if TYPE_CHECKING:
     from app_framework.messaging.typed.messages import Messages as Messages
 
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

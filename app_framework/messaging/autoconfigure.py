@@ -50,7 +50,8 @@ from app_framework.security.tls import TlsFiles
 if TYPE_CHECKING:
     from app_framework.messaging.nats_bus import NatsBus
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 _logger = logging.getLogger(__name__)
 

@@ -74,4 +74,5 @@ if TYPE_CHECKING:
     from app_framework.olap.query import CubeQuery as CubeQuery, Order as Order, Top as Top
 
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

@@ -29,7 +29,8 @@ if TYPE_CHECKING:
     from app_framework.sql.database import SqlDatabase
     from app_framework.sql.transactions import RequestTransaction
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 
 def has_durable_events(context: ConditionContext) -> Outcome:

@@ -44,7 +44,8 @@ if TYPE_CHECKING:
     from app_framework.sql.tables import SqlTableQueries, SqlTables
     from app_framework.sql.transactions import RequestTransaction
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 
 def has_address(context: ConditionContext) -> Outcome:

@@ -40,7 +40,8 @@ if TYPE_CHECKING:
     from app_framework.sql_endpoint.health import SqlEndpointHealth
     from app_framework.sql_endpoint.protocol.server import SqlServer
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 _logger = logging.getLogger(__name__)
 

@@ -15,4 +15,5 @@ if TYPE_CHECKING:
     from app_framework.storage.folder_age import FolderAge as FolderAge
 
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

@@ -27,7 +27,8 @@ if TYPE_CHECKING:
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.studio.views import SharedViews
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 CLUSTER = "app_framework.cluster.service:ClusterService"
 DOCUMENTS = "app_framework.documents.databases:DocumentDatabases"

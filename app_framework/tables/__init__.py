@@ -15,4 +15,5 @@ if TYPE_CHECKING:
     from app_framework.tables.record import TableSettings as TableSettings
 
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

@@ -46,4 +46,5 @@ if TYPE_CHECKING:
     from app_framework.testing.verification import WrongAnswerError as WrongAnswerError, verify as verify
 
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

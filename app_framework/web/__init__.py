@@ -42,4 +42,5 @@ if TYPE_CHECKING:
     from app_framework.web.studio import StudioItem as StudioItem, StudioSection as StudioSection
     from app_framework.web.studio.section import StudioPage as StudioPage
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

@@ -73,7 +73,8 @@ if TYPE_CHECKING:
     from app_framework.web.guard import ForwardedHeaders
     from app_framework.web.request_middleware import RequestTimer
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 _logger = logging.getLogger(__name__)
 

@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from app_framework.cluster.http.forwarder import DatabaseForwarder
     from app_framework.cluster.service import ClusterService
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 CLUSTER = "app_framework.cluster.service:ClusterService"
 ACCESS_RULES = (

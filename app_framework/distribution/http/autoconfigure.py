@@ -17,7 +17,8 @@ from app_framework.web.app import Routes, WebApp, import_later
 if TYPE_CHECKING:
     from app_framework.distribution import Distribution, QueryCube
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 ACCESS_RULES = (
     AccessRule("/cubes/*/distribution/**", Role.READER, READS),

@@ -35,7 +35,8 @@ if TYPE_CHECKING:
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.documents.tasks.ongoing_task import TaskSource
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 DOCUMENTS = "app_framework.documents.databases:DocumentDatabases"
 ACCESS_RULES = (

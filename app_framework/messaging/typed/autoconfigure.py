@@ -42,7 +42,8 @@ from app_framework.messaging.typed.messages import EventStore, Messages
 if TYPE_CHECKING:
     from app_framework.messaging.typed.listeners import Listeners
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 
 def list_marks(definitions: Iterable[Definition]) -> list[MessageMark]:

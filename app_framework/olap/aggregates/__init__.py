@@ -22,4 +22,5 @@ if TYPE_CHECKING:
     )
     from app_framework.olap.aggregates.store import AggregateStore as AggregateStore
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

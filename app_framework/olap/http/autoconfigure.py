@@ -28,7 +28,8 @@ if TYPE_CHECKING:
     from app_framework.olap.continuous.service import FollowLimits
     from app_framework.olap.manager import Manager
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 ABOUT_CUBES = (
     "Discovery of cubes, and queries. A WebSocket at `/cubes/{cube}/stream` follows queries: send "

@@ -38,4 +38,5 @@ if TYPE_CHECKING:
     )
 
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())

@@ -13,7 +13,8 @@ if TYPE_CHECKING:
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.tables.keyed_tables import KeyedTables
 
-__getattr__, __dir__ = lazy_exports(globals())
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 
 @auto_configuration(
