@@ -38,6 +38,8 @@ CALM_S = 8.0
 """At the end, so that what was interrupted comes to its end."""
 KILLS = 24
 RECOVERY_S = 60.0
+ELECTION_S = 15.0
+"""The time that the benchmarks allow for an election."""
 QUICK_S = 6.0
 STEP_S = 0.1
 
@@ -218,7 +220,9 @@ def test_no_kill_loses_an_acknowledged_write(tmp_path: Path) -> None:
             stop.set()
             increments_in_doubt = sum(await asyncio.gather(*counting))
             await asyncio.gather(*work)
-            entries = {entry.key: entry for entry in await group.stores[1].entries()}
+            # Unlike a write, a listing needs the leader of the meta group, which the last kill may have hit.
+            async with asyncio.timeout(ELECTION_S):
+                entries = {entry.key: entry for entry in await repeated(group.stores[1].entries)}
             counter = int(entries.pop("counter").value)
             assert {key: entry.revision for key, entry in entries.items() if key in acknowledged} == acknowledged
             assert len(acknowledged) > 20 * KILLS

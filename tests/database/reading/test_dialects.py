@@ -12,7 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
-from hypothesis import given, settings, strategies as st
+from hypothesis import example, given, settings, strategies as st
 
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.settings import FileSettings
@@ -39,6 +39,7 @@ ROWS = st.lists(
 )
 FIRST: Row = ("x", 1, 12.5, date(2024, 12, 31), True, "x")
 """A row that shows the kind of each column, because a table may have only missing values."""
+WITH_TOTAL: list[Row] = [("xx", 998, None, FIRST[3], False, "xx"), ("xx", 999, None, FIRST[3], False, "")]
 NAMES = ["name", "number", "price", "day", "paid", "note"]
 
 
@@ -160,6 +161,12 @@ def line(cells: list[object] | list[str], dialect: Dialect) -> str:
     return text.getvalue()
 
 
+def ends_with_sum(rows: list[Row]) -> bool:
+    """Return whether a number in the last row is exactly the sum of those above it."""
+    columns = ([round((row[column] or 0) * 100) for row in rows] for column in (1, 2))
+    return any(last and last == sum(others) for *others, last in columns)
+
+
 def read(reader: FileReader, written: bytes, given: dict[str, object]) -> list[object]:
     """Return the rows of a file."""
     with TemporaryDirectory() as folder:
@@ -174,6 +181,7 @@ def read(reader: FileReader, written: bytes, given: dict[str, object]) -> list[o
 @pytest.mark.slow
 @settings(max_examples=examples(25), deadline=timedelta(seconds=20))
 @given(rows=ROWS, dialect=dialects())
+@example(rows=WITH_TOTAL, dialect=Dialect())
 def test_a_table_comes_back_from_every_dialect(reader: FileReader, rows: list[Row], dialect: Dialect) -> None:
     """Without settings it comes back as well, or is refused with the cause."""
     rows = [FIRST, *rows]
@@ -181,7 +189,15 @@ def test_a_table_comes_back_from_every_dialect(reader: FileReader, rows: list[Ro
         dialect.settings["quote"] = '"'  # some of the texts contain a line with tabs
     written = content(rows, dialect)
     expected = [(*row[:5], row[5] or None) for row in rows]
-    assert read(reader, written, dialect.settings) == expected
+    try:
+        found = read(reader, written, dialect.settings)
+    except FileRefusedError as refused:
+        # Nothing tells such a row from a total, so the manual leaves the decision to the user.
+        if not (ends_with_sum(rows) and "or a footer" in str(refused)):
+            raise
+        dialect.settings["skip_totals"] = False
+        found = read(reader, written, dialect.settings)
+    assert found == expected
     ambiguous = ("decimal", "date_format", "quote")
     needed = {name: value for name, value in dialect.settings.items() if name not in ambiguous}
     try:
@@ -197,6 +213,5 @@ def test_the_page_lists_every_dialect() -> None:
 
 
 def test_a_row_that_may_be_a_total_is_refused_without_a_setting(reader: FileReader) -> None:
-    rows = [FIRST, ("xx", 998, None, FIRST[3], False, "xx"), ("xx", 999, None, FIRST[3], False, "")]
     with pytest.raises(FileRefusedError, match="may be a row of the table, or a footer"):
-        read(reader, content(rows, Dialect()), {})
+        read(reader, content([FIRST, *WITH_TOTAL], Dialect()), {})

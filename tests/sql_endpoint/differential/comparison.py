@@ -26,6 +26,8 @@ FAULTS = (WRONG_ROWS, WRONG_TYPES, WRONG_NAMES, MISSED_ERROR, INTERNAL)
 
 TOLERANCES = {"numeric": 1e-12, "float8": 1e-12, "float4": 1e-6}
 """The difference up to which floats and quotients are equal. Everything else is compared exactly."""
+DEVIATION_TOLERANCES = TOLERANCES | {"numeric": 1e-10, "float8": 1e-10}
+"""For `stddev` and `variance` of large values that lie close together, the reference promises only 11 digits."""
 QUOTIENT_SCALE = 16
 """The least scale in which the endpoint sends a numeric that it has computed as a float."""
 
@@ -97,7 +99,8 @@ class Comparison(logging.Handler):
             return Outcome(statement, kind, *_describe(error.sqlstate, self._logged or str(error)))
         if not isinstance(expected, Answer):
             return Outcome(statement, MISSED_ERROR, *_describe(expected.sqlstate, str(expected)))
-        if difference := _compare_rows(expected, actual, ordered=statement.is_ordered):
+        tolerances = DEVIATION_TOLERANCES if re.search("stddev|variance", str(statement)) else TOLERANCES
+        if difference := _compare_rows(expected, actual, tolerances, ordered=statement.is_ordered):
             return Outcome(statement, WRONG_ROWS, detail=difference)
         for kind, right, given in (
             (WRONG_TYPES, expected.types, actual.types),
@@ -189,13 +192,13 @@ def _describe(state: str | None, message: str) -> tuple[str, str]:
     return f"{state} {general[:110]}", " ".join(message.split())[:300]
 
 
-def _compare_rows(expected: Answer, actual: Answer, *, ordered: bool) -> str:
+def _compare_rows(expected: Answer, actual: Answer, tolerances: dict[str, float], *, ordered: bool) -> str:
     """Return the first difference between the rows of two answers, "" if there is none."""
     if len(expected.types) != len(actual.types):
         return f"expected the columns {expected.names}, got {actual.names}"
 
     def equal(one: Row, other: Row) -> bool:
-        return one == other or all(map(_is_close, one, other, expected.types))
+        return one == other or all(map(_is_close, one, other, expected.types, map(tolerances.get, expected.types)))
 
     missing, extra = Counter(expected.rows), Counter(actual.rows)
     unmatched, absent = list((extra - missing).elements()), []
@@ -214,12 +217,12 @@ def _compare_rows(expected: Answer, actual: Answer, *, ordered: bool) -> str:
     return ""
 
 
-def _is_close(one: str | None, other: str | None, kind: str) -> bool:
-    if one is None or other is None or kind not in TOLERANCES or one == other:
+def _is_close(one: str | None, other: str | None, kind: str, tolerance: float | None) -> bool:
+    if one is None or other is None or tolerance is None or one == other:
         return one == other
     try:
         if kind == "numeric" and len(other.partition(".")[2]) < QUOTIENT_SCALE:
             return Decimal(one) == Decimal(other)
-        return math.isclose(float(one), float(other), rel_tol=TOLERANCES[kind], abs_tol=TOLERANCES[kind])
+        return math.isclose(float(one), float(other), rel_tol=tolerance, abs_tol=tolerance)
     except (ValueError, InvalidOperation):
         return False

@@ -14,6 +14,7 @@ from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 
 from tests.sql_endpoint.differential.fragments import Fragment, sql
+from tests.sql_endpoint.differential.rounding import round_operands
 
 ZONES = ["UTC", "Europe/Vienna", "America/New_York", "Asia/Kolkata"]
 WORDS = {
@@ -341,7 +342,7 @@ class Expressions:
                 parts.append(self.constant(self.draw.choice(FAMILIES.get(name, [name]))))
             else:
                 parts.append(self.expression(name, scope, max(depth, 1) if name == "bool" and depth >= 0 else depth))
-        return sql(*parts, type=kind, rule=template)
+        return round_operands(sql(*parts, type=kind, rule=template))
 
 
 def _alternatives(text: str) -> list[str]:

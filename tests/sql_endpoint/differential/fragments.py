@@ -23,6 +23,7 @@ class Fragment:
     tag: object = None  # fragments with the same tag are left out together
     role: str = ""  # "columns", "position" (of the column with its tag), "order", "parameter" or "measure"
     value: object = None  # of a parameter; for a measure, the aggregate that PostgreSQL computes
+    is_inexact: bool = False  # whether the last digits of a number may differ between the servers
 
     def walk(self) -> Iterator[Fragment]:
         """Yield this fragment and all inside it, outer ones first."""
@@ -121,19 +122,19 @@ def _variants(statement: Statement) -> Iterator[tuple[object, Statement]]:
             yield inner, replace(statement, tree=inner)
     for tag in dict.fromkeys(each.tag for each in fragments if each.tag):
         dropped = {each: None for each in fragments if each.tag is tag}
-        yield tag, replace(statement, tree=_changed(tree, dict(dropped)) or tree)
+        yield tag, replace(statement, tree=replace_fragments(tree, dict(dropped)) or tree)
     for outer in fragments:
         if outer.type in SIMPLEST:
             inside = [each for each in outer.walk() if each.type == outer.type and each is not outer]
             for inner in (*inside[:4], sql(SIMPLEST[outer.type], type=outer.type)):
                 step = (Writer(True).write(outer), Writer(True).write(inner))
-                yield step, replace(statement, tree=_changed(tree, {outer: inner}) or tree)
+                yield step, replace(statement, tree=replace_fragments(tree, {outer: inner}) or tree)
 
 
-def _changed(fragment: Fragment, changes: dict[Fragment, Fragment | None]) -> Fragment | None:
+def replace_fragments(fragment: Fragment, changes: dict[Fragment, Fragment | None]) -> Fragment | None:
     """Return a fragment with replacements. None leaves a fragment out, and an empty list takes its clause along."""
     if fragment not in changes:
-        parts = [part if isinstance(part, str) else _changed(part, changes) for part in fragment.parts]
+        parts = [part if isinstance(part, str) else replace_fragments(part, changes) for part in fragment.parts]
         kept = tuple(part for part in parts if part is not None)
         lost = [old for old, new in zip(fragment.parts, parts, strict=True) if new is None]
         if (fragment.separator and not kept) or (

@@ -12,7 +12,8 @@ import random
 from dataclasses import dataclass, field, replace
 
 from tests.sql_endpoint.differential.expressions import ZONES, Expressions, Scope, read_rules
-from tests.sql_endpoint.differential.fragments import Fragment, Statement, listed, optional, sql
+from tests.sql_endpoint.differential.fragments import Fragment, Statement, listed, optional, replace_fragments, sql
+from tests.sql_endpoint.differential.rounding import round_inexact
 
 LEVELS = {
     "country": "text", "city": "text", "product": "text", "qty": "int", "price": "num", "discount": "float",
@@ -134,6 +135,10 @@ class Column:
     def position(self) -> Fragment:
         return Fragment(tag=self.tag, role="position")
 
+    def refer(self, name: str) -> Fragment:
+        """Return the column as an outer query names it."""
+        return Fragment((name,), self.value.type, is_inexact=self.value.is_inexact)
+
 
 @dataclass
 class Query:
@@ -145,6 +150,12 @@ class Query:
     @property
     def text(self) -> Fragment:
         return sql(*self.parts, type="query")
+
+    def round_columns(self) -> Query:
+        """Return the query with columns that can be sorted and compared."""
+        rounded = {each.value: round_inexact(each.value) for each in self.columns if each.value.is_inexact}
+        columns = [replace(each, value=rounded.get(each.value, each.value)) for each in self.columns]
+        return Query([*replace_fragments(self.text, dict(rounded)).parts], columns)
 
 
 def generate(seed: int, number: int) -> Statement:
@@ -179,7 +190,8 @@ class Statements(Expressions):
         source = self.sales()
         columns = [self.column(self.expression("shown", source.scope, 2)) for _ in range(self.draw.randint(1, 3))]
         distinct = optional("DISTINCT ", rule="DISTINCT") if self.chance(0.5) else ""
-        return self.select(source, columns, self.where(source), modifier=distinct, named=self.chance(0.7))
+        query = self.select(source, columns, self.where(source), modifier=distinct, named=self.chance(0.7))
+        return query.round_columns() if distinct else query
 
     def over_groups(self) -> Query:
         inner = self.grouped(self.sales(plain=True), least_keys=1)
@@ -198,7 +210,7 @@ class Statements(Expressions):
                 source = Source(sql("targets"), {"country": sql("country", type="text")})
                 key, value = Column(source.columns[level], "k"), Column(sql("sum(target)", type="num"), name)
             query = self.select(source, [key, value], self.where(source), " GROUP BY 1")
-            sides.append((sql("(", query.text, f") {alias}"), sql(f"{alias}.{name}", type=value.value.type)))
+            sides.append((sql("(", query.text, f") {alias}"), value.refer(f"{alias}.{name}")))
         join = self.draw.choice(["JOIN", "INNER JOIN", "LEFT JOIN", "LEFT OUTER JOIN", "RIGHT JOIN", "FULL JOIN"])
         null_safe = [] if join == "FULL JOIN" else ["ON a.k IS NOT DISTINCT FROM b.k"]
         on = self.draw.choice(["ON a.k = b.k", "USING (k)", *null_safe])
@@ -215,7 +227,7 @@ class Statements(Expressions):
             key = sql("'Total'", type="text") if total else self.expression(kind, source.scope, 1)
             columns = [Column(key, "k", tags[0]), Column(self.aggregate("number", source), "v", tags[1])]
             group = "" if total else optional(" GROUP BY ", columns[0].position, tag=tags[0])
-            branches.append(self.select(source, columns, self.where(source), group))
+            branches.append(self.select(source, columns, self.where(source), group).round_columns())
         word = self.draw.choice(["UNION ALL", "UNION ALL", "UNION ALL", "UNION", "UNION", "EXCEPT", "INTERSECT"])
         return Query([branches[0].text, sql(f" {word} ", rule=word), branches[1].text], branches[0].columns)
 
@@ -237,7 +249,7 @@ class Statements(Expressions):
         text = sql(source.text, f" {join} {other} ON {on}", rule="join of rows")
         offered = source.columns | {name: sql(f"o.{name}", type=kind) for name, kind in columns.items()}
         joined = Source(text, offered)
-        key = self.column(self.expression("shown", joined.scope, 1))
+        key = self.key(joined, 1)
         total = self.fill(self.pick(OF_JOINED), "num", joined.scope, 0, **source.measures)
         values = [self.column(each) for each in (total, self.aggregate("number", joined))]
         return self.select(joined, [key, *values], self.where(joined), self.group_by([key], sets=False, named=True))
@@ -249,8 +261,12 @@ class Statements(Expressions):
         groups = self.select(source, columns, self.where(source), " GROUP BY 1")
         values = "(VALUES ('AT', 'Europe', 1.1), ('NO', 'Europe', 0.09), ('US', 'America', 1)) v (code, area, rate)"
         text = sql("(", groups.text, f") g {self.draw.choice(['', 'LEFT '])}JOIN {values} USING (code)", rule="VALUES")
-        types = {"area": "text", "rate": "num", "amount": columns[1].value.type}
-        return self.grouped(Source(text, {name: sql(name, type=kind) for name, kind in types.items()}))
+        offered = {
+            "area": sql("area", type="text"),
+            "rate": sql("rate", type="num"),
+            "amount": columns[1].refer("amount"),
+        }
+        return self.grouped(Source(text, offered))
 
     def calendar(self) -> Query:
         """Return a series of months in which those without rows are filled."""
@@ -260,7 +276,7 @@ class Statements(Expressions):
         groups = self.select(source, columns, self.where(source), " GROUP BY 1")
         months = "generate_series(DATE '2023-10-01', DATE '2024-12-01', INTERVAL '1 month') AS m (first)"
         text = sql(f"{months} LEFT JOIN (", groups.text, ") g ON g.month = m.first::date", rule="generate_series")
-        offered = {"first": sql("m.first", type="tstz"), "amount": sql("amount", type=columns[1].value.type)}
+        offered = {"first": sql("m.first", type="tstz"), "amount": columns[1].refer("amount")}
         return self.projected(Source(text, offered))
 
     def without_table(self) -> Query:
@@ -304,14 +320,14 @@ class Statements(Expressions):
         entries = [optional(names[each.name], tag=each.tag) for each in query.columns]
         header = sql(" (", listed(entries), ")", rule="column list") if rename else ""
         before = self.draw.choice(["", f"{alias}."])
-        columns = {each.name: sql(before + names[each.name], type=each.value.type) for each in query.columns}
+        columns = {each.name: each.refer(before + names[each.name]) for each in query.columns}
         if self.chance(0.5):
             return Source(sql("(", query.text, f") AS {alias}", header, rule="subquery"), columns)
         return Source(sql(alias), columns, prefix=sql(f"WITH {alias}", header, " AS (", query.text, ") ", rule="WITH"))
 
     def grouped(self, source: Source, *, least_keys: int = 0, named: bool = True) -> Query:
         count = max(least_keys, self.draw.choice([0, 1, 1, 1, 2]))
-        keys = [self.column(self.expression("shown", source.scope, self.draw.choice([0, 1, 2]))) for _ in range(count)]
+        keys = [self.key(source, self.draw.choice([0, 1, 2])) for _ in range(count)]
         scope = Scope()
         for kind in ("int", "num", "num", "float"):
             scope.add(kind, lambda kind=kind: self.aggregate(kind, source))
@@ -364,7 +380,7 @@ class Statements(Expressions):
             column = str(source.measures[measure].parts[0])
             # Inside coalesce, the column has the same name on both servers.
             call = Fragment((f"MEASURE({column})",), role="measure", value=aggregate.format(column))
-            return sql("coalesce(", call, ")", type=kind, rule="MEASURE")
+            return Fragment(("coalesce(", call, ")"), kind, "MEASURE", is_inexact=kind == "float")
         condition: Fragment | str = ""
         if self.chance(0.12):
             condition = optional(" FILTER (WHERE ", self.expression("bool", source.scope, 1), ")", rule="FILTER")
@@ -384,7 +400,7 @@ class Statements(Expressions):
         columns = [self.column(self.expression("shown", source.scope, 2)) for _ in range(self.draw.randint(1, 3))]
         if source.scope.has("exact") and self.chance(0.3):
             # Rows that are equal in every column can take each other's place.
-            keys = [Column(sql(*each.parts), "") for each in source.columns.values()]
+            keys = [Column(sql(*round_inexact(each).parts), "") for each in source.columns.values()]
             columns.append(self.column(self.window(self.expression("exact", source.scope, 0), keys)))
         return self.select(source, columns, self.where(source))
 
@@ -403,7 +419,7 @@ class Statements(Expressions):
         return self.expression("bool", source.scope, self.draw.choice([1, 1, 2]))
 
     def ordered(self, query: Query) -> Query:
-        keys = []
+        query, keys = query.round_columns(), []
         for column in self.draw.sample(query.columns, len(query.columns)):
             direction = self.draw.choice(["", "", " ASC", " DESC", " DESC", " DESC NULLS LAST", " NULLS FIRST"])
             keys.append(optional(column.position, direction, tag=column.tag))
@@ -426,6 +442,9 @@ class Statements(Expressions):
     def select_list(self, columns: list[Column], *, named: bool) -> Fragment:
         entries = [optional(each.value, f" AS {each.name}" if named else "", tag=each.tag) for each in columns]
         return listed(entries, role="columns")
+
+    def key(self, source: Source, depth: int) -> Column:
+        return self.column(round_inexact(self.expression("shown", source.scope, depth)))
 
     def column(self, value: Fragment) -> Column:
         return Column(value, f"c{next(self._numbers)}")
