@@ -380,7 +380,8 @@ class DistributionTestHelper(NetworkFaults):
             for_: the virtual time with faults.
             every: a function that is called about once a second, or several that are called at the same time. A call
                 ends without failing the test if its node is down or does not answer.
-            faults: the kinds of faults: ``kill``, ``split``, ``cut``, ``hold``, ``delay``, ``stop`` and ``restore``.
+            faults: the kinds of faults: ``kill``, ``split``, ``cut``, ``hold``, ``delay``, ``stop``, ``restore``
+                and ``clock``.
 
         Raises:
             UnsettledError: if the cluster does not recover.
@@ -539,6 +540,15 @@ class DistributionTestHelper(NetworkFaults):
     def skip(self, time: Duration) -> None:
         """Set the date and time of all nodes forward. Only the last minute is simulated, so most runs are left out."""
         self._simulated_cluster("skip").skip(_seconds_of(time))
+
+    def shift_clock(self, node: NamedNode | str, offset: Duration) -> None:
+        """Set the wall clock of a node ahead of the true time, as with ``"9h"``, or behind it, as with ``"-9h"``.
+
+        The offset replaces an earlier one, so 0 corrects the clock. It survives restarts. Timeouts do not notice it.
+        """
+        cluster, seconds = self._simulated_cluster("shift_clock"), _signed_seconds_of(offset)
+        (name,) = self._cluster_nodes("shift_clock", [node])
+        cluster.shift_clock(name, seconds)
 
     def step(self, count: int = 1) -> None:
         """Run each callback that is due now once, but none that they add. The clock does not advance."""
@@ -719,11 +729,15 @@ class DistributionTestHelper(NetworkFaults):
         )
 
 
-def _seconds_of(time: Duration) -> float:
+def _signed_seconds_of(time: Duration) -> float:
     try:
-        seconds = time if isinstance(time, float) and math.isfinite(time) else parse_duration(time).total_seconds()
+        return time if isinstance(time, float) and math.isfinite(time) else parse_duration(time).total_seconds()
     except ValueError as error:
         raise ValueError(f"{time!r} {error}") from None
+
+
+def _seconds_of(time: Duration) -> float:
+    seconds = _signed_seconds_of(time)
     if seconds < 0 and not isinstance(time, int | float):  # a computed rest may be a little below zero
         raise ValueError(f"{time!r} is negative, and time does not go back")
     return seconds

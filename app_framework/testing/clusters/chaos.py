@@ -35,7 +35,7 @@ from app_framework.testing.simulation.application_code import Place
 from app_framework.testing.virtual_time import OWNER
 
 OF_NETWORK = ("split", "cut", "hold", "delay")
-KINDS = ("kill", *OF_NETWORK, "stop", "restore")
+KINDS = ("kill", *OF_NETWORK, "stop", "restore", "clock")
 BETWEEN_S = (5.0, 20.0)
 """The time between the beginnings of two faults, unless the first one is not over."""
 LASTS_S = ((0.2, 2.0), (2.0, 8.0), (8.0, 25.0))
@@ -46,6 +46,8 @@ AIMED_SHARE = 0.75
 AIM_S = (5.0, 65.0)
 """The time that an aimed fault waits for its line. One at a time waits long, for lines such as those of tasks."""
 SNAPSHOT_AGE_S = (0.5, 30.0)
+SHIFTS_S = (90, 9 * 3_600, 365 * 86_400)
+"""The errors of clocks, in both directions: a drift, a wrong time zone and a wrong year."""
 APART_S = 30.0
 """The time for which restored nodes go on without the one that is split off. Keyed tables wait 18 s for it."""
 ROUND_TRIPS_S = 0.012
@@ -77,6 +79,7 @@ class _Ending:
     restored: Sequence[str] = ()  # the nodes that get an earlier disk
     started: Sequence[str] = ()
     heals: bool = False
+    clock_s: float | None = None  # the offset that the clock of the node gets back
 
 
 class Chaos:
@@ -270,6 +273,8 @@ class Chaos:
         for name in ending.restored:
             cluster.restore(self._snapshots[fault, name])
         await wait_briefly(self._over, fault.lasts_s)
+        if ending.clock_s is not None:
+            cluster.shift_clock(node, ending.clock_s)
         if down := [name for name in ending.started if not cluster.processes[name].alive]:
             cluster.note(f"restart {', '.join(down)}")
             for failure in filter(None, await asyncio.gather(*(cluster.processes[name].start() for name in down))):
@@ -290,6 +295,8 @@ class Chaos:
         self._cluster.timeline.is_muted = True  # it has a better description than that of the helper
         if fault.kind in OF_NETWORK:
             action, ending = self._break_network(fault, node), _Ending(heals=True)
+        elif fault.kind == "clock":
+            action, ending = self._shift_clock(fault, node)
         else:
             action, ending = self._end_nodes(fault, node, loses_sent=bool(site) and not fault.after_s)
         self._cluster.timeline.is_muted = False
@@ -317,6 +324,13 @@ class Chaos:
         else:
             self._network.delay(node, (0.0, fault.lasts_s / 4))
         return f"{fault.kind} {node}"
+
+    def _shift_clock(self, fault: _Fault, node: str) -> tuple[str, _Ending]:
+        """Give a node a wrong clock, and return the description of the fault with its further steps."""
+        chance, before_s = self._chance(fault, "shift"), self._cluster.machine.shifts_s.get(node, 0.0)
+        shift_s = chance.choice(SHIFTS_S) * chance.choice([1, -1])
+        self._cluster.shift_clock(node, before_s + shift_s)
+        return f"shift the clock of {node} by {shift_s:+} s", _Ending(clock_s=before_s)
 
     def _end_nodes(self, fault: _Fault, node: str, *, loses_sent: bool) -> tuple[str, _Ending]:
         """Kill or stop nodes, and return the description of the fault with its further steps."""

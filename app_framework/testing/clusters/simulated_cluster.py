@@ -19,7 +19,6 @@ from typing_extensions import override
 
 from app_framework._internal.disk import DiskReserve
 from app_framework.boot import ApplicationContext
-from app_framework.boot.scheduler import SLEEP_MAX_S
 from app_framework.client.background_loop import BackgroundLoop
 from app_framework.cluster.backends.memory import MemoryHub
 from app_framework.messaging.bus import Message
@@ -41,6 +40,8 @@ T = TypeVar("T")
 
 LATENCY_S = (0.0005, 0.005)
 """The time that a message takes from one node to another."""
+SKIP_END_S = 60.0
+"""The part of a skipped time that is simulated. Schedulers read the clock at least once in it."""
 STOP_S = 60.0
 """The virtual time that the nodes get to release their files at the end of a test."""
 
@@ -120,9 +121,14 @@ class SimulatedCluster(ApplicationCluster):
     def skip(self, seconds: float) -> None:
         """Set the date forward, and advance the clock until the schedulers have noticed it."""
         self.note(f"skip {seconds:g} s")
-        advanced_s = min(seconds, SLEEP_MAX_S)
+        advanced_s = min(seconds, SKIP_END_S)
         self.machine.skipped_s += seconds - advanced_s
         self.machine.wait(asyncio.sleep(advanced_s))
+
+    def shift_clock(self, name: str, seconds: float) -> None:
+        """Set the time by which the wall clock of a node is ahead."""
+        self.note(f"shift the clock of {name} by {seconds:+.10g} s" if seconds else f"correct the clock of {name}")
+        self.machine.shifts_s[name] = seconds
 
     @override
     def status_of(self, name: str) -> NodeStatus | None:

@@ -57,6 +57,7 @@ class SimulatedMachine:
     Attributes:
         threads: the simulated threads.
         skipped_s: the time by which the date was set forward.
+        shifts_s: the time by which the wall clock of each node is ahead.
         outside: the names of the real threads, sockets and programs.
         replaced: the replacement of each function of a module.
         connections: the real connections of the processes.
@@ -73,6 +74,7 @@ class SimulatedMachine:
         self.loop = loop
         self.threads = SimulatedThreads(loop)
         self.skipped_s = 0.0
+        self.shifts_s: dict[str, float] = {}
         self.outside: list[str] = []
         self.replaced: dict[object, object] = {}
         self.connections = RealConnections(self)
@@ -177,6 +179,10 @@ class SimulatedMachine:
         def monotonic() -> float:
             return loop._now_s if threading.get_ident() in ids else real_s()
 
+        def time_ns() -> int:
+            shift_s = self.shifts_s.get(OWNER.get().partition("#")[0], 0.0) if self.shifts_s else 0.0
+            return _EPOCH_NS + round((loop._now_s + self.skipped_s + shift_s) * 1e6) * 1_000
+
         def sleep(seconds: float) -> None:
             if not self.is_simulated() or seconds <= 0:
                 really_sleep(seconds)
@@ -188,7 +194,7 @@ class SimulatedMachine:
                 self.wait(asyncio.sleep(seconds))
 
         traveller = self._exits.enter_context(time_machine.travel(EPOCH.timestamp(), tick=False))
-        traveller.time_ns = lambda: _EPOCH_NS + round((loop._now_s + self.skipped_s) * 1e6) * 1_000  # type: ignore[method-assign]
+        traveller.time_ns = time_ns  # type: ignore[method-assign]
         self.replace(time, "monotonic", monotonic)
         self.replace(time, "monotonic_ns", lambda: int(monotonic() * 1e9))
         self.replace(time, "sleep", sleep)
