@@ -24,6 +24,7 @@ from app_framework.database.files.source_file import SourceFile, is_remote, show
 from app_framework.database.lakes.parquet_check import check_parquet_files
 from app_framework.database.lakes.rows import streaming
 from app_framework.database.lakes.snapshot import open_snapshot
+from app_framework.database.loading.column_migration import ColumnMigration
 from app_framework.database.loading.setting_checks import check_source, missing_file
 from app_framework.database.model.datatype import DataType, UnknownTypeError
 from app_framework.database.model.quoting import quote
@@ -69,7 +70,7 @@ class TableLoader:
         changed: whether any table was created or replaced.
         replaced: whether existing rows were replaced.
         empty: the names of the tables that were created without rows.
-        reports: for each loaded table, a description of how its files were read.
+        reports: for each loaded table, a description of how its files were read or its columns were changed.
     """
 
     def __init__(
@@ -98,6 +99,7 @@ class TableLoader:
         self._present = frozenset() if fresh else tables_of(cursor)
         self._with_history = frozenset() if fresh else tables_with_history(cursor)
         self._loaded: frozenset[str] = frozenset()
+        self._reloaded: set[str] = set()
         self._files: FileReader | None = None
         self._progress = _LoadLog()
 
@@ -116,6 +118,8 @@ class TableLoader:
                 self._load_table(table)
             except DatabaseError as error:
                 self._refuse_load(table, error)
+            if len(self.problems) == before and table.name in self._present and table.name not in self._reloaded:
+                self._migrate(table)
             if len(self.problems) == before:
                 columns = _columns(self._cursor, table.name)
                 self._check_columns(table, columns)
@@ -168,6 +172,25 @@ class TableLoader:
             self.problems += problems
         else:
             self._reload(table, table.source, types)
+
+    def _migrate(self, table: Table) -> None:
+        """Give the declared columns to a table that keeps its rows."""
+        if not (types := self._types(table)):
+            return
+        migration = ColumnMigration(self._cursor, table, types, has_history=table.name in self._with_history)
+        if problems := list(migration.find_problems()):
+            self.problems += problems
+            return
+        try:
+            changes = migration.apply()
+        except DatabaseError as error:
+            text = f"the columns of table {table.name!r} cannot be changed: {error.reason.splitlines()[0].rstrip('.')}."
+            self._add((*table.path, "columns"), "TABLE_DIFFERS", f"{text} The table is unchanged.", of_key=True)
+            self._restart_transaction()
+            return
+        if changes:
+            self._receipts.forget_followed_fields(table.name)
+            self.reports.append(f"table {table.name}: {', '.join(changes)}")
 
     def _types(self, table: Table) -> dict[str, DataType] | None:
         """Return the declared types, None if one of them does not exist."""
@@ -345,6 +368,7 @@ class TableLoader:
     def _replace(self, table: Table, rows: str) -> int:
         """Replace the rows of a table, and return their number."""
         self.replaced |= table.name in self._present
+        self._reloaded.add(table.name)
         if not self._fresh:
             self._receipts.forget(table.name)
         if table.name in self._with_history:
@@ -388,20 +412,6 @@ class TableLoader:
                     near_matches(name, columns),
                     word=name,
                 )
-        held_columns = {name.casefold(): column for name, column in columns.items()}
-        for name, text in table.columns.items():
-            declared, held = DataType.parse(text), held_columns.get(name.casefold())
-            if held is None or held.type != declared:
-                # Different types can have the same name, such as two ENUM types.
-                word = "sql" if held is not None and held.type.name == declared.name else "name"
-                self._add(
-                    (*table.path, "columns", name),
-                    "TABLE_DIFFERS",
-                    f"the database holds table {table.name!r} "
-                    + (f"without column {name!r}" if held is None else f"with {name!r} as {getattr(held.type, word)}")
-                    + f", the model says {getattr(declared, word)}. Load it again once with `reload: on-start`,"
-                    " or start with a new database file.",
-                )
 
     def _refuse_file(self, table: Table, source: Source, error: FileRefusedError) -> None:
         text = f"table {table.name!r} cannot be loaded: {str(error).rstrip('.')}"
@@ -414,7 +424,10 @@ class TableLoader:
         path = (*table.path, "source", source.format) if source else table.path
         text = f"table {table.name!r} cannot be loaded from {files}: {error.reason}"
         self._add(path, "SOURCE_UNREADABLE", text)
-        # The failed statement has ended the transaction. Loading continues only to find more problems.
+        self._restart_transaction()
+
+    def _restart_transaction(self) -> None:
+        """Replace the transaction that a failed statement has ended. Loading continues only to find more problems."""
         self._cursor.execute("ROLLBACK")
         self._cursor.execute("BEGIN TRANSACTION")
 

@@ -103,7 +103,8 @@ class Overlay:
 
     def insert_rows(self, table: TableSchema, batch: str) -> int:
         """Add the rows of a batch in their order, and return their number."""
-        return self._cursor.count(f"INSERT INTO {self._added(table)} SELECT {names(table.columns)} FROM {batch}")
+        columns = names(table.columns)
+        return self._cursor.count(f"INSERT INTO {self._added(table)} ({columns}) SELECT {columns} FROM {batch}")
 
     def append(self, table: TableSchema, rows: Sequence[tuple[Bound, ...]]) -> None:
         """Add rows, in their order."""
@@ -195,6 +196,16 @@ class Trunk:
         version = (self._version,)
         self._inserted.add(table.name)
         self._cursor.append(present_rows(table), [*table.columns, FROM], [row + version for row in rows])
+
+
+def list_added_rows(cursor: Cursor, table: TableSchema) -> list[str]:
+    """Return the tables with the rows that branches have added to a table, as SQL."""
+    rows = cursor.rows(
+        "SELECT table_name FROM duckdb_tables() WHERE database_name = current_database() AND schema_name = ?"
+        f" AND table_name IN (SELECT '{_ADDED}' || name || '{_ADDED}' || ? FROM {META}.branches)",
+        [META, table.name],
+    )
+    return [f"{META}.{quote(str(row[0]))}" for row in rows]
 
 
 def is_branch_name(name: str) -> bool:

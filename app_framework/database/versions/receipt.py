@@ -83,6 +83,14 @@ class Receipts:
             for item, digest, size, changed_ns in rows
         ]
 
+    def forget_followed_fields(self, table: str) -> None:
+        """Make a table that follows documents or entries copy them again, because they have values for new columns."""
+        self._write(
+            f"DELETE FROM {META}.receipts WHERE list_contains(tables, ?) AND item = 'position'"  # noqa: S608
+            " AND regexp_matches(source, '^(documents|table) .+ into ')",
+            [table],
+        )
+
     def forget(self, table: str) -> None:
         """Remove the receipts of a table whose rows were removed."""
         self._write(f"DELETE FROM {META}.receipts WHERE list_contains(tables, ?)", [table])  # noqa: S608

@@ -10,7 +10,7 @@ from typing import Any
 import duckdb
 import pytest
 
-from app_framework.database import Database, DatabaseLockedError, ModelError, ModelProblem, Source, Table
+from app_framework.database import Database, DatabaseLockedError, Insert, ModelError, ModelProblem, Source, Table
 from app_framework.database.errors import DatabaseError
 
 
@@ -352,9 +352,10 @@ def test_decimals_of_several_files_keep_their_digits(tmp_path: Path) -> None:
 
 def test_a_changed_enum_type_is_reported_with_its_members(tmp_path: Path) -> None:
     path = tmp_path / "t.duckdb"
-    Database.open(path, tables=[Table("t", columns={"x": "ENUM('r')"})]).close()
-    (problem,) = problems(Table("t", columns={"x": "ENUM('r','g')"}), path=path)
-    assert "as ENUM('r'), the model says ENUM('r', 'g')" in problem.message
+    with Database.open(path, tables=[Table("t", columns={"x": "ENUM('r')"})]) as database:
+        database.commit([Insert("t", [{"x": "r"}])])
+    (problem,) = problems(Table("t", columns={"x": "ENUM('b','g')"}), path=path)
+    assert "as ENUM('r'), and ENUM('b', 'g') could lose" in problem.message
 
 
 def test_a_column_with_a_time_zone_of_its_own_is_refused() -> None:

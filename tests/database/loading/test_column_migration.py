@@ -1,0 +1,178 @@
+"""A table with written rows gets new columns and wider types at the start."""
+
+import json
+import subprocess
+import sys
+from datetime import date, datetime
+from decimal import Decimal
+from uuid import UUID
+
+import pytest
+
+from app_framework import Application
+from app_framework.database import Database, Insert, ModelError, Source, Table
+
+
+@pytest.fixture
+def start(tmp_path):
+    def start(*others, source=None, **columns):
+        return Database.open(tmp_path / "t.duckdb", tables=[Table("t", source, "id", columns), *others])
+
+    return start
+
+
+def write(database, branch="master", **row):
+    return database.commit([Insert("t", [row])], branch=branch).version
+
+
+def read(database, **at):
+    def job(cursor):
+        return database.read(cursor, lambda view: cursor.rows(f"FROM {view.sources.get('t', 't')} ORDER BY 1"), **at)
+
+    return database.submit_job(job).result()
+
+
+def test_versions_and_branches_are_migrated_with_the_table(start):
+    with start(id="int", n="int") as database:
+        first = write(database, id=1, n=1)
+        write(database, id=1, n=2)
+        database.create_branch("plan").result()
+        write(database, "plan", id=2, n=3)
+    with start(id="bigint", note="text", n="decimal(12,2)") as database:
+        assert read(database, version=first) == [(1, None, 1)]
+        write(database, "plan", id=2**40, note="new", n=0.5)
+        assert read(database) == [(1, None, 2)]
+        merged = database.fast_forward("plan").result().version
+        write(database, id=2**40, note="newer", n=7)
+        assert read(database, version=merged) == [(1, None, 2), (2, None, 3), (2**40, "new", 0.5)]
+        assert read(database)[2:] == [(2**40, "newer", 7)]
+
+
+WIDER = [
+    ("uinteger", "bigint", 2**32 - 1, 2**32 - 1),
+    ("int", "double", -(2**31), -(2**31)),
+    ("bigint", "decimal(21,2)", 2**63 - 1, 2**63 - 1),
+    ("decimal(4,2)", "decimal(5,3)", Decimal("99.99"), Decimal("99.99")),
+    ("float", "double", 0.5, 0.5),
+    ("date", "timestamp", date(2025, 1, 2), datetime.fromisoformat("2025-01-02")),
+    ("enum('a', 'b')", "enum('c', 'b', 'a')", "a", "a"),
+    ("enum('a')", "text", "a", "a"),
+    ("uuid", "text", UUID(int=1), str(UUID(int=1))),
+    ("int[]", "double[]", [1], [1]),
+    ("date", "boolean", None, None),
+]
+LOSSY = [
+    ("bigint", "int", 1),
+    ("int", "ubigint", 1),
+    ("bigint", "double", 1),
+    ("int", "decimal(11,2)", 1),
+    ("decimal(4,2)", "decimal(4,3)", 1),
+    ("double", "decimal(38,9)", 1),
+    ("timestamp", "date", "2025-01-02T00:00:00"),
+    ("timestamp", "timestamptz", "2025-01-02T00:00:00"),
+    ("timestamp_ns", "timestamp", "2025-01-02T00:00:00"),
+    ("text", "enum('a')", "a"),
+    ("double[]", "float[]", [1]),
+]
+
+
+def pick(changes, position):
+    return {f"c{number}": change[position] for number, change in enumerate(changes)}
+
+
+def test_wider_types_keep_all_values(start):
+    with start(id="int", **pick(WIDER, 0)) as database:
+        write(database, id=1, **pick(WIDER, 2))
+    with start(id="int", **pick(WIDER, 1)) as database:
+        assert read(database) == [(1, *pick(WIDER, 3).values())]
+
+
+def test_other_types_are_refused_even_if_only_a_branch_has_values(start):
+    with start(id="int", **pick(LOSSY, 0)) as database:
+        database.create_branch("plan").result()
+        write(database, "plan", id=1, **pick(LOSSY, 2))
+    with pytest.raises(ModelError, match="To keep the rows, declare it as bigint again") as raised:
+        start(id="int", **pick(LOSSY, 1))
+    assert [problem.path[-1] for problem in raised.value.problems] == [*pick(LOSSY, 0)]
+
+
+def test_a_refused_start_changes_no_column(start, caplog):
+    with start(id="int", day="date") as database:
+        write(database, id=1, day="9999-12-31")
+    with pytest.raises(ModelError, match="neither a source nor columns"):
+        start(Table("other"), id="bigint", day="date", note="text")
+    with pytest.raises(ModelError, match="The table is unchanged"):
+        start(id="bigint", day="timestamp_ns")
+    with pytest.raises(ModelError, match=r"cannot be renamed.*`day: date`"):
+        start(id="int", sold="date")
+    with start(id="int") as database:
+        assert read(database) == [(1, date(9999, 12, 31))]
+    assert "keeps column 'day'" in caplog.text
+
+
+def test_a_loaded_table_gets_an_empty_column_only_if_a_reload_would_lose_rows(start, tmp_path):
+    (tmp_path / "t.csv").write_text("id,n\n1,2\n")
+    source = Source.of(csv=tmp_path / "t.csv")
+    start(source=source).close()
+    with pytest.raises(ModelError, match="reload: on-start"):
+        start(source=source, note="text")
+    with start(source=source, n="decimal(21,2)") as database:
+        write(database, id=2, n=0.5)
+    with start(source=source, note="text") as database:
+        assert read(database) == [(1, 2, None), (2, 0.5, None)]
+
+
+CRASH = """
+import os
+from app_framework.database import Database, Insert, Table
+columns = {"id": "bigint", "note": "text", "n": "double"}
+database = Database.open("t.duckdb", tables=[Table(name, key="id", columns=columns) for name in "tu"])
+database.commit([Insert(name, [{"id": 2, "note": "new", "n": 0.5}]) for name in "tu"])
+os._exit(0)
+"""
+
+
+@pytest.mark.processes
+def test_a_migration_survives_a_crash(start, tmp_path):
+    with start(Table("u", columns={"id": "int", "n": "int"}), id="int", n="int") as database:
+        write(database, id=1, n=1)
+    subprocess.run([sys.executable, "-c", CRASH], cwd=tmp_path, check=True)
+    with start() as database:
+        assert read(database) == [(1, None, 1), (2, "new", 0.5)]
+        assert database.query("FROM u") == [(2, "new", 0.5)]
+
+
+@pytest.fixture
+def configure(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+    def configure(table, **more):
+        cube = {"dimensions": {"R": ["region"], "I": ["id"]}, "measures": {"total": {"sum": "amount"}}}
+        schemas = {"S": {"base": "sales", "cubes": {"sales": cube}}}
+        database = {"path": "shop.duckdb", "tables": {"sales": table}}
+        (tmp_path / "application.yml").write_text(json.dumps({"database": database, "schemas": schemas, **more}))
+
+    return configure
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("source", "path"),
+    [
+        ({"documents": "Shop/Sales"}, "/databases/Shop/docs/Sales/1"),
+        ({"table": "entries"}, "/tables/entries/entries/1"),
+    ],
+)
+def test_a_new_column_of_a_followed_source_has_the_values_of_old_rows(distribution, configure, source, path):
+    table = {"source": source, "columns": {"id": "text", "region": "text", "amount": "int"}}
+    configure(table, documents={"databases": {"Shop": {}}})
+    (node,) = distribution.cluster(Application("shop"), nodes=1)
+    sale = {"region": "n", "amount": 1, "channel": "web"}
+    node.client.put(path, json={"value": sale} if "table" in source else sale).raise_for_status()
+    distribution.advance(5)
+    distribution.stop(node)
+    table["columns"]["channel"] = "text"
+    configure(table, documents={"databases": {"Shop": {}}})
+    distribution.start(node)
+    distribution.advance(15)
+    assert node.client.post("/cubes/sales/drillthrough", json={"columns": ["channel"]}).json()["rows"] == [["web"]]
