@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
 from typing import TYPE_CHECKING, Any
 
+from app_framework._internal.relative_period import span_of
 from app_framework.olap.model.calendar import PARTS
 from app_framework.olap.query import AtPath, Between
-from app_framework.olap.relative_period import span_of
 
 if TYPE_CHECKING:
     from app_framework.olap.model.cube_model import CubeModel

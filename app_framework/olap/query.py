@@ -18,12 +18,12 @@ from uuid import UUID
 from zoneinfo import available_timezones
 
 from app_framework._internal.format import seconds_of
+from app_framework._internal.relative_period import EXAMPLES, RELATIVE, RelativePeriod
 from app_framework._internal.time_zones import is_offset, load_zone
 from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import near_matches
 from app_framework.olap.errors import INVALID_QUERY, INVALID_REQUEST, ProblemList, QueryError, QueryProblem
-from app_framework.olap.relative_period import EXAMPLES, RELATIVE, RelativePeriod
 
 T = TypeVar("T")
 Totals = Literal["none", "grand", "all"]

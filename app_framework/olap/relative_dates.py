@@ -17,6 +17,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, cast
 
 from app_framework._internal.recent import RecentValues
+from app_framework._internal.relative_period import LATEST, RELATIVE, RelativePeriod, span_of
 from app_framework._internal.time_zones import load_zone
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap.calendars.placeholders import LAST_DAY, is_placeholder
@@ -25,7 +26,6 @@ from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.fiscal_periods import FiscalCalendar, Span
 from app_framework.olap.long_queries import is_long, run_aside
 from app_framework.olap.query import CubeQuery, FilterShapeError, In, is_period, read_period
-from app_framework.olap.relative_period import LATEST, RELATIVE, RelativePeriod, span_of
 
 if TYPE_CHECKING:
     from app_framework._internal.clock import Clock

@@ -9,8 +9,8 @@ from datetime import date, timedelta
 from itertools import pairwise
 from typing import NamedTuple
 
+from app_framework._internal.relative_period import span_of
 from app_framework.olap.fiscal_periods import LENGTHS
-from app_framework.olap.relative_period import span_of
 
 DAY = timedelta(1)
 PERIODS_MAX = {"day": 92, "week": 26, "month": 72, "quarter": 60, "year": math.inf}

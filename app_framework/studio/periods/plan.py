@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any, Literal, cast
 
 from pydantic import Field
 
+from app_framework._internal.relative_period import RELATIVE, RelativePeriod
 from app_framework.database.expressions.parser import TEXT_MAX
 from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
 from app_framework.olap.fiscal_periods import LENGTHS
 from app_framework.olap.query import LEVELS_MAX
-from app_framework.olap.relative_period import RELATIVE, RelativePeriod
 from app_framework.studio.field_traits import find_traits
 from app_framework.studio.periods.coverage import DAY, Coverage, DayRange
 from app_framework.studio.periods.levels import UNIT_DAYS, GregorianLevel, TimeLevel
