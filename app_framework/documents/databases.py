@@ -27,6 +27,9 @@ from app_framework.cluster.errors import (
     UnknownOutcomeError,
 )
 from app_framework.cluster.state.view import Decision
+from app_framework.cluster.store.deletions import (
+    clear_revocation,
+)
 from app_framework.cluster.store.interface import FollowedStore
 from app_framework.cluster.store.records import KnownEntries
 from app_framework.documents.database import DocumentDatabase
@@ -290,6 +293,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         folder = self._folder / record.folder
         unfinished = folder.with_name(f"{folder.name}{RESTORING}")
         is_unclear = False
+        self.registry.unused.pending.add(id_)
         try:
             unfinished.mkdir()
             entries = await asyncio.to_thread(make_file, unfinished / f"{log}.db", log)
@@ -324,8 +328,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
                 break
             except ServiceUnavailableError:
                 await asyncio.sleep(RETRY_S)
-        for folder in (record.folder, f"{record.folder}{RESTORING}"):
-            await asyncio.to_thread(shutil.rmtree, self._folder / folder, ignore_errors=True)
+        await self.registry.unused.discard_pending(record.id)
 
     async def entries(self, name: str, *, is_stale: bool = False) -> Mapping[str, bytes]:
         """Return what the consensus store has of a database beside its record, in the form for `restore`.
@@ -404,6 +407,8 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
 
     async def delete(self, name: str) -> None:
         """Delete a database with all its documents, on every node."""
+        if self.registry.has(name):
+            await clear_revocation(self.store, self.records[name].id)
         await self.registry.change(name, lambda record: record.deleted(self._nodes.members()))
 
     # -- followers that are no replicas --------------------------------------------------------------------------------

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 def health_of(databases: DocumentDatabases, others: Sequence[WaitingStorage] = ()) -> Health:
     """Return UP while every database of this node is complete, writes its changes, and follows its other replicas.
 
-    The state is UNKNOWN, too, while other storage waits for a node that has not answered since this one started.
+    The state is UNKNOWN, too, while files are kept for an operator, or while other storage waits.
 
     Args:
         databases: the databases of the node.
@@ -34,14 +34,13 @@ def health_of(databases: DocumentDatabases, others: Sequence[WaitingStorage] = (
         for node, link in links.items()
         if link.state.trouble
     )
-    strangers = sorted(databases.registry.strangers)
+    kept = databases.registry.describe_kept()
     differences = [str(DifferentResolversError(*each)) for each in databases.versions.differences.items()]
     waiting = [each.waiting_reason for each in others if each.waiting_reason]
-    if incomplete or silent or strangers or differences or waiting:
+    if incomplete or silent or kept or differences or waiting:
         reasons = [f"not complete yet: {', '.join(incomplete)}"] if incomplete else []
         reasons += [f"no changes arrive: {', '.join(silent)}"] if silent else []
-        if strangers:
-            reasons.append(f"not in the cluster, which has others of these names: {', '.join(strangers)}")
+        reasons += kept
         reasons += [f"conflicts stay open: {difference}" for difference in differences]
         reasons += waiting
         return Health.unknown(reason="; ".join(reasons), databases=len(databases))

@@ -1,6 +1,7 @@
 """Deletion of databases and keyed tables in the consensus store, so that nodes which were away learn of it.
 
-The record stays, marked as deleted, until every node has deleted its files. A new record of the same name replaces it.
+The record stays, marked as deleted, until every node has seen it. A new record of the same name replaces it. Before
+the record goes, its id is added to the recorded deletions, which `UnusedFiles` needs to delete a file.
 """
 
 from __future__ import annotations
@@ -11,6 +12,9 @@ from dataclasses import replace
 from typing import Any, ClassVar, Protocol, Self, TypeVar
 
 from app_framework.cluster.errors import ConflictError
+from app_framework.cluster.store.deletions import (
+    record_deletion,
+)
 from app_framework.cluster.store.interface import ConsensusStore
 from app_framework.cluster.store.records import write_record
 
@@ -38,7 +42,7 @@ class StoredRecord(Protocol):
 
     @property
     def unaware(self) -> tuple[str, ...]:
-        """The nodes that have not deleted their files yet."""
+        """The nodes that have not seen the deletion yet."""
 
     def to_bytes(self) -> bytes:
         """Return the value for the consensus store."""
@@ -65,6 +69,7 @@ async def write_new(store: ConsensusStore, record: Record, former: Record | None
     """
     while True:
         if former is not None and former.is_deleted and former.id != record.id:
+            await record_deletion(store, former.id)
             await delete_entries(store, former.id, prefixes)  # nobody would find them when its record is gone
         try:
             revision = await write_record(store, record.key, record.to_bytes(), former.revision if former else 0)
@@ -80,7 +85,7 @@ async def write_new(store: ConsensusStore, record: Record, former: Record | None
 async def confirm_deletion(
     store: ConsensusStore, record: Record, node: str, nodes: Iterable[str], prefixes: Sequence[str]
 ) -> Record:
-    """Record that a node has deleted its files. The last node removes the record, and everything that belongs to it.
+    """Record that a node has seen a deletion. The last node removes the record, and everything that belongs to it.
 
     Args:
         store: the consensus store.
@@ -95,6 +100,7 @@ async def confirm_deletion(
     Raises:
         ConflictError: another node has changed the record.
     """
+    await record_deletion(store, record.id)
     await delete_entries(store, record.id, prefixes)
     changed = replace(record, unaware=tuple(each for each in record.unaware or nodes if each != node))
     content = changed.to_bytes() if changed.unaware else None

@@ -1,4 +1,4 @@
-"""Storage that may wait for other nodes, as the health of documents reports it."""
+"""Storage that may wait for other nodes or for an operator, as the health of documents reports it."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ from abc import ABC, abstractmethod
 
 
 class WaitingStorage(ABC):
-    """A component with entries that may be newer on nodes which have not answered since this one started."""
+    """A component whose data may be unavailable or out of date until a node returns or an operator acts."""
 
     @property
     @abstractmethod
     def waiting_reason(self) -> str:
-        """Why entries are unavailable after the start of this node; empty if no other node is missing."""
+        """The reason for waiting; empty if there is none."""

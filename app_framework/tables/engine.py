@@ -71,9 +71,6 @@ class TableEngine:
     async def close(self, record: TableRecord) -> None:
         """Close the file of this node."""
 
-    async def delete_file(self, record: TableRecord) -> None:
-        """Delete the file of this node, which is closed."""
-
     async def delete(self, record: TableRecord) -> None:
         """Delete entries in other places than files and the consensus store, on all nodes."""
 

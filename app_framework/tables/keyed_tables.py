@@ -277,7 +277,7 @@ class KeyedTables(WaitingStorage):
     @property
     @override
     def waiting_reason(self) -> str:
-        return self._nodes.waiting_reason
+        return "; ".join(filter(None, (self._nodes.waiting_reason, self._registry.unused.describe())))
 
     # -- tables --------------------------------------------------------------------------------------------------------
 

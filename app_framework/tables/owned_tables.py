@@ -194,10 +194,6 @@ class OwnedTables(ForwardingEngine):
         sizes = self.nodes.sizes.get(self.nodes.name, {})
         self.nodes.sizes[self.nodes.name] = {name: size for name, size in sizes.items() if name != record.name}
 
-    async def delete_file(self, record: TableRecord) -> None:
-        """Delete the file of this node with everything beside it."""
-        await asyncio.to_thread(_delete, self._path(record))
-
     async def rename(self, record: TableRecord, name: str) -> None:
         """Close the table, and rename its file."""
         await self.close(record)
@@ -463,9 +459,3 @@ class OwnedTables(ForwardingEngine):
     def ends(self, record: TableRecord) -> Mapping[int, int]:
         """Return the number of the last change of each partition that this node owns."""
         return self._replicas[record.name].ends() if record.name in self._replicas else {}
-
-
-def _delete(path: Path) -> None:
-    """Delete the file of a table that does not exist, with everything beside it."""
-    for each in path.parent.glob(f"{path.stem}.*"):
-        each.unlink(missing_ok=True)

@@ -18,11 +18,17 @@ from pathlib import Path
 from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.disk import replace_file
 from app_framework.cluster.errors import ConflictError, NoQuorumError
+from app_framework.cluster.store.deletions import (
+    clear_revocation,
+    is_gone,
+    record_deletion,
+)
 from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import change_record
 from app_framework.documents.errors import DatabaseChangeError, DatabaseExistsError
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, near_matches
 from app_framework.storage.deletion import confirm_deletion, write_new
+from app_framework.storage.unused_files import UnusedFiles
 from app_framework.tables.consensus_table import PREFIX as CONSENSUS_ENTRIES
 from app_framework.tables.engine import TableEngine
 from app_framework.tables.errors import UnknownTableError
@@ -67,6 +73,9 @@ class TableRegistry:
         """The record of each table of the cluster."""
         self.changing = asyncio.Lock()
         """Held while tables are opened and closed."""
+        self.unused = UnusedFiles(
+            folder, PREFIX, lambda: self.store, lambda: {each.id for each in self.records.values()}, ["rows"]
+        )
         self._nodes = nodes
         self._folder = folder
         self._make_store = store
@@ -94,6 +103,7 @@ class TableRegistry:
         else:  # partitions are unavailable until the consensus store tells whether these are the newest files
             self.records.update((record.name, record) for record in self._stored_records())
         self._tasks.start(self._follow(), "records")
+        self._tasks.start(self.unused.run(), "unused files")
 
     async def stop(self) -> None:
         """Follow no more records."""
@@ -126,16 +136,20 @@ class TableRegistry:
         if former is not None and not former.is_deleted:
             raise DatabaseExistsError(name)
         id_, engine = secrets.token_hex(8), self._engine_of(settings)
-        founder = self._nodes.name, await engine.create(name, id_, settings)
-        record = TableRecord.founded(name, id_, founder, settings, self._nodes.possible())
+        self.unused.pending.add(id_)
         try:
-            record = await write_new(self.store, record, former, [CONSENSUS_ENTRIES])
-        except (ConflictError, NoQuorumError) as error:  # after an unclear outcome, the table may exist
-            await engine.delete_file(record)
-            if isinstance(error, ConflictError):
-                raise DatabaseExistsError(name) from None
-            raise
-        await self.receive(record)
+            founder = self._nodes.name, await engine.create(name, id_, settings)
+            record = TableRecord.founded(name, id_, founder, settings, self._nodes.possible())
+            try:
+                record = await write_new(self.store, record, former, [CONSENSUS_ENTRIES])
+            except (ConflictError, NoQuorumError) as error:  # after an unclear outcome, the table may exist
+                await self.unused.discard_pending(id_)
+                if isinstance(error, ConflictError):
+                    raise DatabaseExistsError(name) from None
+                raise
+            await self.receive(record)
+        finally:
+            self.unused.pending.discard(id_)
         return self.records.get(name, record)
 
     async def delete(self, record: TableRecord) -> None:
@@ -145,6 +159,7 @@ class TableRegistry:
             return newest.deleted(self._nodes.members()) if newest.id == record.id else newest
 
         try:
+            await clear_revocation(self.store, record.id)
             newest = await self.edit(record.name, deleted)
         except ConflictError:
             raise DatabaseChangeError(f"table {record.name!r} is being modified concurrently; try again") from None
@@ -152,7 +167,9 @@ class TableRegistry:
             await self.receive(newest)
         async with self.changing:
             if record.name in self.records and self.records[record.name].id == record.id:  # only this node had it
+                await record_deletion(self.store, record.id)
                 await self._remove(record)
+        await self.unused.check()
 
     def propose(self, table: TableRecord, number: int, record: PartitionRecord) -> None:
         """Write a new record of a partition soon. Those of several partitions are written together."""
@@ -242,6 +259,8 @@ class TableRegistry:
                 async for change in self.store.watch(PREFIX):
                     if change.value is not None:
                         await self.receive(TableRecord.from_bytes(change.value, change.revision))
+                    elif (known := self.records.get(change.key.removeprefix(f"{PREFIX}."))) is not None:
+                        await self._remove_if_deleted(known)
             except (ServiceUnavailableError, ConflictError) as error:  # another node has brought one of this name
                 _logger.debug("the records of keyed tables cannot be followed now: %s", error)
             except Exception as error:
@@ -264,10 +283,10 @@ class TableRegistry:
         if record.revision <= self._deletions.get(record.name, 0):
             return
         known, engine = self.records.get(record.name), self._engine_of(record.settings)
-        if known is not None and known.id != record.id:  # deleted and created again; or not brought into this cluster
+        if known is not None and known.id != record.id:  # created again; or not brought into this cluster
             if not self._is_brought or known.revision > record.revision:
                 return
-            await self._remove(known, keeps_file=not known.revision)
+            await self._remove(known)
             known = None
         if known is not None and known.revision >= record.revision:
             if engine.is_open(known):
@@ -280,7 +299,8 @@ class TableRegistry:
         await engine.open(record)
 
     async def _receive_deletion(self, record: TableRecord) -> None:
-        """Delete the file of a deleted table, and tell the other nodes."""
+        """Close a deleted table, and tell the other nodes."""
+        self.unused.note_deletion(record.id)
         known = self.records.get(record.name)
         if not self._is_brought and known is not None and known.id != record.id:
             return  # it comes again when it is clear whether the known table is from this cluster
@@ -291,21 +311,29 @@ class TableRegistry:
             if self._nodes.name in record.unaware:
                 self._tasks.start(self._confirm_deletion(record), f"deletion of table {record.name}")
 
-    async def _remove(self, record: TableRecord, *, keeps_file: bool = False) -> None:
-        """Close a table that this cluster does not have any more, and delete its file."""
-        engine = self._engine_of(record.settings)
-        await engine.close(record)
-        del self.records[record.name]
-        if not keeps_file:
-            await engine.delete_file(record)
+    async def _remove(self, record: TableRecord) -> None:
+        """Close a table that this cluster does not have any more. `UnusedFiles` decides about its file."""
+        await self._engine_of(record.settings).close(record)
+        self.records.pop(record.name, None)
         self._save()
+        self.unused.check_soon()
+
+    async def _remove_if_deleted(self, record: TableRecord) -> bool:
+        """Close a table whose deletion this node has forgotten with an earlier disk, and return whether it was one."""
+        if not await is_gone(self.store, record.key, record.id):
+            return False
+        async with self.changing:
+            if record.name in self.records and self.records[record.name].id == record.id:
+                await self._remove(record)
+        return True
 
     async def _confirm_deletion(self, record: TableRecord) -> None:
-        """Record that this node has no file of a deleted table. It is tried again until that is possible."""
+        """Record that this node has seen a deletion. It is tried again until that is possible."""
         while True:
             await asyncio.sleep(CONFIRMED_S)
             try:
-                await self._engine_of(record.settings).delete_file(record)
+                self.unused.note_deletion(record.id)
+                await self.unused.check()
                 await confirm_deletion(self.store, record, self._nodes.name, self._nodes.members(), [CONSENSUS_ENTRIES])
             except ConflictError:
                 return  # the record has changed, and comes again
@@ -327,8 +355,12 @@ class TableRegistry:
         is_back = bool(self._known_cluster) and self._known_cluster == self._cluster()
         for former in [record for record in self._stored_records() if record.id not in ids]:
             other, engine = present.get(former.name), self._engine_of(former.settings)
-            if other is not None and is_back and former.revision:
-                continue  # it was deleted while this node was away, and another table has got its name
+            if await self._remove_if_deleted(former):
+                continue
+            if is_back and former.revision and (other is not None or not engine.is_open(former)):
+                async with self.changing:  # another table has got its name, or only an earlier disk remembers it
+                    await self._remove(former)
+                continue
             is_free = other is None or other.is_deleted
             name = former.name if is_free else f"{former.name[:54]}-{former.id[:8]}"
             record = await engine.bring(former, name, is_back=is_back)
@@ -350,6 +382,7 @@ class TableRegistry:
                     await self._open(record)
         self._known_cluster, self._is_brought = self._cluster(), True
         self._save()
+        self.unused.check_soon()
         for record in entries:
             if record.name in self.records and self.records[record.name].revision > record.revision:
                 self.fetch_soon(record.name)  # the consensus store has forgotten the newest one
@@ -359,12 +392,14 @@ class TableRegistry:
     def keep(self, record: TableRecord) -> None:
         """Remember the newest record of a table, also for a start without the consensus store."""
         self.records[record.name] = record
+        self.unused.pending.discard(record.id)
         self._save()
 
     async def _open_stored(self) -> None:
         """Open the tables that this node had before."""
         for record in self._stored_records():
-            await self.receive(record)
+            with suppress(UnknownTableError):  # an earlier disk has a table that is gone; the others must still open
+                await self.receive(record)
 
     def _stored_records(self) -> list[TableRecord]:
         path = self._folder / RECORDS_FILE

@@ -6,10 +6,10 @@ import asyncio
 import contextlib
 import contextvars
 import logging
-import shutil
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from pathlib import Path
 
+from app_framework._internal.data_files import Evidence, delete_data
 from app_framework.cluster.errors import brief
 from app_framework.messaging.credentials import NatsCredentials
 from app_framework.messaging.errors import NatsServerError
@@ -168,11 +168,12 @@ class ServerSet:
             await self.stop(slot)
 
     def sweep(self) -> None:
-        """Delete the folders of all servers that do not run."""
+        """Delete the folders of all servers that do not run. Call it when the cluster decides without them."""
         keep = {server.settings.name for server in self._servers.values()}
         for folder in self._directory.glob("*") if self._directory.is_dir() else ():
             if folder.name not in keep:
-                shutil.rmtree(folder, ignore_errors=True)
+                with contextlib.suppress(OSError):  # the next sweep tries it again
+                    delete_data(folder, Evidence("copied", folder.name))
 
     def _watching(self, slot: str, server: NatsServer) -> asyncio.Task[None]:
         """Start a task that watches a server. It does not belong to the context of the present request."""

@@ -9,12 +9,12 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-import shutil
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from app_framework._internal.data_files import Evidence, delete_data
 from app_framework.cluster.backends.servers import ServerSet
 from app_framework.cluster.backends.voter_files import MissingEntries, find_missing_entries
 from app_framework.cluster.errors import brief
@@ -147,5 +147,5 @@ def _describe(missing: MissingEntries) -> str:
 
 def _set_store_aside(directory: Path) -> None:
     if (directory / "store").exists():
-        shutil.rmtree(directory / DAMAGED, ignore_errors=True)
+        delete_data(directory / DAMAGED, Evidence("copied", DAMAGED))  # the other voters have replaced it since
         (directory / "store").rename(directory / DAMAGED)

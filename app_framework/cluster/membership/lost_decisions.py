@@ -24,6 +24,11 @@ from app_framework._internal.json_text import parse, write
 from app_framework.cluster.errors import ConflictError, NoQuorumError, StoreMovedError
 from app_framework.cluster.state.registry import KEY, LeaderLease, Registry
 from app_framework.cluster.state.view import UNTAGGED
+from app_framework.cluster.store.deletions import (
+    deletion_key,
+    find_live_id,
+    revoke_deletion,
+)
 from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import change_record, write_record
 from app_framework.cluster.store.remote import RemoteConsensusStore
@@ -141,6 +146,16 @@ async def restore_lost_entries(
                 former[key] = Entry(key, str(age).encode(), entry.revision)
                 lost.add(key)
     count, others = 0, list[Entry]()
+    for key in sorted(lost):
+        id_, mine = find_live_id(present.get(key)), former.get(key)
+        is_deleted = deletion_key(id_) in former or (mine is not None and _fields(mine.value).get("id") == id_)
+        if id_ and id_ != find_live_id(mine) and is_deleted:  # clients may have written to it since it came back
+            await revoke_deletion(store, id_)
+            lost.discard(deletion_key(id_))
+            if key not in new:
+                others += [
+                    each for each in present.values() if each.revision > since and id_ in each.key.split(".")[2:]
+                ]
     for key in sorted(lost | {key for key, entry in present.items() if entry.revision > since}):
         there, mine = present.get(key), former.get(key)
         is_new = _unit_of(key) in new

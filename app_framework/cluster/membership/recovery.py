@@ -11,6 +11,7 @@ import secrets
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from app_framework._internal.data_files import Evidence, delete_data
 from app_framework.cluster.errors import ClusterDataError
 from app_framework.cluster.identity import NodeFolder, NodeIdentity, cluster_folder
 from app_framework.cluster.membership.store_repair import find_damage
@@ -122,5 +123,5 @@ def _replace_store(folder: NodeFolder, entries: list[tuple[str, bytes]], registr
     store.import_rows([*entries, (KEY, registry.as_bytes())])
     store.close_now()
     for old in folder.path.glob(f"{folder.store_path.name}*"):
-        old.unlink()
+        delete_data(old, Evidence("deleted", folder.store_path.name))  # the operator has confirmed the recovery
     draft.replace(folder.store_path)

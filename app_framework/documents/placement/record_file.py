@@ -26,12 +26,10 @@ class KnownRecords:
     records: dict[str, DatabaseRecord] = field(default_factory=dict)  # the records of the cluster
     # Databases of this node that the cluster does not have, because it has others with their names.
     strangers: dict[str, DatabaseRecord] = field(default_factory=dict)
-    # The folders of databases that were deleted and created again while this node was away.
-    obsolete: set[str] = field(default_factory=set)
 
     def copy(self) -> KnownRecords:
         """Return a copy for another thread. Records themselves never change."""
-        return KnownRecords(self.cluster, dict(self.records), dict(self.strangers), set(self.obsolete))
+        return KnownRecords(self.cluster, dict(self.records), dict(self.strangers))
 
 
 def read_records(folder: Path) -> KnownRecords:
@@ -44,9 +42,7 @@ def read_records(folder: Path) -> KnownRecords:
     except ValueError:
         _logger.warning("%s is damaged; the databases are opened when the consensus store answers", path)
         return KnownRecords()
-    return KnownRecords(
-        stored["cluster"], _records(stored["records"]), _records(stored["strangers"]), set(stored["obsolete"])
-    )
+    return KnownRecords(stored["cluster"], _records(stored["records"]), _records(stored["strangers"]))
 
 
 def write_records(folder: Path, known: KnownRecords) -> None:
@@ -56,7 +52,7 @@ def write_records(folder: Path, known: KnownRecords) -> None:
         "cluster": known.cluster,
         "records": _stored(known.records.values()),
         "strangers": _stored(known.strangers.values()),
-        "obsolete": sorted(known.obsolete),
+        "obsolete": [],  # version 0.4 needs the field
     }
     replace_file(folder / NAME, json.dumps(stored).encode())
 

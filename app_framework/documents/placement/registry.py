@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import logging
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -18,6 +18,9 @@ from app_framework._internal.clock import Clock
 from app_framework.cluster.errors import ConflictError, EntryExistsError
 from app_framework.cluster.state.registry import KEY as REGISTRY, Registry
 from app_framework.cluster.state.view import Decision
+from app_framework.cluster.store.deletions import (
+    is_gone,
+)
 from app_framework.cluster.store.interface import Entry, FollowedStore
 from app_framework.cluster.store.records import KnownEntries, change_record, follow_records, wait_for_records
 from app_framework.documents.errors import DatabaseChangeError, DatabaseUnavailableError, UnknownDatabaseError
@@ -29,6 +32,7 @@ from app_framework.errors import ServiceUnavailableError, near_matches
 from app_framework.storage.deletion import confirm_deletion, write_new
 from app_framework.storage.folder_age import FolderAge
 from app_framework.storage.local_decisions import copy_decisions, mark_copied
+from app_framework.storage.unused_files import UnusedFiles
 
 _logger = logging.getLogger("app_framework.documents.registry")
 
@@ -77,6 +81,9 @@ class DatabaseRegistry:
         self.progress = asyncio.Event()
         """Set when `until` has to look again."""
         self.age = FolderAge(nodes.name, folder, "databases", "*/*.mark", lambda: self.store)
+        self.opened: Callable[[], Iterable[str]] = tuple
+        """Returns the ids of the databases whose files are open."""
+        self.unused = UnusedFiles(folder, PREFIX, lambda: self.store, self._list_used, ["documents", "revisions"])
         self._known = KnownRecords()
         self._nodes = nodes
         self._folder = folder
@@ -102,6 +109,11 @@ class DatabaseRegistry:
         self._tasks.start(self._follow_records(), "records")
         self._tasks.start(self._save_records(), "saving records")
         self._tasks.start(self._bring_records(), "recording earlier ones")
+        self._tasks.start(self.unused.run(), "unused files")
+
+    def _list_used(self) -> set[str]:
+        records = (*self.records.values(), *self.strangers.values())
+        return {*self.opened(), *(each.id for each in records if not each.is_deleted)}
 
     async def stop(self) -> None:
         """Follow no more records."""
@@ -126,14 +138,22 @@ class DatabaseRegistry:
         return self._nodes.is_in_cluster
 
     @property
-    def obsolete(self) -> set[str]:
-        """The folders of databases that were deleted and created again while this node was away."""
-        return self._known.obsolete
-
-    @property
     def strangers(self) -> Mapping[str, DatabaseRecord]:
         """Databases of this node that are not in its cluster, because the cluster has others with their names."""
         return self._known.strangers
+
+    def describe_kept(self) -> list[str]:
+        """Return a sentence for each kind of file that this node keeps although its cluster does not use it."""
+        found = [self.unused.describe()]
+        if self.strangers:
+            files = (
+                str(file) for each in self.strangers.values() for file in (self._folder / each.folder).glob("*.db")
+            )
+            found.append(
+                f"not in the cluster, which has others of these names: {', '.join(sorted(self.strangers))}. Their "
+                f"files are kept: {', '.join(files)}. Delete the others, or use 'af restore FILE --as NAME'"
+            )
+        return [each for each in found if each]
 
     @functools.cached_property
     def store(self) -> FollowedStore:
@@ -287,7 +307,9 @@ class DatabaseRegistry:
     async def _follow_records(self) -> None:
         async for change in follow_records(self.store, PREFIX):
             if change.value is None:
-                self._forget(change.key.removeprefix(f"{PREFIX}."), change.revision)
+                self._forget(name := change.key.removeprefix(f"{PREFIX}."), change.revision)
+                if self.has(name):
+                    self._tasks.start(self._forget_if_deleted(self.records[name]), f"deletion of {name}")
                 continue
             self._check_cluster()
             try:
@@ -304,11 +326,14 @@ class DatabaseRegistry:
             return
         if known is not None and not (known.revision or self._nodes.is_in_cluster or self._nodes.name in record.logs):
             return  # this node had another name, and records the database again
-        if known is not None and known.id != record.id and not known.is_deleted:
-            if known.revision:
-                self._known.obsolete.add(known.folder)  # deleted and created again while this node was away
-            elif known.member(self._nodes.name) is not None:
-                self._set_aside(known)
+        is_displaced = known is not None and known.id != record.id and not known.is_deleted
+        if known is not None and is_displaced and not known.revision and [*known.logs] == [self._nodes.name]:
+            self._set_aside(known)
+        if record.is_deleted:
+            self.unused.note_deletion(record.id)
+        if record.is_deleted or is_displaced:
+            self.unused.check_soon()
+        self.unused.pending.discard(record.id)
         self._known.records[record.name] = record
         self.progress.set()
         self._unsaved.set()
@@ -322,15 +347,31 @@ class DatabaseRegistry:
             self._unsaved.set()
             self.changed(name)
 
+    async def _forget_if_deleted(self, record: DatabaseRecord) -> bool:
+        """Forget a database whose deletion this node has missed, and return whether it was one."""
+        while True:
+            with suppress(ServiceUnavailableError):
+                if not await is_gone(self.store, record.key, record.id):
+                    return False
+                break
+            await asyncio.sleep(RETRY_S)
+        for records in (self._known.records, self._known.strangers):
+            if (known := records.get(record.name)) is not None and known.id == record.id and not known.is_deleted:
+                del records[record.name]
+        self._unsaved.set()
+        self.changed(record.name)
+        self.unused.check_soon()
+        return True
+
     async def confirm_deletion(self, record: DatabaseRecord) -> None:
-        """Record that this node has deleted its file of a database. The last node removes the record.
+        """Record that this node has seen the deletion of a database. The last node removes the record.
 
         Raises:
             ConflictError: the record has changed.
             NoQuorumError: the cluster cannot decide now.
         """
         is_confirmed = record.unaware and self._nodes.name not in record.unaware
-        if is_confirmed or (self._folder / record.folder).exists():
+        if is_confirmed or not await self.unused.check():
             return
         changed = await confirm_deletion(self.store, record, self._nodes.name, self._nodes.members(), ENTRIES)
         if changed.unaware:
@@ -340,6 +381,7 @@ class DatabaseRegistry:
 
     def _set_aside(self, record: DatabaseRecord) -> None:
         self._known.strangers[record.name] = record
+        self._tasks.start(self._forget_if_deleted(record), f"deletion of {record.name}")
         _logger.warning(
             "database %r of this node is not in the cluster, because the cluster has another one of this name. Its "
             "documents stay in %s. Delete the other one to have them in the cluster",
@@ -375,6 +417,7 @@ class DatabaseRegistry:
             self._known.records = {name: record for name, record in ours.items() if record is not None}
             self._known.strangers.clear()
             self._known.cluster = cluster
+            self.unused.check_soon()
             self._unsaved.set()
 
     def _only_here(self, record: DatabaseRecord) -> DatabaseRecord | None:
@@ -395,8 +438,14 @@ class DatabaseRegistry:
             self._check_cluster()
             if self.age.is_ahead:  # it gives out revisions again
                 self._known.records = {name: replace(each, revision=0) for name, each in self.records.items()}
+            for record in tuple(self.records.values()):  # an earlier disk may have some whose records are gone
+                if not record.is_deleted and not self.store.known(record.key):
+                    await self._forget_if_deleted(record)
         while True:
             self._check_cluster()
+            for name in [name for name, each in self.strangers.items() if self._only_here(each) is None]:
+                del self._known.strangers[name]  # an operator has deleted its file
+                self._unsaved.set()
             free = [each for each in self.strangers.values() if not self.has(each.name)]
             for record in [*(each for each in self.records.values() if not each.revision), *free]:
                 try:
@@ -408,6 +457,8 @@ class DatabaseRegistry:
     async def _bring(self, record: DatabaseRecord) -> None:
         """Record one database, unless the cluster has it already, or another one of its name."""
         await self.begin()
+        if not record.is_deleted and await self._forget_if_deleted(record):
+            return
         entry = await self.store.get(record.key)
         there = DatabaseRecord.from_bytes(entry.value, entry.revision) if entry else None
         if there is not None and self._nodes.is_in_cluster and (there.id == record.id or not there.is_deleted):

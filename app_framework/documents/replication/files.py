@@ -9,11 +9,11 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-import shutil
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
 from pathlib import Path
 
+from app_framework._internal.data_files import Evidence, delete_data
 from app_framework.documents.errors import DatabaseUnavailableError
 from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
 from app_framework.documents.storage.database_file import DatabaseFile
@@ -102,7 +102,7 @@ class ReplicaFiles:
     async def _replace(self, former: Path, path: Path) -> DatabaseFile:
         """Open a renamed copy, and delete the file from which it was made."""
         await asyncio.to_thread(_take_renamed, path)
-        await asyncio.to_thread(delete_replica, former)
+        await asyncio.to_thread(delete_replica, former, Evidence("copied", former.stem))
         return await self._open(path)
 
     async def _rename(self, record: DatabaseRecord, member: DatabaseReplica, former: DatabaseFile) -> DatabaseFile:
@@ -160,13 +160,10 @@ class ReplicaFiles:
         raise DatabaseUnavailableError(record.name, f"no copy of it can be made now: {trouble}", tuple(others))
 
 
-def delete_replica(path: Path) -> None:
+def delete_replica(path: Path, evidence: Evidence) -> None:
     """Delete the file of a replica and everything that belongs to it, and its folder if it is empty then."""
     for each in path.parent.glob(f"{path.stem}*"):
-        if each.is_dir():
-            shutil.rmtree(each)
-        else:
-            each.unlink()
+        delete_data(each, evidence)
     with suppress(OSError):  # another replica of this node is there already
         path.parent.rmdir()
 
@@ -190,4 +187,4 @@ def _take_renamed(path: Path) -> None:
         if renamed.stem == path.stem:
             renamed.replace(path)
         else:
-            delete_replica(renamed)
+            delete_replica(renamed, Evidence("copied", renamed.stem))  # its original stays until a copy is taken

@@ -10,7 +10,6 @@ import asyncio
 import functools
 import json
 import logging
-import shutil
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from concurrent.futures import Executor
 from contextlib import contextmanager, suppress
@@ -18,6 +17,7 @@ from pathlib import Path
 
 from app_framework._internal.background import BackgroundTasks, wait_briefly
 from app_framework._internal.clock import Clock
+from app_framework._internal.data_files import Evidence
 from app_framework.cluster.errors import ConflictError
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.errors import DatabaseUnavailableError, DifferentResolversError
@@ -87,6 +87,8 @@ class LocalReplicas:
         self._folder = folder
         self._registry = registry
         registry.changed = self._apply_record
+        registry.opened = lambda: [*self._maintained.values(), *(each.record.id for each in self.all.values())]
+        self._maintained: dict[str, str] = {}  # the ids of the databases whose files are being worked on, by name
         self._versions = versions
         self._messenger = messenger
         self._limits = limits
@@ -144,14 +146,13 @@ class LocalReplicas:
 
     def _apply_record(self, name: str) -> None:
         """Follow the record of a database, which has changed or is gone."""
-        if name in self._registry.records:
-            self._choose_served(name)
+        self._choose_served(name)
         self._maintain_soon(name)
 
     def _choose_served(self, name: str) -> None:
         """Offer a database from now on if the record names the replica of this node, else withdraw it."""
-        replica = self.all.get(name)
-        if replica is not None and self._registry.records[name].logs.get(self._node) == replica.file.log:
+        replica, record = self.all.get(name), self._registry.records.get(name)
+        if replica is not None and record is not None and record.logs.get(self._node) == replica.file.log:
             self.served[name] = replica
         else:
             self.served.pop(name, None)
@@ -168,12 +169,12 @@ class LocalReplicas:
         while True:
             await changed.wait()
             changed.clear()
-            if name not in self._registry.records:
+            if name not in self._registry.records and name not in self.all:
                 del self._changed[name]
                 self._failures.pop(name, None)
                 return
             try:
-                await self._follow_record(self._registry.records[name])
+                await self._follow_name(name)
                 self._failures.pop(name, None)
                 continue
             except Exception as error:
@@ -185,6 +186,31 @@ class LocalReplicas:
             self._registry.progress.set()
             await wait_briefly(changed, RETRY_S)
             changed.set()
+
+    async def _follow_name(self, name: str) -> None:
+        """Close a database that no longer has this name, and follow the record of the one that has."""
+        database = self.all.get(name)
+        if database is not None and not self._is_listed(database.record):
+            with self._using(database.record):
+                await self._close(name)
+            self._changed[name].set()
+        elif self._registry.has(name):
+            with self._using(record := self._registry.records[name]):
+                await self._follow_record(record)
+
+    def _is_listed(self, record: DatabaseRecord) -> bool:
+        return self._registry.has(record.name) and self._registry.records[record.name].id == record.id
+
+    @contextmanager
+    def _using(self, record: DatabaseRecord) -> Iterator[None]:
+        """Protect the files of a database from `UnusedFiles` while they are opened or closed."""
+        self._maintained[record.name] = record.id
+        try:
+            yield
+        finally:
+            del self._maintained[record.name]
+            if not self._is_listed(record):
+                self._registry.unused.check_soon()
 
     async def _follow_record(self, record: DatabaseRecord) -> None:
         member = record.member(self._node)
@@ -210,7 +236,7 @@ class LocalReplicas:
         self._choose_served(record.name)
         self._registry.progress.set()
         self._notify(database)
-        if not self._registry.records[record.name].is_made(self._node, member.log):
+        if self._is_listed(record) and not self._registry.records[record.name].is_made(self._node, member.log):
             # The cluster was recovered from an older copy of its decisions. Without this, nobody would hand over to it.
             await self._record_file(record, database.file)
 
@@ -223,7 +249,10 @@ class LocalReplicas:
             if not member.exists:
                 record = await self._record_file(record, file)
                 if not record.is_made(self._node, member.log):
-                    await asyncio.to_thread(delete_replica, file.path)
+                    if file.end:  # an earlier consensus store has forgotten this file; its changes are handed over
+                        await self._files.begin_again(record.name, member.log, "another node has made the first file")
+                    else:
+                        await asyncio.to_thread(delete_replica, file.path, Evidence("empty", file.log))
                     raise DatabaseUnavailableError(record.name, "another node has created it meanwhile")
                 await self._registry.save_now()  # so that the node serves the file after a crash without a majority
         except BaseException:
@@ -256,30 +285,21 @@ class LocalReplicas:
     async def _retire(self, database: DocumentDatabase, record: DatabaseRecord) -> None:
         """Delete a replica that its database does not have any more, after its changes have reached the others."""
         self.served.pop(record.name, None)
-        stranger = self._registry.strangers.get(record.name)
-        if database.record.id == record.id and not record.is_deleted:
-            await self._hand_over(database, record)
+        evidence = await self._hand_over(database, record)
         await self._close(record.name)
-        if stranger is None or stranger.id != database.record.id:
-            await asyncio.to_thread(delete_replica, database.file.path)
+        await asyncio.to_thread(delete_replica, database.file.path, evidence)
 
     async def _retire_former_files(self, record: DatabaseRecord) -> None:
         """Delete files that were left when the node stopped, after their changes have reached the other replicas."""
         folder, member = self._folder / record.folder, record.member(self._node)
-        if record.is_deleted:
-            self._registry.obsolete.add(record.folder)
-        else:
-            for path in await asyncio.to_thread(lambda: sorted(folder.glob("*.db"))):
-                if (member is None or path.stem != member.log) and record.name not in self.all:
-                    file = await self._files.open_former(path)
-                    former = self.all[record.name] = self._database(record, file)
-                    await self._retire(former, record)
-        for name in [each for each in self._registry.obsolete if each.rpartition("-")[0] == record.name]:
-            await asyncio.to_thread(shutil.rmtree, self._folder / name, ignore_errors=True)
-            self._registry.obsolete.discard(name)
+        for path in await asyncio.to_thread(lambda: sorted(folder.glob("*.db"))):
+            if (member is None or path.stem != member.log) and record.name not in self.all:
+                file = await self._files.open_former(path)
+                former = self.all[record.name] = self._database(record, file)
+                await self._retire(former, record)
 
-    async def _hand_over(self, database: DocumentDatabase, record: DatabaseRecord) -> None:
-        """Wait until another replica has all changes of this one, before this one is deleted."""
+    async def _hand_over(self, database: DocumentDatabase, record: DatabaseRecord) -> Evidence:
+        """Wait until another replica has all changes of this one, and return that as evidence."""
         for link in self.links.pop(record.name, {}).values():
             await link.close()
         everything = await database.leave()
@@ -294,7 +314,7 @@ class LocalReplicas:
                 trouble = error
             else:
                 if ChangeVector.parse(reply.data.decode()).covers(everything):
-                    return
+                    return Evidence("copied", database.file.path.stem)
         raise DatabaseUnavailableError(
             record.name, f"the last changes of its copy here have not reached the other nodes: {trouble}", tuple(others)
         )

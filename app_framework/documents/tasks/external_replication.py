@@ -27,6 +27,11 @@ from app_framework.documents.tasks.record import TaskRecord
 from app_framework.documents.tasks.subscription import ReadDocuments
 from app_framework.documents.tasks.subscription_reader import NewDocuments, Wanted
 
+NEEDS_NEW_DESTINATION = (
+    "nodes with earlier disks have used the numbers of changes that the destination already has, "
+    "so it would skip the new ones; replicate into a new database"
+)
+"""The trouble of a task that has stopped for good. Other nodes recognise it by this text."""
 DOCUMENTS_MAX = 5_000
 CHARS_MAX = 8 << 20
 """The number and the size of the documents in one request."""
@@ -95,10 +100,7 @@ class ReplicationSender:
         marks = EMPTY.merge(*(select_marks(span.known) for span in record.progress.spans))
         restarts = Restarts.of_marks(marks)
         if any(batch.restarts.find_reused(span.known) for span in record.progress.spans):
-            raise DeliveryError(
-                "nodes with earlier disks have used the numbers of changes that the destination already has, "
-                "so it would skip the new ones; replicate into a new database"
-            )
+            raise DeliveryError(NEEDS_NEW_DESTINATION)
         if restarts.forks(batch.restarts, batch.seen, own=database.file.log):
             raise DeliveryError(
                 "nodes with earlier disks have used the numbers of changes that this node has, "

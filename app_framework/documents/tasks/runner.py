@@ -20,6 +20,8 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any
 
+from typing_extensions import override
+
 from app_framework._internal.background import BackgroundTasks, wait_briefly
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework.cluster.errors import ConflictError, UnknownOutcomeError
@@ -39,7 +41,7 @@ from app_framework.documents.tasks.definition import (
     restore_secrets,
 )
 from app_framework.documents.tasks.errors import DeliveryError, TaskChangeError, UnknownTaskError
-from app_framework.documents.tasks.external_replication import ReplicationSender
+from app_framework.documents.tasks.external_replication import NEEDS_NEW_DESTINATION, ReplicationSender
 from app_framework.documents.tasks.ongoing_task import OngoingTask, TaskSource, pause_reason
 from app_framework.documents.tasks.outgoing_http import OutgoingHttp
 from app_framework.documents.tasks.record import PREFIX, TaskRecord, choose_node
@@ -49,6 +51,7 @@ from app_framework.documents.tasks.subscription_reader import Wanted, count_new
 from app_framework.documents.tasks.subscriptions import COUNTING_S
 from app_framework.documents.tasks.webhook import WebhookSender
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, near_matches
+from app_framework.storage.waiting import WaitingStorage
 
 _logger = logging.getLogger("app_framework.documents.database_tasks")
 
@@ -88,13 +91,14 @@ class TaskRun:
     sender: Sender | None = None
     document: Mapping[str, Any] = field(default_factory=dict)  # the definition of the sender
     trouble: str = ""  # why it does not get further; empty if it does
+    is_stuck: bool = False  # whether it has failed so often that the pauses between attempts no longer grow
     saved_s: float = 0.0  # the time when its progress was last written
     progress: ReadDocuments = field(default_factory=ReadDocuments.begin)
     is_saved: bool = True  # whether the newest progress is written
     work: asyncio.Task[None] | None = None
 
 
-class DatabaseTasks(TaskSource):
+class DatabaseTasks(TaskSource, WaitingStorage):
     """The tasks of all databases of the cluster. `run` does those that belong to this node.
 
     Args:
@@ -225,6 +229,24 @@ class DatabaseTasks(TaskSource):
         lag = file.changes_after(run.progress.known[file.log])
         return TaskNumbers(lag, record.documents, self.refused(database, name))
 
+    @property
+    @override
+    def waiting_reason(self) -> str:
+        stopped = [
+            f"replication {record.name!r} of database {database!r} has stopped: {record.trouble}"
+            for database in self._databases
+            for record in self.records(database)
+            if record.trouble == NEEDS_NEW_DESTINATION
+        ]
+        failing = [  # their trouble may name an address, which not every reader of health may see
+            f"replication {run.name!r} of database {run.database!r} keeps failing, see /databases/{run.database}/tasks"
+            for run in self._runs.values()
+            if run.is_stuck
+            and isinstance(run.sender, ReplicationSender)
+            and run.trouble not in ("", NEEDS_NEW_DESTINATION)
+        ]
+        return "; ".join(stopped + failing)
+
     async def wait_for_change(self, timeout_s: float) -> None:
         """Wait until a task that fills a table may have changed, or until the time is over."""
         await wait_briefly(self._changed, timeout_s)
@@ -354,6 +376,7 @@ class DatabaseTasks(TaskSource):
                 except Exception as error:  # people see that the task has trouble, and not that it stands still
                     _logger.exception("task %r of database %r failed, retrying", run.name, run.database)
                     trouble, wait_s = type(error).__name__, RETRY_S[1]
+                run.is_stuck = bool(trouble) and wait_s >= RETRY_S[1]
                 await self._report(run, trouble)
                 await wait_briefly(run.requested if trouble else run.changed, wait_s)
         finally:
