@@ -14,19 +14,23 @@ from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.engine_reuse import REUSES_ENGINES
+from app_framework.database.commits.checkpoints import Checkpoints
 from app_framework.database.commits.commit_listener import CommitListener, CommitNews
+from app_framework.database.commits.commit_queue import CommitQueue, InlineCommitQueue
 from app_framework.database.commits.integrity import ReferenceCheck, check_rows
+from app_framework.database.commits.key_index import KeyIndexes
+from app_framework.database.commits.request import CommitRequest, check_few_rows
 from app_framework.database.commits.writer import Writer
 from app_framework.database.engine.inline import InlinePool
 from app_framework.database.engine.postponed import PostponedStatements
 from app_framework.database.engine.query_pool import PendingResult, QueryPool
+from app_framework.database.engine.scratch import Scratch, ScratchTable
 from app_framework.database.engine.stream import RowStream
 from app_framework.database.errors import (
     DatabaseError,
     EngineLostError,
     IncompleteTableError,
     ModelError,
-    TooManyCommitsError,
     TooManyStreamsError,
     UnknownTableError,
 )
@@ -46,12 +50,11 @@ from app_framework.database.versions.file_format import migrate
 from app_framework.database.versions.history import UNCHANGED, DataView, LastChanges
 from app_framework.database.versions.receipt import Receipt, Receipts
 from app_framework.database.versions.snapshot import Snapshots
-from app_framework.database.versions.version import Branch, Ledger, milliseconds
+from app_framework.database.versions.version import Branch, milliseconds
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
-    from app_framework.database.engine.scratch import Scratch, ScratchTable
     from app_framework.database.files.formats import FileFormat
     from app_framework.database.reading.file_table import FileReader
 
@@ -89,7 +92,7 @@ class DatabaseLimits:
     queue_size: int = 64
     query_timeout_s: float = 30.0
     streams_max: int = 16
-    commit_queue_size: int = 16
+    commit_queue_size: int = 256
     commit_timeout_s: float = 120.0
     versions_kept: int = 10
     branches_max: int = 16
@@ -125,30 +128,38 @@ class Database:
         self.limits = limits
         self._engine = engine
         self._clock = clock
-        self._is_provisional = False
         self._reports: list[str] = []
         self._snapshots = Snapshots(versions, branches, self.tables, clock)
+        self._scratch = Scratch()
+        builder = pool(engine, threads=1, queue_size=BACKGROUND_JOBS_MAX, name="key index")
+        self._indexes = KeyIndexes(engine, self._scratch, builder)
         self._writer = Writer(
             self.tables,
             references,
             self._snapshots,
             clock,
+            self._indexes,
+            Checkpoints(engine, limits.log_bytes_max),
             keep=limits.versions_kept,
             branches_max=limits.branches_max,
             rejects=Rejects(rejects, limits.rejects_bytes_max, limits.rejected_rows_max) if rejects else None,
         )
         self._pool = pool(engine, threads=limits.pool_size, queue_size=limits.queue_size, repeating=True)
         self._streams: set[RowStream] = set()
-        self._commits = pool(
-            engine, threads=1, queue_size=limits.commit_queue_size, name="commit", overloaded=TooManyCommitsError
+        self._commits = (
+            InlineCommitQueue(engine, self._writer)
+            if pool is InlinePool
+            else CommitQueue(
+                engine, self._writer, queue_size=limits.commit_queue_size, timeout_s=limits.commit_timeout_s
+            )
         )
         self._background = pool(engine, threads=1, queue_size=BACKGROUND_JOBS_MAX, name="background", repeating=True)
-        self._scratch: Scratch | None = None
         self._files: FileReader | None = None
         self._catalog: Cursor | None = None
         self._catalog_lock = threading.Lock()
         self._reopened: list[Callable[[], None]] = []
         self._incomplete: dict[str, str] = {}
+        self._source_ages: dict[str, Callable[[], float]] = {}  # by table, the seconds since its last success
         self.left_out: dict[str, Mapping[str, int]] = {}
         """For each table, the number of documents that it lacks because they are in conflict, by their collection."""
         self.behind: Mapping[str, str] = {}
@@ -156,6 +167,7 @@ class Database:
         self.published: set[str] = set()
         """The tables of data cubes, whose cells other nodes can query."""
         engine.reopening = self._reopening
+        engine.checkpointing = self._writer.checkpointing
 
     @classmethod
     def open(
@@ -220,7 +232,9 @@ class Database:
                     database._snapshots.prepare_ledger = ledger.run
                 database._writer.opened_ms = opened_ms
                 database._reports = reports
-                database._is_provisional = is_provisional
+                database._writer.is_provisional = is_provisional
+                if engine.is_recovered:  # otherwise, another crash would replay the same log again
+                    engine.checkpoint()
                 if not provisional:
                     database._log_loads()
                 return database
@@ -463,10 +477,6 @@ class Database:
 
         All cursors can read the table after the block has ended without an error. The caller drops the table.
         """
-        from app_framework.database.engine.scratch import Scratch, ScratchTable
-
-        if self._scratch is None:  # not a race, because background jobs run one at a time
-            self._scratch = Scratch()
         name = self._scratch.new_table(cursor)
         with self._snapshots.pinned(cursor) as kept:
             yield ScratchTable(name, kept[-1], kept[0])
@@ -487,13 +497,8 @@ class Database:
         """
         changes = tuple(changes)
         self._writer.check(changes, on_error)
-
-        def job(cursor: Cursor) -> Commit:
-            if self._is_provisional:  # otherwise the next start would replace the rows committed now
-                self._confirm(cursor)
-            return self._writer.commit(cursor, changes, on_error, branch, receipt, new_version=new_version)
-
-        return self._commit_job(job, timeout_s)
+        request = CommitRequest(check_few_rows(self.tables, changes), on_error, branch, receipt, new_version)
+        return self._commits.submit_commit(request, timeout_s or self.limits.commit_timeout_s)
 
     def commit(
         self,
@@ -646,6 +651,7 @@ class Database:
         """Interrupt running queries, finish writing and close the file."""
         self._background.close()
         self._commits.close()
+        self._indexes.close()
         self._writer.feed.close()
         self._pool.close()
         for stream in tuple(self._streams):
@@ -678,11 +684,8 @@ class Database:
         stream.when_closed(lambda: self._streams.discard(stream))
 
     def _confirm(self, cursor: Cursor) -> None:
-        if self._engine.is_new:
-            return
-        with cursor.transaction():
-            Ledger(cursor, self._clock).confirm_loads()
-        self._is_provisional = False
+        if not self._engine.is_new:
+            self._writer.confirm_loads(cursor)
 
     def _log_loads(self) -> None:
         """Log how the files of the tables were read. If the start fails, only its reason is logged."""
@@ -691,12 +694,7 @@ class Database:
         self._reports = []
 
     def _commit_job(self, job: Callable[[Cursor], T], timeout_s: float | None = None) -> PendingResult[T]:
-        def work(cursor: Cursor) -> T:
-            done = job(cursor)
-            self._engine.checkpoint(self.limits.log_bytes_max)
-            return done
-
-        return self._commits.submit(work, timeout_s or self.limits.commit_timeout_s)
+        return self._commits.submit(job, timeout_s or self.limits.commit_timeout_s)
 
     def _parse(self, sql: str) -> dict[str, object]:
         return self._look_up(lambda cursor: cursor.parse(sql))
@@ -719,8 +717,8 @@ class Database:
         """Release everything that uses the lost database, and read the versions again after the file was opened."""
         for stream in tuple(self._streams):
             stream.close()
-        if self._scratch is not None:
-            self._scratch.forget()
+        self._scratch.forget()
+        self._indexes.forget()
         yield
         self._snapshots.refresh(self._engine.cursor())
         for told in tuple(self._reopened):

@@ -375,7 +375,7 @@ class DatabaseProperties(ConfigProperties, prefix="database"):
         "OVERLOADED.",
     )
     commit_queue_size: int = Field(
-        default=16, ge=0, description="Maximum number of waiting commits. Additional ones are rejected with 429."
+        default=256, ge=0, description="Maximum number of waiting commits. Additional ones are rejected with 429."
     )
     commit_timeout: Duration = Field(default="2m", description="Timeout for a commit, including the time in the queue.")
     max_branches: int = Field(default=16, ge=0, le=1_000, description="Maximum number of branches besides `master`.")

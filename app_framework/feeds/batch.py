@@ -59,11 +59,11 @@ class PendingMessage:
         Raises:
             RowFormatError, InvalidRowsError: when they cannot be read.
         """
-        insert = read_rows(io.BytesIO(self.data), row_format, table, UnpackedLimit())
-        if is_arrow(insert.rows):
-            self.insert = insert  # these rows can be read only once, so another commit has to decode them again
-            return
         try:
+            insert = read_rows(io.BytesIO(self.data), row_format, table, UnpackedLimit())
+            if is_arrow(insert.rows):
+                self.insert = insert  # these rows can be read only once, so another commit has to decode them again
+                return
             rows = list(cast("Iterable[IncomingRow]", insert.rows))
         except ArithmeticError:
             raise RowFormatError(row_format, UNREADABLE_NUMBER) from None

@@ -48,7 +48,7 @@ class Staging:
     Args:
         cursor: the writer's cursor.
         table: the table for the rows.
-        references: the references to this table.
+        references: all references.
         source: the present rows of the table, as SQL.
         destination: the rows of master or a branch, which receive them.
         rejected_max: the number of rows that may be rejected; None if one problem refuses the insert.
@@ -62,7 +62,7 @@ class Staging:
         self,
         cursor: Cursor,
         table: TableSchema,
-        references: Sequence[Reference],
+        references: Iterable[Reference],
         source: str,
         destination: Trunk | Overlay,
         *,
@@ -71,7 +71,7 @@ class Staging:
         self.rejected: list[RejectedRow] = []
         self._cursor = cursor
         self._table = table
-        self._references = [each for each in references if set(each.target_columns) != set(table.key)]
+        self._references = find_unique_references(table, references)
         self.direct = not table.key and not self._references
         self._source = source
         self._destination = destination
@@ -114,7 +114,7 @@ class Staging:
         if not self.direct:
             declared = ", ".join(f"{quote(name)} {column.type.sql}" for name, column in columns.items())
             self._make(BATCH, f"({ROW} BIGINT, {declared})")
-        reader = _RowReader(self._table, texts=texts)
+        reader = RowReader(self._table, texts=texts)
         numbered = enumerate(map(reader.named, rows), 1)
         while chunk := list(islice(numbered, CHUNK_ROWS)):
             self._cursor.check_wanted()
@@ -143,7 +143,7 @@ class Staging:
             else:
                 self._cursor.append(f"temp.main.{BATCH}", [ROW_NAME, *self._table.columns], rows)
         except EngineError as error:
-            raise self._unreadable(error) from error
+            raise explain_unreadable(self._table.name, error) from error
 
     def _fill_columns(self, stream: ArrowStream) -> int:
         """Read an Arrow stream, directly if its columns fit. Otherwise store it first and convert it afterwards."""
@@ -163,7 +163,7 @@ class Staging:
                     f"AS SELECT row_number() OVER () AS {ROW}, {match.taken} FROM {quote(STREAM)}",
                 )
             except EngineError as error:
-                raise self._unreadable(error) from error
+                raise explain_unreadable(self._table.name, error) from error
         if match.casts:
             self._reject_misfits(match)
             if self.direct:
@@ -184,7 +184,7 @@ class Staging:
                     )
                 self._make(BATCH, f"AS {query}")
         except EngineError as error:
-            raise self._unreadable(error) from error
+            raise explain_unreadable(self._table.name, error) from error
         return 0
 
     def _reject_misfits(self, match: ColumnMatch) -> None:
@@ -305,12 +305,18 @@ class Staging:
             problems = sorted(self._problems, key=lambda problem: problem.row)
             raise InvalidRowsError(self._table.name, problems[:PROBLEMS_MAX])
 
-    def _unreadable(self, error: EngineError) -> Exception:
-        """Return the error to raise when the engine could not read the rows."""
-        if error.kind == "interrupted":
-            return error
-        reason = error.reason.partition(" Detail: ")[0].replace(f" registered as '{STREAM}'", "")
-        return InvalidRowsError(self._table.name, [RowProblem(0, "", f"the rows cannot be read: {reason}")])
+
+def find_unique_references(table: TableSchema, references: Iterable[Reference]) -> list[Reference]:
+    """Return the references that need unique values in other columns of a table than its key."""
+    return [each for each in references if each.target == table.name and set(each.target_columns) != set(table.key)]
+
+
+def explain_unreadable(table: str, error: EngineError) -> Exception:
+    """Return the error to raise when the engine could not read the rows for a table."""
+    if error.kind == "interrupted":
+        return error
+    reason = error.reason.partition(" Detail: ")[0].replace(f" registered as '{STREAM}'", "")
+    return InvalidRowsError(table, [RowProblem(0, "", f"the rows cannot be read: {reason}")])
 
 
 @contextmanager
@@ -322,8 +328,7 @@ def try_insert(
     Raises:
         InvalidRowsError: some rows have problems.
     """
-    pointing = [each for each in references if each.target == table.name]
-    staging = Staging(cursor, table, pointing, source, Trunk(cursor, 0, set()), rejected_max=None)
+    staging = Staging(cursor, table, references, source, Trunk(cursor, 0, set()), rejected_max=None)
     staging.direct = False
     try:
         yield staging.fill(insert)
@@ -332,7 +337,7 @@ def try_insert(
             staging.clear()
 
 
-class _RowReader:
+class RowReader:
     """Converts mappings to rows of bound values, in the order of the table's columns."""
 
     def __init__(self, table: TableSchema, *, texts: bool) -> None:
@@ -366,6 +371,7 @@ class _RowReader:
         return list(zip(numbers, *columns, strict=True))
 
     def read(self, number: int, row: object) -> tuple[list[Bound], tuple[RowProblem, ...]]:
+        """Return the converted values of one row, and its problems."""
         if isinstance(row, BadRow):
             return [], (RowProblem(number, "", row.reason),)
         if not isinstance(row, Mapping):

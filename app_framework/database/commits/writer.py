@@ -2,32 +2,37 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence, Set
-from contextlib import suppress
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.clock import Clock
+from app_framework.database.commits.checkpoints import Checkpoints
 from app_framework.database.commits.commit_listener import CommitFeed, CommitNews
-from app_framework.database.commits.staging import BATCH, Staging
+from app_framework.database.commits.key_index import KeyIndexes
+from app_framework.database.commits.request import CheckedRows, CommitRequest
+from app_framework.database.commits.staging import find_unique_references
+from app_framework.database.commits.transaction import Transaction
 from app_framework.database.errors import (
     BranchConflictError,
     BranchExistsError,
-    DatabaseError,
     InvalidRowsError,
     RowProblem,
     UnknownTableError,
     VersionGoneError,
 )
-from app_framework.database.model.changes import Change, Commit, Condition, Delete, Insert, OnError
+from app_framework.database.model.changes import Change, Commit, Delete, OnError
+from app_framework.database.model.keys import FEW_KEYS, KeyCondition
 from app_framework.database.model.model_constraint import ModelConstraint
-from app_framework.database.model.quoting import quote
-from app_framework.database.model.rejected_rows import RejectedRow, Rejects
+from app_framework.database.model.rejected_rows import Rejects
 from app_framework.database.model.schema import Reference, TableSchema
 from app_framework.database.versions.branches import MASTER, Overlay, Trunk, is_branch_name
 from app_framework.database.versions.history import Effect, compact, tables_with_history
-from app_framework.database.versions.receipt import Receipt, Receipts
+from app_framework.database.versions.receipt import Receipts
 from app_framework.database.versions.snapshot import Snapshots
 from app_framework.database.versions.version import Branch, Ledger, LedgerEntries
 from app_framework.errors import near_matches
@@ -62,13 +67,15 @@ class WriterState:
 
 
 class Writer:
-    """Makes commits, one at a time, with the cursor that it receives.
+    """Makes transactions, one at a time, with the cursor that it receives.
 
     Args:
         tables: all tables.
         references: all references. Their targets must stay unique.
         snapshots: publishes the commits to readers.
         clock: the time of commits.
+        indexes: find the rows of keys.
+        checkpoints: the schedule of checkpoints.
         keep: the number of versions that can be read.
         branches_max: the largest number of branches.
         rejects: the folder for rejected rows; None if rows cannot be rejected.
@@ -85,6 +92,8 @@ class Writer:
         references: Sequence[Reference],
         snapshots: Snapshots,
         clock: Clock,
+        indexes: KeyIndexes,
+        checkpoints: Checkpoints,
         *,
         keep: int,
         branches_max: int,
@@ -94,6 +103,9 @@ class Writer:
         self.references = references
         self._snapshots = snapshots
         self._clock = clock
+        self._indexes = indexes
+        self._checkpoints = checkpoints
+        self._rowids_lock = threading.RLock()  # held while rowids are used or changed
         self._keep = keep
         self._branches_max = branches_max
         self._rejects = rejects
@@ -102,6 +114,10 @@ class Writer:
         """The time at which the database was opened. Later versions have a later number."""
         self.constraints: frozenset[ModelConstraint] = frozenset()
         self.feed = CommitFeed()
+        self.on_commit: Callable[[float], None] = lambda _: None
+        """Called with the seconds that each committed transaction took."""
+        self.is_provisional = False
+        """Whether the next start would load the tables again."""
 
     def check(self, changes: Sequence[Change], on_error: OnError) -> None:
         """Refuse changes with mistakes that can be found without reading rows.
@@ -116,60 +132,74 @@ class Writer:
         if on_error == "reject" and self._rejects is None:
             raise ValueError("this database has no folder for rejected rows; open it with `rejects=FOLDER`")
 
-    def commit(
-        self,
-        cursor: Cursor,
-        changes: Sequence[Change],
-        on_error: OnError,
-        branch: str,
-        receipt: Receipt | None = None,
-        *,
-        new_version: bool = False,
-    ) -> Commit:
-        """Apply all changes, in their order, in one transaction. Do nothing if an earlier commit has the same receipt.
+    def confirm_loads(self, cursor: Cursor) -> None:
+        """Record that the application has started with the loaded tables."""
+        with cursor.transaction():
+            Ledger(cursor, self._clock).confirm_loads()
+        self.is_provisional = False
 
-        If no row has changed, there is no new version, unless `new_version` demands one.
+    def can_share(self, request: CommitRequest) -> bool:
+        """Return whether a commit can share a transaction: it is quick, and can be repeated if another one fails."""
+        is_position = request.receipt is not None and request.receipt.replaces
+        return request.branch == MASTER and not is_position and all(map(self._is_quick, request.changes))
+
+    def commit(
+        self, cursor: Cursor, requests: Sequence[CommitRequest], check_wanted: Callable[[], None] = lambda: None
+    ) -> list[Commit]:
+        """Make commits in one transaction, in their order. Each one that changes a row gets a version of its own.
+
+        Args:
+            cursor: the writer's cursor.
+            requests: one commit, or several that `can_share` a transaction.
+            check_wanted: raises an error if one of them was cancelled.
 
         Raises:
             InvalidRowsError: rows have problems; nothing was changed.
             NoSuchBranchError: there is no such branch.
         """
+        if self.is_provisional:  # otherwise the next start would replace the rows committed now
+            self.confirm_loads(cursor)
+        with self._rowids_lock:
+            self._indexes.await_builds(cursor, [change.table for each in requests for change in each.changes])
         written: list[Path] = []
+        branch, receipt = requests[0].branch, requests[0].receipt
 
-        def make(ledger: Ledger, tables_with_history: set[str]) -> tuple[Commit, TransactionResult]:
-            receipts = Receipts(cursor)
-            if receipt is not None and (made := receipts.version(receipt)) is not None:
-                return Commit(made, (0,) * len(changes), repeated=True), TransactionResult()
-            old = self._snapshots.newest if branch == MASTER else ledger.branch(branch).version
-            target, version = self._target(cursor, ledger, branch, tables_with_history)
-            rejects = self._rejects if on_error == "reject" else None
-            transaction = _Transaction(cursor, self._tables, self.references, target, rejects)
-            rows = tuple(transaction.make(change) for change in changes)
-            changed = frozenset(
-                change.table for change, count in zip(changes, rows, strict=True) if count or new_version
-            )
-            if branch == MASTER:
-                self._refuse_violations(cursor, changed)
-            if transaction.rejected:
-                assert rejects is not None
-                table = next(change.table for change in changes if isinstance(change, Insert))
-                written.append(rejects.write(table, version, transaction.rejected))
-            if receipt is not None and changed:
-                receipts.record(receipt, {change.table for change in changes}, version)
-            file = written[0] if written else None
-            news = (CommitNews(branch, version, changed),) if changed else ()
-            effects = transaction.effects if branch == MASTER else {}
-            return Commit(version if changed else old, rows, len(transaction.rejected), file), TransactionResult(
-                news, effects
-            )
+        def make(ledger: Ledger, tables_with_history: set[str]) -> tuple[list[Commit], TransactionResult]:
+            transaction = Transaction(cursor, self._tables, self.references, self._indexes)
+            first = ledger.next_version()
+            commits: list[Commit] = []
+            news: list[CommitNews] = []
+            for request in requests:
+                if request.receipt is not None and (made := Receipts(cursor).version(request.receipt)) is not None:
+                    commits.append(Commit(made, (0,) * len(request.changes), repeated=True))
+                    continue
+                old = self._snapshots.newest if branch == MASTER else ledger.branch(branch).version
+                version = first + len(news)
+                target = self._target(cursor, ledger, branch, version, tables_with_history)
+                rows, changed = self._apply(cursor, transaction, request, target, version)
+                if changed:
+                    news.append(CommitNews(branch, version, changed))
+                if transaction.rejected:  # such a commit has a transaction of its own
+                    assert self._rejects is not None
+                    table = next(change.table for change in request.changes if not isinstance(change, Delete))
+                    written.append(self._rejects.write(table, version, transaction.rejected))
+                file = written[0] if written else None
+                commits.append(Commit(news[-1].version if news else old, rows, len(transaction.rejected), file))
+            transaction.flush()
+            if news and branch == MASTER:
+                ledger.advance(self._keep, len(news))
+            check_wanted()
+            return commits, TransactionResult(tuple(news), transaction.effects if branch == MASTER else {})
 
         try:
-            commit = self._transact(cursor, make)
-            if receipt is not None and receipt.replaces and not (any(commit.rows) or new_version or commit.repeated):
+            commits = self._transact(cursor, make)
+            request, commit = requests[0], commits[0]
+            if receipt and receipt.replaces and not (any(commit.rows) or request.new_version or commit.repeated):
                 # The position of a stream moves on, also if its last messages have changed nothing.
                 with cursor.transaction():
-                    Receipts(cursor).record(receipt, {change.table for change in changes}, commit.version)
-            return commit
+                    Receipts(cursor).record(receipt, {change.table for change in request.changes}, commit.version)
+                self._checkpoints.count_transaction({})
+            return commits
         except BaseException:
             for file in written:
                 with suppress(OSError):
@@ -246,16 +276,58 @@ class Writer:
 
         return self._transact(cursor, forward)
 
+    def maintain(self, cursor: Cursor, *, is_idle: bool) -> bool:
+        """Make a checkpoint and renew indexes if that is due. Return whether work remains for an idle moment."""
+        with self._rowids_lock:
+            if self._checkpoints.is_due(is_idle=is_idle):
+                if self._indexes.is_building:  # the checkpoint would make commits wait for it
+                    return True
+                self._checkpoints.make()
+            is_building = cursor.is_clean and self._indexes.maintain(cursor)  # a failed checkpoint ends all sessions
+            return is_building or self._checkpoints.is_due(is_idle=True)
+
+    @contextmanager
+    def checkpointing(self) -> Iterator[None]:
+        """Keep commits out of a block that makes a checkpoint, and keep the indexes valid. Any thread may call this."""
+        with self._rowids_lock, self._indexes.moving_rows():
+            yield
+
+    def _is_quick(self, change: Change | CheckedRows) -> bool:
+        if self._state is None or change.table not in self._state.tables_with_history:
+            return False
+        if any(change.table in constraint.tables for constraint in self.constraints):
+            return False
+        if isinstance(change, Delete):
+            return isinstance(change.condition, KeyCondition) and len(change.condition.keys) <= FEW_KEYS
+        table = self._tables[change.table]
+        return isinstance(change, CheckedRows) and not find_unique_references(table, self.references)
+
     def _target(
-        self, cursor: Cursor, ledger: Ledger, branch: str, tables_with_history: set[str]
-    ) -> tuple[Trunk | Overlay, int]:
-        """Return the rows of master or a branch that the commit changes, and their new version."""
+        self, cursor: Cursor, ledger: Ledger, branch: str, version: int, tables_with_history: set[str]
+    ) -> Trunk | Overlay:
+        """Return the rows of master or a branch that a commit changes."""
         if branch == MASTER:
-            version = ledger.advance(self._keep)[-1]
-            return Trunk(cursor, version, tables_with_history), version
-        known, version = ledger.branch(branch), ledger.advance_branch()
-        ledger.set_branch(Branch(branch, known.base, version))
-        return Overlay(cursor, known, self._tables, tables_with_history), version
+            return Trunk(cursor, version, tables_with_history)
+        known = ledger.branch(branch)
+        ledger.set_branch(Branch(branch, known.base, ledger.advance_branch()))
+        return Overlay(cursor, known, self._tables, tables_with_history)
+
+    def _apply(
+        self, cursor: Cursor, transaction: Transaction, request: CommitRequest, target: Trunk | Overlay, version: int
+    ) -> tuple[tuple[int, ...], frozenset[str]]:
+        """Apply the changes of a commit. Return the number of rows of each, and the tables that have changed."""
+        changes = request.changes
+        rejected_max = self._rejects.rows_max if self._rejects and request.on_error == "reject" else None
+        rows = tuple(transaction.apply(change, target, rejected_max) for change in changes)
+        changed = frozenset(
+            change.table for change, count in zip(changes, rows, strict=True) if count or request.new_version
+        )
+        if request.branch == MASTER and any(constraint.tables & changed for constraint in self.constraints):
+            transaction.flush()
+            self._refuse_violations(cursor, changed)
+        if request.receipt is not None and changed:
+            Receipts(cursor).record(request.receipt, {change.table for change in changes}, version)
+        return rows, changed
 
     def _transact(self, cursor: Cursor, work: Callable[[Ledger, set[str]], tuple[T, TransactionResult]]) -> T:
         """Run `work` in a transaction, then commit and publish it unless it changed nothing.
@@ -265,6 +337,8 @@ class Writer:
         self._snapshots.prepare_ledger()
         # After a failure, the next commit reads the state from the database.
         known, self._state = self._state, None
+        began_s = time.perf_counter()
+        self._rowids_lock.acquire()
         try:
             cursor.execute("BEGIN TRANSACTION")
             state = known or self._read_state(cursor)
@@ -283,9 +357,14 @@ class Writer:
         except BaseException:
             cursor.rollback()
             raise
+        finally:
+            self._rowids_lock.release()
+        self._indexes.count_changes(outcome.effects)
+        self._checkpoints.count_transaction(outcome.effects)
         assert ledger.entries is not None
         self._state = WriterState(ledger.entries, frozenset(written_to), leaving)
         self.feed.tell(outcome.news)
+        self.on_commit(time.perf_counter() - began_s)
         return result
 
     def _read_state(self, cursor: Cursor) -> WriterState:
@@ -314,69 +393,9 @@ class Writer:
                 raise InvalidRowsError(table, [RowProblem(0, "", constraint.sentence(violations))])
 
 
-class _Transaction:
-    """The changes of one commit."""
-
-    def __init__(
-        self,
-        cursor: Cursor,
-        tables: Mapping[str, TableSchema],
-        references: Sequence[Reference],
-        target: Trunk | Overlay,
-        rejects: Rejects | None,
-    ) -> None:
-        self.rejected: list[RejectedRow] = []
-        self.effects: dict[str, Effect] = {}
-        self._cursor = cursor
-        self._tables = tables
-        self._references = references
-        self._target = target
-        self._rejected_max = rejects.rows_max if rejects else None
-
-    def make(self, change: Change) -> int:
-        """Apply one change, and return the number of rows that it added or removed."""
-        table = self._tables[change.table]
-        self._target.prepare(table)
-        if isinstance(change, Delete):
-            return self._delete(table, change.condition)
-        return self._insert(table, change)
-
-    def _delete(self, table: TableSchema, condition: Condition) -> int:
-        removed = self._target.delete_rows(table, condition)
-        self._note(table, removed=removed)
-        return removed
-
-    def _note(self, table: TableSchema, added: int = 0, removed: int = 0) -> None:
-        self.effects[table.name] = self.effects.get(table.name, Effect()).plus(added, removed)
-
-    def _insert(self, table: TableSchema, insert: Insert) -> int:
-        pointing = [reference for reference in self._references if reference.target == table.name]
-        source = self._target.source(table)
-        staging = Staging(self._cursor, table, pointing, source, self._target, rejected_max=self._rejected_max)
-        try:
-            count = staging.fill(insert)
-            self.rejected += sorted(staging.rejected, key=lambda rejected: rejected.row)
-            if count:
-                if table.key:
-                    self._delete(table, _of_batch(table))
-                if not staging.direct:
-                    self._target.insert_rows(table, BATCH)
-                self._note(table, added=count)
-        finally:
-            with suppress(DatabaseError):
-                staging.clear()
-        return count
-
-
 def _versions_with_removals(
     state: WriterState, outcome: TransactionResult, version: int
 ) -> Mapping[str, frozenset[int]]:
     """Return the versions that removed rows, including the new one."""
     now = {name for name, effect in outcome.effects.items() if effect.removed}
     return {**state.leaving, **{name: state.leaving.get(name, frozenset()) | {version} for name in now}}
-
-
-def _of_batch(table: TableSchema) -> Condition:
-    """Return the condition that selects the rows whose keys are in the batch."""
-    same = " AND ".join(f"batch.{quote(c)} = {quote(table.name)}.{quote(c)}" for c in table.key)
-    return Condition(f"EXISTS (SELECT 1 FROM {BATCH} AS batch WHERE {same})")  # noqa: S608 - quoted

@@ -11,7 +11,7 @@ import threading
 import time
 import uuid
 from collections.abc import Callable, Generator, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from itertools import pairwise
 from pathlib import Path
 from typing import cast
@@ -51,6 +51,8 @@ _HARMLESS_CHARS = 100
 ROLLBACKS_MAX = 5
 REOPEN_S = 10.0
 """The time to wait until the last results of a lost database are released, so that its file can be opened again."""
+_NEVER = "1000TB"
+_TRANSACTION_STATEMENTS = ("BEGIN TRANSACTION", "COMMIT", "ROLLBACK")
 
 _log = logging.getLogger("app_framework.database.duckdb")
 _converted = RecentValues[tuple[str, str], str](CONVERTED_MAX)
@@ -70,6 +72,9 @@ class Engine:
     Attributes:
         reopening: a context entered while a file is opened again. Old cursors cannot be used afterwards.
         when_lost: called with the reason if the file cannot be opened again.
+        checkpointing: a context entered around each statement that may be a checkpoint, which changes rowids.
+        has_automatic_checkpoints: whether DuckDB also makes checkpoints by itself, within commits.
+        is_recovered: whether the file had a log when it was opened, because it was not closed.
     """
 
     def __init__(
@@ -85,6 +90,9 @@ class Engine:
         self._copies = copies
         self.reopening: Callable[[], AbstractContextManager[None]] = nullcontext
         self.when_lost: Callable[[str], None] = lambda _: None
+        self.checkpointing: Callable[[], AbstractContextManager[None]] = nullcontext
+        self.has_automatic_checkpoints = path == MEMORY
+        self.is_recovered = self.log_bytes > 0
         config: dict[str, str | bool | int | float | list[str]] = {
             # Queries must neither read Python variables as tables nor install extensions.
             "python_enable_replacements": False,
@@ -101,9 +109,8 @@ class Engine:
             config["temp_directory"] = _spill_directory()
         else:
             # If a checkpoint within a commit fails, the commit and the open database are lost: see `checkpoint`.
-            config["checkpoint_threshold"] = "1000TB"
+            config["checkpoint_threshold"] = _NEVER
         self._config = config
-        self._log_bytes_left = 0
         self._sealed = False
         self._lock = threading.RLock()
         self._cursors: WeakSet[Cursor] = WeakSet()
@@ -139,7 +146,7 @@ class Engine:
             if self._failure:
                 self._reopen()
             with _translated(self.path):
-                cursor = Cursor(self._root.cursor(), self.path, self._mark_lost, self._statements, self._notice)
+                cursor = Cursor(self._root.cursor(), self.path, self._mark_lost, self._statements, self._surround)
             self._cursors.add(cursor)
             return cursor
 
@@ -170,33 +177,39 @@ class Engine:
             self._root.execute(f"SET GLOBAL memory_limit = '{self._config['memory_limit']}'")
         return Engine(MEMORY, threads=self._threads, memory_limit=limit)
 
-    def checkpoint(self, log_bytes_max: int) -> None:
-        """Write the log into the tables if it has grown long and the disk has enough space.
+    @property
+    def log_bytes(self) -> int:
+        """The size of the write-ahead log."""
+        return size_of(Path(f"{self.path}.wal")) if self.path != MEMORY else 0
 
-        If this fails, nothing is lost: the log stays, and the next attempt is made when it has grown by the same size
-        again. The log is read after a crash, so it should not be very long.
-        """
-        log = Path(f"{self.path}.wal")
-        size = size_of(log) if self.path != MEMORY else 0
-        if size < self._log_bytes_left + log_bytes_max or size > shutil.disk_usage(log.parent).free:
+    def stop_automatic_checkpoints(self) -> None:
+        """Leave all checkpoints to `checkpoint`, also in memory, so that rowids change at no other time."""
+        if self.has_automatic_checkpoints:
+            with closing(self.cursor()) as cursor:
+                cursor.execute(f"SET GLOBAL checkpoint_threshold = '{_NEVER}'")
+            self.has_automatic_checkpoints = False
+
+    def checkpoint(self) -> None:
+        """Write the log into the tables if the disk has enough space. If this fails, the log stays."""
+        if self.path != MEMORY and self.log_bytes > shutil.disk_usage(Path(self.path).parent).free:
             return
         try:
-            cursor = self.cursor()
-            try:
+            with closing(self.cursor()) as cursor:
                 cursor.execute("CHECKPOINT")
-            finally:
-                cursor.close()
-            self._log_bytes_left = 0
         except (EngineLostError, DiskFullError) as error:
-            self._log_bytes_left = size
             _log.warning("the log of database %s is not written into its tables yet: %s", self.path, error.reason)
+            self.cursor().close()  # opens the file again if necessary, so that the next commit does not fail
         except (DatabaseError, ResultTooLargeError) as error:
-            # A reader is using the tables. The next commit tries again.
             _log.debug("the log of database %s is not written into its tables yet: %s", self.path, error)
 
     def close(self) -> None:
         """Close the database and all its cursors."""
         self._root.close()
+
+    def _surround(self, sql: str) -> AbstractContextManager[None]:
+        """Return the context in which a cursor runs a statement. Applications can send CHECKPOINT as a query."""
+        self._notice(sql)
+        return self.checkpointing() if "checkpoint" in sql.lower() and _has_checkpoint(sql) else nullcontext()
 
     def _notice(self, sql: str) -> None:
         """Take note of a statement that a cursor is about to run."""
@@ -282,9 +295,9 @@ class Cursor:
         path: str,
         lost: Callable[[Cursor, str], None],
         statements: _ParsedStatements,
-        notice: Callable[[str], None],
+        surround: Callable[[str], AbstractContextManager[None]],
     ) -> None:
-        self._notice = notice
+        self._surround = surround
         self._connection = connection
         self._path = path
         self._lost = lost
@@ -309,7 +322,9 @@ class Cursor:
     def execute(self, sql: str, parameters: Sequence[object] = ()) -> None:
         """Run a statement without a result."""
         with self._guarded(sql):
-            self._connection.execute(sql, parameters).fetchall()
+            is_repeated = parameters or sql in _TRANSACTION_STATEMENTS
+            statement = self._statements.get(self._connection, sql) if is_repeated else sql
+            self._connection.execute(statement, parameters).fetchall()
 
     @contextmanager
     def in_time_zone(self, name: str) -> Iterator[None]:
@@ -542,10 +557,8 @@ class Cursor:
     @contextmanager
     def _guarded(self, sql: str = "") -> Iterator[None]:
         """Show a statement to the engine, convert errors, and remember that one occurred."""
-        if sql:
-            self._notice(sql)
         try:
-            with self._working, _translated(self._path):
+            with self._surround(sql) if sql else nullcontext(), self._working, _translated(self._path):
                 yield
         except BaseException as error:
             self._failed = True
@@ -624,6 +637,15 @@ def _lock_owner(text: str) -> str | None:
 def _spill_directory() -> str:
     """Return a new folder for temporary data. DuckDB creates it when needed, and removes it when it closes."""
     return str(Path(tempfile.gettempdir()) / f"app-framework-{uuid.uuid4().hex}.duckdb.tmp")
+
+
+def _has_checkpoint(sql: str) -> bool:
+    """Return whether a text has the statement CHECKPOINT or calls such a function. A column may have this name, too."""
+    words = [";", *(re.sub(r"(?s)\s*(--|/\*).*", "", word) for word in _words(sql)), ";"]
+    return any(
+        word in ("CHECKPOINT", "FORCE_CHECKPOINT") and (before in (";", "FORCE") or after == "(")
+        for before, word, after in zip(words, words[1:], words[2:], strict=False)
+    )
 
 
 def _words(sql: str) -> list[str]:

@@ -66,11 +66,7 @@ class QueryPool:
         """
         pending: PendingResult[T] = PendingResult(timeout_s)
         with self._lock:
-            if self._closed:
-                raise ServiceUnavailableError("The database is closed.")
-            if len(self._pending) >= self.capacity:
-                raise self._overloaded(self.capacity)
-            self._pending.add(pending)
+            self._admit(pending)
             # Inside the lock, because a pool that is closed in the meantime would raise an error of the executor.
             pending.future = self._executor.submit(self._work, pending, job, own_cursor)
         pending.future.add_done_callback(lambda _: self._pending.discard(pending))
@@ -93,6 +89,14 @@ class QueryPool:
         for pending in several:
             pending.stop()
         self._executor.shutdown(wait=True)
+
+    def _admit(self, pending: PendingResult[Any]) -> None:
+        """Give a job a place. The caller holds the lock."""
+        if self._closed:
+            raise ServiceUnavailableError("The database is closed.")
+        if len(self._pending) >= self.capacity:
+            raise self._overloaded(self.capacity)
+        self._pending.add(pending)
 
     def _work(self, pending: PendingResult[T], job: Callable[[Cursor], T], own_cursor: bool) -> T:
         try:
@@ -182,7 +186,7 @@ class PendingResult(Generic[T]):
     def begin(self, cursor: Cursor) -> bool:
         """Record that `cursor` works for this job. Return False if the job was cancelled."""
         with self._lock:
-            if self._stopped or self._remaining_s() <= 0:
+            if not self._is_wanted:
                 return False
             self._running = cursor
             return True
@@ -214,6 +218,10 @@ class PendingResult(Generic[T]):
             self._running.interrupt()
             self._again = DaemonTimer(INTERRUPT_AGAIN_S, self._interrupt, "query interrupt")
             self._again.start()
+
+    @property
+    def _is_wanted(self) -> bool:
+        return not self._stopped and self._remaining_s() > 0
 
     def _remaining_s(self) -> float:
         return max(0.0, self._deadline - time.monotonic())

@@ -14,6 +14,7 @@ from app_framework.database.errors import EngineError, InvalidRowsError, RowProb
 from app_framework.database.model.changes import Change, Condition, Delete, Insert
 from app_framework.database.model.columns import fits, misfit
 from app_framework.database.model.datatype import VARCHAR, DataType
+from app_framework.database.model.keys import with_keys
 from app_framework.database.model.quoting import literal, names, quote
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.model.values import ValueRefusedError, column_reader
@@ -177,12 +178,6 @@ class RowCopy:
 
     def _refused(self, column: str, reason: str) -> InvalidRowsError:
         return InvalidRowsError(self._table.name, [RowProblem(0, column, reason)])
-
-
-def with_keys(table: TableSchema, keys: Sequence[Sequence[object]]) -> Condition:
-    """Return the condition for the rows of a table with some keys, which are given as texts."""
-    values = ", ".join(f"CAST(unnest(?) AS {table.columns[name].type.sql})" for name in table.key)
-    return Condition(f"({names(table.key)}) IN (SELECT {values})", [list(column) for column in zip(*keys, strict=True)])
 
 
 def can_keep(kept: DataType, sent: DataType | None) -> bool:

@@ -6,6 +6,7 @@ import asyncio
 import pathlib
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from io import BytesIO
 from pkgutil import resolve_name
 from tempfile import SpooledTemporaryFile, TemporaryDirectory
 from typing import IO, Annotated, Any, Literal, NotRequired
@@ -26,7 +27,7 @@ from app_framework.database.http.body_formats import body_error, charset, read_f
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import near_matches
 from app_framework.olap import delete_where
-from app_framework.olap.execution.row_formats import RowFormatError, is_row_format, read_rows
+from app_framework.olap.execution.row_formats import SMALL_BYTES, RowFormatError, is_row_format, read_rows
 from app_framework.olap.execution.unpacked_size import UnpackedLimit
 from app_framework.web.access import access_of, note_write
 from app_framework.web.autowired import Autowired
@@ -141,6 +142,8 @@ async def insert_rows(
                 settings = FileSettings(encoding=charset(headers.get("content-type", "")))
                 reading = database.read_file(file, row_format, table, settings)
                 insert = await asyncio.to_thread(stack.enter_context, reading)
+            elif row_format in ("json", "ndjson") and _has_small_body(request):  # a thread would take longer
+                insert = read_rows(BytesIO(await request.body()), row_format, schema)
             else:
                 if headers.get("content-encoding", "identity").lower() == "identity":
                     body = await stack.enter_async_context(spooled_body(request))
@@ -229,6 +232,13 @@ async def check_file(file: pathlib.Path, row_format: FileFormat, unpacked_max: i
     size_of = FORMATS[row_format].unpacked_size
     if size_of and await asyncio.to_thread(resolve_name(size_of), file, unpacked_max) > unpacked_max:
         raise BodyTooLargeError(unpacked_max, "server.max-unpacked-size")
+
+
+def _has_small_body(request: Request) -> bool:
+    headers = request.headers
+    length = headers.get("content-length", "")
+    is_plain = "content-encoding" not in headers and "transfer-encoding" not in headers
+    return is_plain and length.isdecimal() and int(length) <= SMALL_BYTES
 
 
 def _json(answer: object) -> Response:

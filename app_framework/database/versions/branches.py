@@ -163,9 +163,9 @@ class Trunk:
 
     def __init__(self, cursor: Cursor, version: int, tables_with_history: set[str]) -> None:
         self._cursor = cursor
-        self._version = version
+        self.version = version
         self._with_history = tables_with_history
-        self._inserted: set[str] = set()
+        self.inserted: set[str] = set()  # the tables to which this version has added rows
 
     def source(self, table: TableSchema) -> str:
         """Return the rows of a table, as SQL."""
@@ -179,22 +179,22 @@ class Trunk:
 
     def delete_rows(self, table: TableSchema, condition: Condition) -> int:
         """Remove rows and return their number."""
-        bound, inserted = tuple(condition.parameters), table.name in self._inserted
-        return remove_rows(self._cursor, table, condition.sql, bound, self._version, inserted=inserted)
+        bound, inserted = tuple(condition.parameters), table.name in self.inserted
+        return remove_rows(self._cursor, table, condition.sql, bound, self.version, inserted=inserted)
 
     def insert_rows(self, table: TableSchema, batch: str) -> int:
         """Add the rows of a batch in their order, and return their number."""
         columns = names(table.columns)
-        self._inserted.add(table.name)
+        self.inserted.add(table.name)
         return self._cursor.count(
             f"INSERT INTO {present_rows(table)} ({columns}, {quote(FROM)})"
-            f" SELECT {columns}, {self._version} FROM {batch}"
+            f" SELECT {columns}, {self.version} FROM {batch}"
         )
 
     def append(self, table: TableSchema, rows: Sequence[tuple[Bound, ...]]) -> None:
         """Add rows, in their order."""
-        version = (self._version,)
-        self._inserted.add(table.name)
+        version = (self.version,)
+        self.inserted.add(table.name)
         self._cursor.append(present_rows(table), [*table.columns, FROM], [row + version for row in rows])
 
 

@@ -13,7 +13,9 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from app_framework.database.model.changes import Condition
 from app_framework.database.model.quoting import names, quote
+from app_framework.database.model.rows import whole
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.versions.version import META
 
@@ -159,13 +161,43 @@ def remove_rows(
     return cursor.count(f"DELETE {source}", parameters) if kept or inserted else 0
 
 
+def remove_rowids(cursor: Cursor, table: TableSchema, versions: Mapping[int, int]) -> None:
+    """Remove present rows by their rowids, and keep each for the versions before the one that removes it."""
+    rowids, ends = [*versions], [*versions.values()]
+    condition, bound = match_rowids(rowids)
+    source = f"FROM {present_rows(table)} WHERE {condition}"
+    is_one_version = len({*ends}) == 1
+    end = "$2" if is_one_version else "list_extract($2, list_position($1, rowid))"
+    cursor.execute(
+        f"INSERT INTO {removed_rows(table)} BY NAME SELECT *, {end} AS {quote(TO)} {source}",
+        [bound, ends[0] if is_one_version else ends],
+    )
+    cursor.execute(f"DELETE {source}", [bound])
+
+
+def filter_rowids(cursor: Cursor, table: TableSchema, rowids: Sequence[int], condition: Condition) -> list[int]:
+    """Return those rowids whose present rows satisfy a condition."""
+    among = "rowid IN (SELECT unnest(CAST(? AS BIGINT[])))"
+    rows = f"(SELECT rowid, * FROM {present_rows(table)} WHERE {among} OFFSET 0) AS {quote(table.name)}"
+    found = cursor.rows(f"SELECT rowid FROM {rows} WHERE {condition.sql}", [rowids, *condition.parameters])
+    return [whole(rowid) for (rowid,) in found]
+
+
+def match_rowids(rowids: Sequence[int], number: int = 1) -> tuple[str, object]:
+    """Return a condition for some rowids and the value of its only parameter, which has a `number`."""
+    if len(rowids) == 1:
+        return f"rowid = ${number}", rowids[0]
+    # With this join, the engine reads only the vectors that have the rows. With a list, it reads whole row groups.
+    return f"rowid IN (SELECT unnest(CAST(${number} AS BIGINT[])))", rowids
+
+
 def compact(cursor: Cursor, table: TableSchema, oldest: int, bases: Sequence[int]) -> None:
     """Delete the rows removed before the oldest kept version, except those in versions on which branches are based."""
-    condition = f"{quote(TO)} <= {oldest}"
+    condition = f"{quote(TO)} <= ?"
     if bases:
         seen = f"({quote(FROM)} IS NULL OR {quote(FROM)} <= version) AND {quote(TO)} > version"
         condition += f" AND NOT EXISTS (SELECT 1 FROM (SELECT unnest(CAST(? AS BIGINT[])) AS version) WHERE {seen})"
-    cursor.execute(f"DELETE FROM {removed_rows(table)} WHERE {condition}", [[*bases]] if bases else ())
+    cursor.execute(f"DELETE FROM {removed_rows(table)} WHERE {condition}", [oldest, [*bases]] if bases else [oldest])
 
 
 def rows_since(table: TableSchema, version: int) -> str:

@@ -140,22 +140,28 @@ class Ledger:
         """Return the newest version, 0 if there was no commit."""
         return max(self.kept(), default=0)
 
-    def advance(self, keep: int = 1) -> tuple[int, ...]:
-        """Add a version for the next commit, drop all but the `keep` newest ones, and return those."""
-        now = self._clock.now()
+    def next_version(self) -> int:
+        """Return the version that `advance` adds first."""
+        return self._next(self.kept())
+
+    def advance(self, keep: int = 1, count: int = 1) -> tuple[int, ...]:
+        """Add the versions of `count` commits, drop all but the `keep` newest ones, and return those."""
+        now = self._clock.now().isoformat()
         before = self.kept()
-        version = self._next(before)
-        kept = (*before, version)[-keep:]
-        values = [version, now.isoformat()]
-        if before and len(kept) == len(before):
+        first = self._next(before)
+        kept = (*before, *range(first, first + count))[-keep:]
+        if count == 1 and len(kept) == len(before):
             # The new version overwrites the row of the oldest one. This is a single statement, and the table does not
             # grow.
-            came = f"version = ?, committed_at = CAST(? AS TIMESTAMPTZ) WHERE version = {before[0]}"
-            self._write(f"UPDATE {META}.versions SET {came}", values)
+            came = "version = ?, committed_at = CAST(? AS TIMESTAMPTZ) WHERE version = ?"
+            self._write(f"UPDATE {META}.versions SET {came}", [first, now, before[0]])
         else:
             if before:
-                self._write(f"DELETE FROM {META}.versions WHERE version < {kept[0]}")
-            self._write(f"INSERT INTO {META}.versions (version, committed_at) VALUES (?, ?::TIMESTAMPTZ)", values)
+                self._write(f"DELETE FROM {META}.versions WHERE version < ?", [kept[0]])
+            self._write(
+                f"INSERT INTO {META}.versions (version, committed_at) SELECT unnest(?), CAST(? AS TIMESTAMPTZ)",
+                [[version for version in kept if version >= first], now],
+            )
         if self.entries is not None:
             self.entries = replace(self.entries, kept=kept)
         return kept

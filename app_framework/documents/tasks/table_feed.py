@@ -19,7 +19,7 @@ from app_framework._internal.json_text import parse, write
 from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import RETRY_S, TableFeed
 from app_framework.database.model.changes import Change, Condition, Delete, IncomingRow, Insert
-from app_framework.database.model.quoting import quote
+from app_framework.database.model.keys import KeyCondition, with_keys
 from app_framework.database.properties import DOCUMENT_ID
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import OutdatedReplicaError
@@ -65,6 +65,7 @@ class FieldTableFeed(TableFeed):
         super().__init__(table, followed, name, database)
         self._id_column = id_column
         self._columns = [column for column in database.tables[table].columns if column != id_column]
+        self._is_filtered = False  # whether all rows satisfy `where`, which may have been different before the start
 
     def _complete(self) -> None:
         self._report_conflicts(len(self.state.in_conflict))
@@ -88,16 +89,21 @@ class FieldTableFeed(TableFeed):
         """Replace old rows in one commit, together with the position after it."""
         changes: list[Change] = [Delete(self.table, old), Insert(self.table, rows)]
         if where:
-            changes.append(Delete(self.table, Condition(f"({where}) IS NOT TRUE")))
+            unwanted = f"({where}) IS NOT TRUE"
+            if self._is_filtered and isinstance(old, KeyCondition):
+                changes.append(Delete(self.table, old.narrow(unwanted)))
+            else:
+                changes.append(Delete(self.table, Condition(unwanted)))
         receipt = None if position is None else self._receipt(position)
         commit = await self._database.submit_commit(
             changes, on_error="reject", receipt=receipt, new_version=new_version
         ).wait()
+        self._is_filtered |= not commit.repeated
         self._count(commit)
 
     def _old_rows(self, ids: Sequence[str]) -> Condition:
         """Return the condition for the rows that some documents or entries have now."""
-        return Condition(f"{quote(self._id_column)} IN (SELECT unnest(?))", [ids])
+        return with_keys(self._database.tables[self.table], [(id_,) for id_ in ids], (self._id_column,))
 
     def _rows_of(
         self, id_: str, document: object, fields: Mapping[str, str], list_: str = ""

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from dataclasses import replace
+from itertools import product
 
 from app_framework.database import Condition, Delete
 from app_framework.database.expressions.parser import Expression
+from app_framework.database.model.keys import FEW_KEYS, KeyCondition
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Column, TableSchema
+from app_framework.database.model.values import ValueRefusedError, value_reader
 from app_framework.errors import near_matches
 from app_framework.olap.errors import INVALID_QUERY, INVALID_REQUEST, ProblemList, QueryError, QueryProblem
 from app_framework.olap.model.dimension import JoinTree, Level, Predicate
@@ -44,13 +48,36 @@ def delete_where(table: TableSchema, where: Mapping[str, object]) -> Delete:
     problems = ProblemList()
     writer = ConditionWriter(BaseRows(JoinTree(table, {table.name: table}, ())))
     parts: list[str] = []
+    listed: dict[str, In] = {}
     for name, body in where.items():
         predicate = _predicate(table, str(name), body, problems)
         if predicate is not None:
             parts.append(writer.write(predicate))
+            if isinstance(predicate.filter, In):
+                listed[name] = predicate.filter
     if problems:
         raise QueryError.of(problems)
-    return Delete(table.name, Condition(" AND ".join(parts) or "true", tuple(writer.parameters)))
+    sql, parameters = " AND ".join(parts) or "true", tuple(writer.parameters)
+    keys = _list_keys(table, listed)
+    if keys is None:
+        return Delete(table.name, Condition(sql, parameters))
+    is_rounded = any(table.columns[name].type.family == "float" for name in table.key)
+    is_exact = len(where) == len(table.key) and not is_rounded
+    return Delete(table.name, KeyCondition(sql, parameters, columns=table.key, keys=keys, is_exact=is_exact))
+
+
+def _list_keys(table: TableSchema, listed: Mapping[str, In]) -> list[tuple[object, ...]] | None:
+    """Return the keys that filters allow, None if they do not narrow them down to a few."""
+    if not table.key or not listed.keys() >= {*table.key}:
+        return None
+    if math.prod(len(listed[name].members) for name in table.key) > FEW_KEYS:
+        return None
+    try:
+        values = [[*map(value_reader(table.columns[name].type), listed[name].members)] for name in table.key]
+    except ValueRefusedError:
+        return None
+    # As text, because the engine reads NaN in a list of floats as null.
+    return [tuple(repr(each) if isinstance(each, float) else each for each in key) for key in product(*values)]
 
 
 def _predicate(table: TableSchema, name: str, body: object, problems: list[QueryProblem]) -> Predicate | None:

@@ -29,6 +29,8 @@ TEXT_SHOWN_MAX = 1_000
 ROW_VALUES_MAX = 100_000
 """The largest number of commas in a row, because values take many times the memory of their text."""
 PROBLEMS_MAX = 20
+SMALL_BYTES = 16_384
+"""The size up to which JSON in memory is read at once. A commit of such rows can share a transaction with others."""
 
 
 @dataclass(eq=False)
@@ -75,10 +77,10 @@ def read_rows(file: IO[bytes], row_format: RowFormat, table: TableSchema, limit:
     """
     if row_format == "csv":
         return Insert(table.name, _csv_rows(file, table), texts=True)
-    if row_format == "ndjson":
-        return Insert(table.name, _ndjson_rows(file))
-    if row_format == "json":
-        return Insert(table.name, _json_rows(file))
+    if row_format in ("json", "ndjson"):
+        rows = _json_rows(file) if row_format == "json" else _ndjson_rows(file)
+        is_small = isinstance(file, io.BytesIO) and len(file.getvalue()) <= SMALL_BYTES
+        return Insert(table.name, [*rows] if is_small else rows)
     from app_framework.olap.execution import arrow
 
     try:

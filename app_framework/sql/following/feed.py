@@ -16,8 +16,9 @@ from typing_extensions import override
 
 from app_framework.database.database import Database
 from app_framework.database.errors import EngineError
-from app_framework.database.feeding.row_copy import KEYS_MAX, with_keys
+from app_framework.database.feeding.row_copy import KEYS_MAX
 from app_framework.database.model.changes import Delete
+from app_framework.database.model.keys import with_keys
 from app_framework.sql.following.catalogue import Recording, quote_table, read_fingerprint, read_recording
 from app_framework.sql.following.checksum import write_checksums
 from app_framework.sql.following.records import (

@@ -227,7 +227,7 @@ def test_rows_keep_the_order_that_they_came_in() -> None:
 
 
 def test_a_commit_of_columns_takes_four_statements(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Begin, the version, the rows, commit: nothing is asked."""
+    """Begin, the rows, the version, commit: nothing is asked."""
     seen: list[str] = []
     execute, rows = Cursor.execute, Cursor.rows
 
@@ -246,7 +246,7 @@ def test_a_commit_of_columns_takes_four_statements(monkeypatch: pytest.MonkeyPat
         monkeypatch.setattr(Cursor, "execute", executed)
         monkeypatch.setattr(Cursor, "rows", read)
         database.commit([Insert("plain", batch)])
-        assert seen == ["BEGIN", "UPDATE", "INSERT", "COMMIT"]
+        assert seen == ["BEGIN", "INSERT", "UPDATE", "COMMIT"]
 
 
 def test_a_problem_of_a_later_row_leaves_nothing_of_those_before_it(tmp_path: Path) -> None:

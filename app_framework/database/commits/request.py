@@ -1,0 +1,76 @@
+"""A commit that waits for the writer."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+
+from app_framework.database.commits.key_index import has_rowids
+from app_framework.database.commits.staging import RowReader
+from app_framework.database.model.changes import Change, Insert, OnError
+from app_framework.database.model.schema import TableSchema
+from app_framework.database.model.values import Bound
+from app_framework.database.versions.receipt import Receipt
+
+FEW_ROWS = 256
+"""The largest number of rows that are checked without a temporary table."""
+
+
+@dataclass(frozen=True, slots=True)
+class CommitRequest:
+    """The arguments of `Database.submit_commit`."""
+
+    changes: Sequence[Change | CheckedRows]
+    on_error: OnError
+    branch: str
+    receipt: Receipt | None
+    new_version: bool
+
+
+@dataclass(frozen=True, slots=True)
+class CheckedRows:
+    """An insert of a few rows that are known to be valid."""
+
+    table: str
+    insert: Insert
+    # The values of all columns, by something that is equal exactly if the engine takes two keys for equal.
+    rows: Mapping[object, tuple[Bound, ...]]
+
+
+def check_few_rows(tables: Mapping[str, TableSchema], changes: Sequence[Change]) -> Sequence[Change | CheckedRows]:
+    """Return the changes of a commit, with `CheckedRows` for its inserts if they are small and have no problem.
+
+    Other inserts need `Staging`, which also explains problems.
+    """
+    inserted = [change.rows for change in changes if isinstance(change, Insert)]
+    if sum(len(rows) for rows in inserted if isinstance(rows, list | tuple)) > FEW_ROWS:
+        return changes
+    return [_check_rows(tables[each.table], each) if isinstance(each, Insert) else each for each in changes]
+
+
+def _check_rows(table: TableSchema, insert: Insert) -> CheckedRows | Insert:
+    if not isinstance(insert.rows, list | tuple):  # other rows may be read only once
+        return insert
+    families = [table.columns[name].type.family for name in table.key]
+    # Only the engine knows which of these values are equal, after it has rounded them.
+    if {"float", "array", "other"} & {*families} or not has_rowids(table):
+        return insert
+    reader, places = RowReader(table, texts=insert.texts), find_key_places(table)
+    rows: dict[object, tuple[Bound, ...]] = {}
+    for row in insert.rows:
+        values, problems = reader.read(0, reader.named(row))
+        if problems or any(values[place] is None for place in places):
+            return insert
+        key = tuple(
+            Decimal(str(values[place])) if family == "decimal" else values[place]  # -0.0 equals 0.0
+            for place, family in zip(places, families, strict=True)
+        )
+        rows[key or object()] = tuple(values)
+    return CheckedRows(table.name, insert, rows) if len(rows) == len(insert.rows) else insert
+
+
+def find_key_places(table: TableSchema) -> list[int]:
+    """Return the positions of the key's columns in a row."""
+    columns = [*table.columns]
+    return [columns.index(name) for name in table.key]

@@ -1,0 +1,140 @@
+"""The changes of tables in one transaction, which may consist of several commits."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from app_framework.database.commits.key_index import KeyIndexes, KeyQuery, has_rowids
+from app_framework.database.commits.request import CheckedRows, find_key_places
+from app_framework.database.commits.staging import BATCH, Staging, explain_unreadable, find_unique_references
+from app_framework.database.errors import DatabaseError, EngineError
+from app_framework.database.model.changes import Change, Condition, Delete, Insert
+from app_framework.database.model.keys import FEW_KEYS, KeyCondition
+from app_framework.database.model.quoting import quote
+from app_framework.database.model.rejected_rows import RejectedRow
+from app_framework.database.model.rows import whole
+from app_framework.database.model.schema import Reference, TableSchema
+from app_framework.database.model.values import Bound
+from app_framework.database.versions.branches import Overlay, Trunk
+from app_framework.database.versions.history import FROM, Effect, filter_rowids, present_rows, remove_rowids
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+
+
+class Transaction:
+    """Applies changes in their order.
+
+    A statement costs about as much for one row as for a hundred. Checked rows are therefore collected, also across
+    commits, until another change needs to see them or `flush` is called.
+
+    Attributes:
+        effects: the changes of each table.
+        rejected: the rows that were left out.
+    """
+
+    def __init__(
+        self, cursor: Cursor, tables: Mapping[str, TableSchema], references: Sequence[Reference], indexes: KeyIndexes
+    ) -> None:
+        self.effects: dict[str, Effect] = {}
+        self.rejected: list[RejectedRow] = []
+        self._cursor = cursor
+        self._tables = tables
+        self._references = references
+        self._indexes = indexes
+        self._collected: dict[str, dict[object, tuple[Bound, ...]]] = {}  # each row ends with its version
+
+    def apply(self, change: Change | CheckedRows, target: Trunk | Overlay, rejected_max: int | None) -> int:
+        """Apply one change, and return the number of rows that it added or removed."""
+        table = self._tables[change.table]
+        target.prepare(table)
+        if isinstance(change, CheckedRows):
+            if isinstance(target, Trunk) and not find_unique_references(table, self._references):
+                return self._collect(change, target)
+            change = change.insert
+        self.flush()
+        if isinstance(change, Delete):
+            return self._delete(table, change.condition, target)
+        return self._insert(table, change, target, rejected_max)
+
+    def flush(self) -> None:
+        """Write the collected rows."""
+        collected, self._collected = self._collected, {}
+        for name, rows in collected.items():
+            try:
+                self._upsert(self._tables[name], [*rows.values()])
+            except EngineError as error:
+                if error.kind != "value":
+                    raise
+                raise explain_unreadable(name, error) from error
+
+    def _collect(self, change: CheckedRows, target: Trunk) -> int:
+        known = self._collected.get(change.table, {})
+        if len(known) + len(change.rows) > FEW_KEYS or any(key in known for key in change.rows):
+            self.flush()
+        for key, row in change.rows.items():
+            self._collected.setdefault(change.table, {})[key] = (*row, target.version)
+        target.inserted.add(change.table)
+        return len(change.rows)
+
+    def _upsert(self, table: TableSchema, rows: Sequence[tuple[Bound, ...]]) -> None:
+        if places := find_key_places(table):
+            keys = KeyQuery.of_values(table, table.key, [[row[place] for place in places] for row in rows])
+            found = self._indexes.find_rows(self._cursor, table, keys)
+            self._remove(table, {rowid: whole(rows[number][-1]) for rowid, number in found.items()})
+        self._cursor.append(present_rows(table), [*table.columns, FROM], rows)
+        self._count(table, added=len(rows))
+
+    def _insert(self, table: TableSchema, insert: Insert, target: Trunk | Overlay, rejected_max: int | None) -> int:
+        source = target.source(table)
+        staging = Staging(self._cursor, table, self._references, source, target, rejected_max=rejected_max)
+        try:
+            count = staging.fill(insert)
+            self.rejected += sorted(staging.rejected, key=lambda rejected: rejected.row)
+            if count:
+                if table.key:
+                    self._remove_replaced(table, count, target)
+                if not staging.direct:
+                    target.insert_rows(table, BATCH)
+                self._count(table, added=count)
+        finally:
+            with suppress(DatabaseError):
+                staging.clear()
+        return count
+
+    def _remove_replaced(self, table: TableSchema, count: int, target: Trunk | Overlay) -> None:
+        """Remove the rows whose keys are among the `count` rows of the batch."""
+        if isinstance(target, Trunk) and count <= FEW_KEYS and has_rowids(table):
+            found = self._indexes.find_rows(self._cursor, table, KeyQuery.of_batch(table, BATCH))
+            self._remove(table, dict.fromkeys(found, target.version))
+        else:
+            same = " AND ".join(f"batch.{quote(c)} = {quote(table.name)}.{quote(c)}" for c in table.key)
+            self._delete(table, Condition(f"EXISTS (SELECT 1 FROM {BATCH} AS batch WHERE {same})"), target)  # noqa: S608
+
+    def _delete(self, table: TableSchema, condition: Condition, target: Trunk | Overlay) -> int:
+        if isinstance(target, Trunk) and (rowids := self._locate(table, condition)) is not None:
+            return self._remove(table, dict.fromkeys(rowids, target.version))
+        removed = target.delete_rows(table, condition)
+        self._count(table, removed=removed)
+        return removed
+
+    def _locate(self, table: TableSchema, condition: Condition) -> list[int] | None:
+        """Return the rowids of master's rows that satisfy a condition on a few keys; None for other conditions."""
+        if not isinstance(condition, KeyCondition) or len(condition.keys) > FEW_KEYS or not has_rowids(table):
+            return None
+        if not condition.keys:
+            return []
+        keys = KeyQuery.of_values(table, condition.columns, condition.keys)
+        rowids = [*self._indexes.find_rows(self._cursor, table, keys)]
+        return rowids if condition.is_exact or not rowids else filter_rowids(self._cursor, table, rowids, condition)
+
+    def _remove(self, table: TableSchema, versions: Mapping[int, int]) -> int:
+        if versions:
+            remove_rowids(self._cursor, table, versions)
+        self._count(table, removed=len(versions))
+        return len(versions)
+
+    def _count(self, table: TableSchema, added: int = 0, removed: int = 0) -> None:
+        self.effects[table.name] = self.effects.get(table.name, Effect()).plus(added, removed)

@@ -1,0 +1,42 @@
+"""The log of a file stays short, so that a start after a crash is quick."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from pathlib import Path
+
+import pytest
+
+from app_framework._internal.disk import size_of
+from app_framework.database import Database, Insert
+from app_framework.database.commits import checkpoints, commit_queue
+from tests.database.commits.test_quick_commits import KEYED
+
+
+def test_a_checkpoint_follows_a_number_of_transactions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(checkpoints, "TRANSACTIONS_MAX", 3)
+    with Database.open(tmp_path / "a.duckdb", tables=[KEYED], inline=True) as database:
+        for number in range(1, 8):
+            database.commit([Insert("keyed", [{"id": number}])])
+            assert (size_of(tmp_path / "a.duckdb.wal") == 0) == (number % 3 == 0)
+
+
+def test_an_idle_writer_makes_a_checkpoint(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(commit_queue, "IDLE_S", 0.1)
+    with Database.open(tmp_path / "a.duckdb", tables=[KEYED]) as database:
+        database.commit([Insert("keyed", [{"id": 1, "x": "x" * 1_000_000}])])
+        deadline_s = time.monotonic() + 30
+        while size_of(tmp_path / "a.duckdb.wal"):
+            assert time.monotonic() < deadline_s
+            time.sleep(0.02)
+
+
+def test_a_log_is_replayed_only_once(tmp_path: Path) -> None:
+    with Database.open(tmp_path / "running/a.duckdb", tables=[KEYED]) as database:
+        database.commit([Insert("keyed", [{"id": 1}])])
+        crashed = shutil.copytree(tmp_path / "running", tmp_path / "crashed")
+    assert size_of(crashed / "a.duckdb.wal") > 0
+    with Database.open(crashed / "a.duckdb", tables=[KEYED]) as database:
+        assert size_of(crashed / "a.duckdb.wal") == 0
+        assert database.query("SELECT id FROM keyed") == [(1,)]
