@@ -6,6 +6,11 @@ import time
 from datetime import UTC, datetime
 from typing import Protocol
 
+STEP_S = 1.0
+"""The smallest change against the monotonic clock which means that somebody has set the wall clock."""
+TRUSTED_AFTER_S = 3_600.0
+"""The time for which a wall clock must stay ahead after a jump, before anything is deleted because of it."""
+
 
 class Clock(Protocol):
     """A source of the current time."""
@@ -30,3 +35,23 @@ class SystemClock:
 
     def __repr__(self) -> str:
         return "<SystemClock>"
+
+
+class RetentionClock:
+    """The time by which old data is deleted. It follows a clock back at once, but a jump ahead only after an hour."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._origin_s = clock.now().timestamp() - clock.monotonic_s()
+        self._jumped_s: float | None = None
+
+    def now_s(self) -> float:
+        """Return the time in seconds since 1970."""
+        wall_s, monotonic_s = self._clock.now().timestamp(), self._clock.monotonic_s()
+        if wall_s - monotonic_s >= self._origin_s + STEP_S:
+            if self._jumped_s is None:
+                self._jumped_s = monotonic_s
+            if monotonic_s < self._jumped_s + TRUSTED_AFTER_S:
+                return self._origin_s + monotonic_s
+        self._origin_s, self._jumped_s = wall_s - monotonic_s, None
+        return wall_s

@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from typing import Literal, TypeVar
 
 from app_framework._internal.background import wait_briefly
-from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.clock import Clock, RetentionClock, SystemClock
 from app_framework._internal.deprecation import deprecated
 from app_framework._internal.json_text import parse
 from app_framework.client.documents.errors import ConflictingVersion
@@ -111,6 +111,7 @@ class DocumentDatabase:
         self.seen_by: dict[tuple[str, str], ChangeVector] = {}
         """Every change that another replica knows, by its node and log id. Its last pull said so."""
         self._clock = clock or SystemClock()
+        self._retention_clock = RetentionClock(self._clock)
         self._listeners: list[Callable[[], object]] = []
         self._confirmed = asyncio.Event()
         self._met: set[str] = set()
@@ -497,13 +498,14 @@ class DocumentDatabase:
         """Remove what no replica needs any more: traces of deleted documents, and outdated rows of the log."""
         if self._trouble:
             await self.in_transaction(self.file.check_disk)
+        now_ms = int(self._retention_clock.now_s() * 1000)
         if self._clock.monotonic_s() > self._unused_removed_s + UNUSED_CONTENT_EVERY_S:
             self._unused_removed_s = self._clock.monotonic_s()
-            await self._queue.run(lambda: remove_unused(self.file.writer, self._now_ms()))
+            await self._queue.run(lambda: remove_unused(self.file.writer, now_ms))
         known = [*self.others(), *self.readers()]
         needed = [seen for seen in known if seen is not None]
         if self.is_member and len(needed) == len(known) and self.file.has_deletions:
-            before_ms = self._now_ms() - TRACES_KEPT_MS
+            before_ms = now_ms - TRACES_KEPT_MS
             await self._queue.run(lambda: self.file.purge(needed, before_ms=before_ms))
         while await self._queue.run(lambda: release_space(self.file.writer)):
             pass

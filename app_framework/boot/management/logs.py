@@ -11,6 +11,7 @@ from __future__ import annotations
 import logging
 import os
 import sys
+import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -19,6 +20,7 @@ from logging.handlers import RotatingFileHandler, TimedRotatingFileHandler
 from pathlib import Path
 from typing import TYPE_CHECKING, TextIO
 
+from app_framework._internal.clock import RetentionClock, SystemClock
 from app_framework._internal.progress import clear
 from app_framework.boot.management.log_buffer import LogBuffer
 from app_framework.boot.management.log_console import KeptHandler
@@ -359,12 +361,20 @@ class _DailyFile(_LogFile, TimedRotatingFileHandler):
         super().__init__(path, when="midnight", backupCount=days, encoding="utf-8", utc=True)
         self._path = path
         self._days = days
+        self._clock = RetentionClock(SystemClock())
         for old in self.getFilesToDelete():
             Path(old).unlink()
 
+    def shouldRollover(self, record: logging.LogRecord) -> int:  # noqa: N802 (its own name for it)
+        """Return whether a new day has begun. After a clock was set back, the base class waits for the old date."""
+        self._clock.now_s()  # notices a correction
+        if (now_s := int(time.time())) < self.rolloverAt - self.interval:
+            self.rolloverAt = self.computeRollover(now_s)
+        return super().shouldRollover(record)
+
     def getFilesToDelete(self) -> list[str]:  # noqa: N802 (its own name for it)
         """Return the files that are too old. The base class counts them, which keeps old ones after a pause."""
-        oldest = f".{datetime.now(UTC).date() - timedelta(self._days)}"
+        oldest = f".{datetime.fromtimestamp(self._clock.now_s(), UTC).date() - timedelta(self._days)}"
         return [str(each) for each in self._path.parent.glob(f"{self._path.name}.????-??-??") if each.suffix < oldest]
 
 
