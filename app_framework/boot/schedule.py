@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
+from typing_extensions import override
+
+from app_framework._internal.clock import Clock
 from app_framework.boot.config.errors import ConfigProblem, ConfigurationError
 from app_framework.boot.config.properties import parse_duration
 from app_framework.boot.decorators import ScheduledMark
@@ -15,6 +18,8 @@ from app_framework.boot.definition import locate
 if TYPE_CHECKING:
     from app_framework.boot.config.environment import Environment
 
+_LATE = timedelta(seconds=5)
+"""The delay from which a due time was not waited for, but passed by a jump of the clock."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -82,6 +87,71 @@ class Schedule:
 
     def __str__(self) -> str:
         return f"every {self.every}" if self.every is not None else f"{self.cron} {self.zone}"
+
+
+class DueTimes(Protocol):
+    """The due times of a task, one after the other, on a clock that may be set at any moment."""
+
+    due: datetime
+
+    def left_s(self) -> float:
+        """Return the seconds until `due`, after moving that if the clock was set."""
+
+    def advance(self) -> None:
+        """Go on to the next due time after a run. Those that have passed meanwhile are left out."""
+
+
+class CalendarTimes(DueTimes):
+    """The times of `Schedule.after`. If the clock is set back, they go on from its new time."""
+
+    def __init__(self, schedule: Schedule, clock: Clock) -> None:
+        self._schedule = schedule
+        self._clock = clock
+        self._seen, self._seen_s = clock.now(), clock.monotonic_s()
+        self._latest = self._seen
+        self._done: datetime | None = None
+        self.due = schedule.after(self._seen)
+
+    @override
+    def left_s(self) -> float:
+        now, now_s = self._clock.now(), self._clock.monotonic_s()
+        since = now - timedelta(seconds=now_s - self._seen_s)  # the last look, on the clock as it is now
+        if now < self._seen:
+            due = self._schedule.after(since)
+            self.due = self._schedule.after(due) if due == self._done else due
+        elif since > self._seen + _LATE and self.due <= self._latest <= now:
+            self.due = self._schedule.after(self._latest)  # the clock was behind for a while, so no run was missed
+        self._seen, self._seen_s, self._latest = now, now_s, max(self._latest, now)
+        return (self.due - now).total_seconds()
+
+    @override
+    def advance(self) -> None:
+        # A run that a jump has caused does not replace the one at the right time.
+        self._done = self.due if self._seen < self.due + _LATE else None
+        self.due = self._schedule.after(max(self.due, self._clock.now()))
+
+
+class IntervalTimes(DueTimes):
+    """Times at a fixed distance from the start. If the clock is set back, the time until the next one is kept."""
+
+    def __init__(self, every: timedelta, initial_delay: timedelta, clock: Clock) -> None:
+        self._every = every
+        self._clock = clock
+        self._seen, self._seen_s = clock.now(), clock.monotonic_s()
+        self.due = self._seen + initial_delay
+
+    @override
+    def left_s(self) -> float:
+        now, now_s = self._clock.now(), self._clock.monotonic_s()
+        if now < self._seen:
+            self.due -= self._seen - now + timedelta(seconds=now_s - self._seen_s)
+        self._seen, self._seen_s = now, now_s
+        return (self.due - now).total_seconds()
+
+    @override
+    def advance(self) -> None:
+        missed = max(0, timedelta(seconds=-self.left_s()) // self._every)
+        self.due += (missed + 1) * self._every
 
 
 def read_duration(name: str, value: str | float | timedelta) -> timedelta:

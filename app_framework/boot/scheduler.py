@@ -19,10 +19,11 @@ from app_framework.boot.events import Events, Ready
 from app_framework.boot.lifecycle import Lifecycle
 from app_framework.boot.management.health import error_text
 from app_framework.boot.management.metrics import Metrics
+from app_framework.boot.schedule import CalendarTimes, DueTimes, IntervalTimes
 
 _logger = getLogger(__name__)
 
-SLEEP_MAX_S = 60.0
+SLEEP_MAX_S = 30.0
 """The longest sleep in seconds. The clock is read again afterwards, because it may have been changed."""
 LOOK_S = 5.0
 """The interval in seconds at which a node looks for runs that other nodes did not begin or did not end."""
@@ -45,6 +46,10 @@ class TaskClaim(Protocol):
 
 class TaskClaims(Protocol):
     """Ensures that only one node of a cluster runs each due task."""
+
+    @property
+    def clock(self) -> Clock:
+        """The clock by which these tasks are due. One wrong clock among three or more nodes does not affect it."""
 
     async def claim(self, task: str, due: datetime) -> TaskClaim | None:
         """Return the claim of this node, or None if another node runs the task, has run it, or could do so.
@@ -129,25 +134,20 @@ class Scheduler(Lifecycle):
     async def _repeat(self, task: ScheduledTask) -> None:
         mark = task.mark
         shared = mark.once_per_cluster and self._claims is not None
-        begin = self._clock.now()
+        clock = self._claims.clock if shared and self._claims is not None else self._clock
+        times: DueTimes
         if mark.schedule.every is None or shared:
-            task.next_due = mark.schedule.after(begin)
+            times = CalendarTimes(mark.schedule, clock)
         else:
-            task.next_due = begin + mark.initial_delay
-        while await self._reached(task, shared=shared):
-            due = task.next_due
+            times = IntervalTimes(mark.schedule.every, mark.initial_delay, clock)
+        while await self._wait_until_due(task, times):
             if shared:
-                await self._run_once_per_cluster(task, due)
+                await self._run_once_per_cluster(task, times.due, clock)
             else:
                 await self._run(task)
-            now = self._clock.now()
-            if mark.schedule.every is None or shared:
-                task.next_due = mark.schedule.after(max(due, now))
-            else:  # due times that passed during a long run are skipped
-                missed = max(0, (now - due) // mark.schedule.every)
-                task.next_due = due + (missed + 1) * mark.schedule.every
+            times.advance()
 
-    async def _run_once_per_cluster(self, task: ScheduledTask, due: datetime) -> None:
+    async def _run_once_per_cluster(self, task: ScheduledTask, due: datetime, clock: Clock) -> None:
         """Run a due task, unless another node does.
 
         It tries again for a while, because the node that has the right to run the task may be dead. While the cluster
@@ -167,8 +167,10 @@ class Scheduler(Lifecycle):
                 if problem and task.last_error == problem:
                     problem = task.last_error = ""
                 end = min(following, due + timedelta(seconds=DEATH_S))
-            left_s = (end - self._clock.now()).total_seconds()
-            if left_s <= 0 or await self._stops_within(min(left_s, LOOK_S)):
+            left_s = (end - clock.now()).total_seconds()
+            if left_s <= 0 or await self._stops_within(min(left_s, (end - due).total_seconds(), LOOK_S)):
+                return
+            if clock.now() < due:  # it was set back
                 return
 
     async def _look_after(self, task: ScheduledTask) -> None:
@@ -233,17 +235,13 @@ class Scheduler(Lifecycle):
         task.last_failure = self._clock.now(), problem
         _logger.warning("scheduled task %s: %s", task.name, problem)
 
-    async def _reached(self, task: ScheduledTask, *, shared: bool) -> bool:
+    async def _wait_until_due(self, task: ScheduledTask, times: DueTimes) -> bool:
         """Wait until a task is due. Return False if the application stops first."""
-        assert task.next_due is not None
-        every = None if shared else task.mark.schedule.every
-        while (left := task.next_due - self._clock.now()) > timedelta(0):
-            if every is not None and left > max(every, task.mark.initial_delay):  # the clock was set back
-                task.next_due -= left - every
-                continue
-            if await self._stops_within(min(left.total_seconds(), SLEEP_MAX_S)):
-                return False
-        return not self._stopping.is_set()
+        while True:
+            left_s = times.left_s()
+            task.next_due = times.due
+            if left_s <= 0 or await self._stops_within(min(left_s, SLEEP_MAX_S)):
+                return not self._stopping.is_set()
 
     async def _stops_within(self, seconds: float) -> bool:
         with suppress(TimeoutError):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
@@ -380,7 +381,7 @@ class ClusterAutoConfiguration:
         from app_framework.cluster.node_store import NodeConsensusStore
         from app_framework.cluster.task_claims import ClusterTaskClaims
 
-        return ClusterTaskClaims(NodeConsensusStore(node), lambda: node.name, clock)
+        return ClusterTaskClaims(NodeConsensusStore(node), lambda: node.name, clock, node._compare_clocks)
 
     @failure_analyzer
     def explain_missing_streams(self, error: JetStreamMissingError, environment: Environment) -> FailureAnalysis:
@@ -438,6 +439,18 @@ class ClusterMeters:
         for name, (description, value) in gauges.items():
             metrics.gauge(name, _reader(node, value), description)
         metrics.only_grow("cluster.elections")
+        self._node, self._metrics = node, metrics
+        self._add_clock_gauges(node.view())
+        node.listen(self._add_clock_gauges)
+
+    def _add_clock_gauges(self, view: ClusterView) -> None:
+        description = "How far the clock of a member is ahead of the others."
+        for member in view.nodes:
+            read = partial(self._read_clock_offset, member.id)
+            self._metrics.gauge("cluster.clock.offset", read, description, labels={"member": member.id}, unit="seconds")
+
+    def _read_clock_offset(self, member: str) -> float | None:
+        return self._node._compare_clocks().offsets_s.get(member)
 
 
 def _reader(node: ClusterNode, value: Callable[[ClusterView], float]) -> Callable[[], float]:

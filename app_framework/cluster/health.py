@@ -8,7 +8,7 @@ from app_framework.cluster.state.links import describe_links
 
 
 class ClusterHealth(HealthIndicator):
-    """UP while the node is ACTIVE, knows a leader and no broken link, and keeps no changes that have lost.
+    """UP while the node is ACTIVE, knows a leader, no broken link and no wrong clock, and keeps no lost changes.
 
     DOWN means that the cluster cannot decide. The probes do not include it: a restart would not help, and the node
     still serves what it can alone. The detail `start` names the nodes that would restore the majority, and `advice`
@@ -37,9 +37,11 @@ class ClusterHealth(HealthIndicator):
             details["trouble"] = view.trouble
         if links := describe_links(view.broken_links):
             details["links"] = links
+        if clocks := view._clocks.describe():
+            details["clocks"] = clocks
         reason = self._node.ready_reason()
         if reason is None:
-            warning = self._node.conflicts() or links
+            warning = self._node.conflicts() or links or clocks
             return Health.unknown(reason=warning, **details) if warning else Health.up(**details)
         if view.state == "PASSIVE" or view.has_quorum or view.is_electing:
             return Health.unknown(reason=reason, **details)

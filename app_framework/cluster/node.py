@@ -15,6 +15,7 @@ from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.event_loop import CallerLoop, ThreadLoop
 from app_framework.cluster.membership.conflicts import conflicts_folder, explain_conflicts
 from app_framework.cluster.service import ClusterService
+from app_framework.cluster.state.clocks import ClockComparison
 from app_framework.cluster.state.links import NO_FAULTS, Links
 from app_framework.cluster.state.view import UNTAGGED, ClusterView, Decision, NodeDocument
 
@@ -240,6 +241,11 @@ class ClusterNode(ClusterService, ClusterFeatures):
         """Return the faults of the network. Unlike `view`, this is quick enough for each request."""
         session = self._agent.session if self._agent is not None else None
         return session.status.links if session is not None else NO_FAULTS
+
+    def _compare_clocks(self) -> ClockComparison:
+        """Return how the clocks of the members differ. Unlike `view`, this is quick enough for each request."""
+        session = self._agent.session if self._agent is not None else None
+        return session.status.compare_clocks() if session is not None else ClockComparison(is_unanimous=False)
 
     def led_term(self) -> int:
         """Return the term in which this node leads; 0 while it does not."""

@@ -10,8 +10,9 @@ from datetime import datetime
 from typing import Any
 
 from app_framework._internal.background import BackgroundTasks
-from app_framework._internal.clock import Clock
+from app_framework._internal.clock import Clock, SystemClock
 from app_framework.cluster.errors import ConflictError
+from app_framework.cluster.state.clocks import ClockComparison, ClusterClock, CompareClocks
 from app_framework.cluster.store.interface import ConsensusStore
 from app_framework.cluster.store.lease import Lease
 from app_framework.cluster.store.records import write_record
@@ -27,19 +28,30 @@ class ClusterTaskClaims:
     Args:
         store: the decisions of the cluster.
         node: returns the name of this node.
-        clock: the time of leases.
+        clock: the clock of this machine.
+        compare: compares it with those of the other nodes.
     """
 
-    def __init__(self, store: ConsensusStore, node: Callable[[], str], clock: Clock | None = None) -> None:
-        self._clock = clock
+    def __init__(
+        self,
+        store: ConsensusStore,
+        node: Callable[[], str],
+        clock: Clock | None = None,
+        compare: CompareClocks = ClockComparison,
+    ) -> None:
+        self.clock = ClusterClock(clock or SystemClock(), compare)
         self._store = store
         self._node = node
         self._leases: dict[str, Lease] = {}
 
     async def claim(self, task: str, due: datetime) -> ClusterTaskClaim | None:
         """Claim a task for a time at which it is due."""
-        now = due.isoformat()
-        return await self._claim(task, lambda record: now if record.get("due", "") < now else "")
+        wanted = due.isoformat()
+
+        def unclaimed(record: dict[str, Any]) -> str:
+            return wanted if record.get("due", "") < wanted or self._is_from_wrong_clock(record) else ""
+
+        return await self._claim(task, unclaimed)
 
     async def take_over(self, task: str) -> ClusterTaskClaim | None:
         """Claim a run that was interrupted on another node."""
@@ -49,6 +61,11 @@ class ClusterTaskClaims:
             return str(record["due"]) if is_running else ""
 
         return await self._claim(task, interrupted)
+
+    def _is_from_wrong_clock(self, record: dict[str, Any]) -> bool:
+        """Return whether the last run began at a time that has not come yet. Such a run must not hold up others."""
+        began = record.get("began", record["due"])  # nodes of 0.4 store only the due time
+        return self.clock.is_in_future(datetime.fromisoformat(began).timestamp())
 
     async def _claim(self, task: str, due_of: Callable[[dict[str, Any]], str]) -> ClusterTaskClaim | None:
         """Claim a run if it has a due time, before and after the lease is acquired."""
@@ -65,7 +82,7 @@ class ClusterTaskClaims:
     async def _begin(
         self, task: str, lease: Lease, revision: int, before: dict[str, Any], due: str
     ) -> ClusterTaskClaim | None:
-        document = {"due": due, "node": self._node(), "state": "running"}
+        document = {"due": due, "began": self.clock.now().isoformat(), "node": self._node(), "state": "running"}
         try:
             revision = await self._write(task, revision, document)
         except ConflictError:
@@ -85,7 +102,7 @@ class ClusterTaskClaims:
 
     def _lease(self, task: str) -> Lease:
         if task not in self._leases:
-            self._leases[task] = Lease(self._store, f"{_key(task)}.lease", self._node(), clock=self._clock)
+            self._leases[task] = Lease(self._store, f"{_key(task)}.lease", self._node(), clock=self.clock)
         return self._leases[task]
 
 

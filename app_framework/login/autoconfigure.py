@@ -8,6 +8,7 @@ import logging
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
+from app_framework._internal.clock import Clock
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
     ApplicationContext,
@@ -19,6 +20,7 @@ from app_framework.boot import (
     on_property,
 )
 from app_framework.boot.config.app_properties import AppProperties
+from app_framework.cluster.state.clocks import ClockComparison, ClusterClock
 from app_framework.security import Authenticator, ClusterSecret, Credentials, DataUse, Principal
 from app_framework.security.access_rules import ANYONE, AccessRule
 from app_framework.security.autoconfigure import configured_credentials
@@ -135,6 +137,7 @@ class LoginAutoConfiguration:
         context: ApplicationContext,
         node: ClusterNode | None,
         company: CompanyLogin | None,
+        clock: Clock,
     ) -> BrowserSessions:
         """The sessions of browsers. All nodes of a cluster recognise them."""
         from app_framework.cluster.decision_store import decision_store
@@ -161,8 +164,9 @@ class LoginAutoConfiguration:
         secret = environment.get("cluster.secret")
         key = ClusterSecret(str(secret)).derive("web/session") if secret else None
         application = hashlib.sha256(context.application_name.encode()).hexdigest()[:8]
+        shared = ClusterClock(clock, node._compare_clocks if node else ClockComparison)
         return BrowserSessions(
-            lambda: SessionRecords(decision_store(node, environment.bind(AppProperties).data_dir / STORE_FILE)),
+            lambda: SessionRecords(decision_store(node, environment.bind(AppProperties).data_dir / STORE_FILE), shared),
             principal_of,
             version_of,
             key,

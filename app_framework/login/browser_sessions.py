@@ -13,13 +13,13 @@ from urllib.parse import urlencode
 
 from typing_extensions import override
 
-from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.background import BackgroundTasks, begin_again
 from app_framework._internal.recent import RecentValues
 from app_framework.boot import Lifecycle
 from app_framework.errors import ServiceUnavailableError
 from app_framework.login.errors import LoginRefusedError
 from app_framework.login.session import STORED, Session, SessionKey
-from app_framework.login.session_records import SessionDetails, SessionRecord, SessionRecords
+from app_framework.login.session_records import POSTDATED_S, SessionDetails, SessionRecord, SessionRecords
 from app_framework.login.session_stamps import SessionStamps, VersionOf
 from app_framework.security import Principal
 from app_framework.security.sessions import METADATA, PROGRAM, Sessions
@@ -32,6 +32,8 @@ PHASE_IN_CLUSTER = 2100
 """Phase in a cluster: after the node has joined. Until then, it recognises no session."""
 STORE_S = 5.0
 """The time that a start waits for the consensus store."""
+SWEEP_S = 60.0
+"""The time between two removals of expired records."""
 AGAIN_S = 1.0
 UNRECORDED_MAX = 1_000
 """The number of logins and logouts that a node accepts while the cluster cannot decide."""
@@ -94,6 +96,7 @@ class BrowserSessions(Sessions, Lifecycle):
         self._stored = RecentValues[str, Session](STORED_KEPT_MAX)
         self._key = None if key is None else SessionKey(key)
         self._tasks = BackgroundTasks("the sessions of browsers")
+        self._sweeper = BackgroundTasks("the expired sessions")
 
     @property
     def records(self) -> SessionRecords:
@@ -105,9 +108,11 @@ class BrowserSessions(Sessions, Lifecycle):
     async def start(self) -> None:
         """Read which sessions have ended, and end those whose password or groups have changed."""
         await asyncio.wait([self._tasks.start(self._read(), "reading")], timeout=STORE_S)
+        self._sweeper.start(begin_again(self._sweep, "the removal of expired sessions", SWEEP_S), "sweeping")
 
     async def stop(self) -> None:
         """Stop reading, and close the records."""
+        await self._sweeper.stop()
         await self._tasks.stop()
         records, self._records = self._records, None
         if records is not None:
@@ -122,6 +127,18 @@ class BrowserSessions(Sessions, Lifecycle):
             except ServiceUnavailableError as error:
                 _logger.warning("nobody can log in with a browser until the cluster decides: %s", error)
                 await asyncio.sleep(AGAIN_S)
+
+    async def _sweep(self) -> None:
+        """Remove expired records. End sessions that stay postdated, so that they do not open when their time comes."""
+        since_s: dict[SessionRecord, float] = {}
+        while True:
+            await asyncio.sleep(SWEEP_S)
+            now_s = time.monotonic()
+            since_s = {each: since_s.get(each, now_s) for each in self.records.find_postdated()}
+            with suppress(ServiceUnavailableError):
+                await self.records.remove_expired()
+                for each in [each for each in since_s if now_s >= since_s[each] + POSTDATED_S]:
+                    await self.records.end(each.id, each.name, each.ends_s)
 
     async def _end_outdated(self, records: list[SessionRecord]) -> None:
         """End sessions of earlier credentials, also on nodes that still have the earlier configuration."""
@@ -157,18 +174,24 @@ class BrowserSessions(Sessions, Lifecycle):
         carried = self._unseal(proof)
         return None if carried is None else self._if_open(carried)
 
+    def find_to_end(self, proof: bytes) -> Session | None:
+        """Return the session that a logout ends. It may only seem to have expired, because the clock is wrong."""
+        carried = self._unseal(proof)
+        session = None if carried is None else self._complete(carried)
+        return session if session is not None and self.records.is_open(session.id) else None
+
     async def resolve(self, carried: Session) -> Session | None:
         """Return the open session for the content of a cookie, also if another node began it a moment ago.
 
         Raises:
             ServiceUnavailableError: the session is not in the cookie, and the cluster does not answer.
         """
-        found = self._if_open(carried)
-        is_unknown = found is None and carried.source == STORED and self._stored.get(carried.id) is None
-        if is_unknown and self.records.is_open(carried.id):
+        if self._complete(carried) is None and self.records.is_open(carried.id):
             self._keep_stored(await self.records.fetch_details(carried.id))
-            return self._if_open(carried)
-        return found
+        session = self._if_valid(carried)
+        if session is not None and self.records.may_be_removed(session.id, session.ends_s):
+            return session if await self.records.is_recorded_as_open(session.id) else None
+        return session
 
     @override
     def principal(self, proof: bytes) -> Principal | None:
@@ -198,15 +221,30 @@ class BrowserSessions(Sessions, Lifecycle):
         return None if document is None else Session.of(document)
 
     def _if_open(self, carried: Session) -> Session | None:
-        session: Session | None = carried
-        if carried.source == STORED:
-            session = self._stored.get(carried.id) or self._keep_stored(self.records.details(carried.id))
-        if session is None or session.ends_s <= time.time() or not self.records.is_open(session.id):
+        session = self._if_valid(carried)
+        return None if session is None or self.records.may_be_removed(session.id, session.ends_s) else session
+
+    def _if_valid(self, carried: Session) -> Session | None:
+        session = self._complete(carried)
+        if session is None or not self._is_current(session) or not self.records.is_open(session.id):
             return None
         assert self._key is not None, "it has opened the cookie"
         if self._stamps.has_stamp(session.id):
             return session if self._stamps.matches(self._key, session.id, session) else None
         return session  # of 0.2. The start of a node ends it if its credentials have changed
+
+    def _complete(self, carried: Session) -> Session | None:
+        """Return the whole session for the content of a cookie, if this node knows it."""
+        if carried.source != STORED:
+            return carried
+        return self._stored.get(carried.id) or self._keep_stored(self.records.details(carried.id))
+
+    def _is_current(self, session: Session) -> bool:
+        """Return whether the time is between the login and the end of a session."""
+        left_s = session.ends_s - self.records.now_s()
+        if left_s > self.lifetime_s and (record := self.records.record(session.id)):
+            return not self.records.is_postdated(record.began_s)
+        return left_s > 0
 
     def _keep_stored(self, details: SessionDetails) -> Session | None:
         if details.session is None:
@@ -253,8 +291,9 @@ class BrowserSessions(Sessions, Lifecycle):
         if len(details.to_bytes()) > DETAILS_BYTES_MAX:
             limit = f"{DETAILS_BYTES_MAX // 1024} KiB"
             raise LoginRefusedError(f"the groups and attributes of {session.name} exceed {limit}", session.name)
+        now_s = self.records.now_s()
         record = SessionRecord(
-            session.id, session.name, time.time(), session.ends_s, client[:CLIENT_CHARS_MAX], False, session.subject
+            session.id, session.name, now_s, session.ends_s, client[:CLIENT_CHARS_MAX], False, session.subject
         )
         if not once and details.session is None:
             await self._record(partial(self.records.begin, record, details), session)
@@ -291,8 +330,9 @@ class BrowserSessions(Sessions, Lifecycle):
             return False
         return True
 
-    async def _record_later(self, change: Callable[[], Awaitable[object]], until_s: float) -> None:
-        while time.time() < until_s:
+    async def _record_later(self, change: Callable[[], Awaitable[object]], ends_s: float) -> None:
+        until_s = time.monotonic() + self.lifetime_s  # a clock that is ahead must not cancel a logout
+        while time.monotonic() < until_s or self.records.now_s() < ends_s:
             await asyncio.sleep(AGAIN_S)
             with suppress(ServiceUnavailableError):
                 await change()

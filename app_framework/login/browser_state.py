@@ -31,8 +31,13 @@ _URL_CHARS = "/:?#[]@!$&'()*+,;=%"
 
 def find_session(request: Request, sessions: BrowserSessions) -> Session | None:
     """Return the session of a request, None if it came with a password or a token."""
+    return sessions.find(read_proof(request))
+
+
+def read_proof(request: Request) -> bytes:
+    """Return the header that proves the session of a request; empty if it came with a password or a token."""
     credentials, cookies = (request.headers.get(name, "").encode("latin-1") for name in ("authorization", "cookie"))
-    return sessions.find(proof_of_session(credentials or None, cookies) or b"")
+    return proof_of_session(credentials or None, cookies) or b""
 
 
 def set_session_cookie(request: Request, response: Response, sessions: BrowserSessions, sealed: str) -> None:

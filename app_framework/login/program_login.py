@@ -56,7 +56,7 @@ async def allow_program(request: Request, sessions: Autowired[BrowserSessions]) 
     port, challenge = form.get("port", "0"), form.get("challenge", "")
     if not (port.isascii() and port.isdecimal() and len(port) <= 5 and int(port) <= PORT_MAX):
         raise UnauthenticatedError("a form that this node did not make")
-    document = {"session": session.to_cookie(), "challenge": challenge, "until": time.time() + CODE_S}
+    document = {"session": session.to_cookie(), "challenge": challenge, "until": sessions.records.now_s() + CODE_S}
     code = (await sessions.key()).seal(PURPOSE, document)
     if int(port):
         return RedirectResponse(f"http://127.0.0.1:{port}/?{urlencode({'code': code})}", 303)
@@ -70,7 +70,7 @@ async def exchange_code(request: Request, sessions: Autowired[BrowserSessions]) 
     challenge = encoded(sha256(form.get("secret", "").encode()).digest())
     if (
         found is None
-        or found["until"] < time.time()
+        or found["until"] < sessions.records.now_s()
         or not secrets.compare_digest(found["challenge"].encode(), challenge.encode())
     ):
         raise LoginRefusedError("the code is wrong, or older than a minute")

@@ -99,7 +99,7 @@ async def begin_session(
     """Return the redirect that begins a session in the browser."""
     request.scope[REQUEST_CONTEXT].stop_watching()  # this login may end the session that the request came with
     attributes = {name: tuple(values) for name, values in principal.attributes.items()}
-    ends_s, groups = time.time() + sessions.lifetime_s, tuple(sorted(principal.groups))
+    ends_s, groups = sessions.records.now_s() + sessions.lifetime_s, tuple(sorted(principal.groups))
     earlier = find_session(request, sessions)
     replaced = (earlier.id, *sessions.records.details(earlier.id).replaced)[:REPLACED_MAX] if earlier else ()
     if user is None:
@@ -189,7 +189,7 @@ async def log_out(
 ) -> Response:
     """End the session of this browser on all nodes, and that of the identity provider."""
     response = redirect(request, "/login?why=done")
-    session = find_session(request, sessions)
+    session = sessions.find_to_end(browser_state.read_proof(request))
     if session is not None:
         details = sessions.records.details(session.id)
         if not await sessions.end(session, *filter(None, map(sessions.records.record, details.replaced))):

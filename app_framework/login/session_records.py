@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 import secrets
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, astuple, dataclass, fields
 from typing import Any
 
+from app_framework._internal.clock import RetentionClock
+from app_framework.cluster.state.clocks import ClusterClock
 from app_framework.cluster.store.interface import Entry, FollowedStore
 from app_framework.cluster.store.records import change_record
 from app_framework.errors import ServiceUnavailableError
@@ -17,8 +18,10 @@ PREFIX = "session"
 DETAILS = "session-details"
 KEY = "session-key"
 KEY_BYTES = 32
-REMOVED_MAX = 100
-"""The number of outdated records that one login removes."""
+POSTDATED_S = 300.0
+"""The time by which a login may be in the future, so that small corrections of a clock end no session."""
+REMOVED_UNTIL = "session-removed-until"
+"""The key of the latest end among the removed records. It keeps their sessions ended if the clock is set back."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,9 +71,16 @@ class SessionDetails:
 class SessionRecords:
     """The records of all sessions of a cluster."""
 
-    def __init__(self, store: FollowedStore) -> None:
+    def __init__(self, store: FollowedStore, clock: ClusterClock) -> None:
+        self.clock = clock
+        self._retention_clock = RetentionClock(clock)
+        self._removed_until_s = 0.0
         self._store = store
         self._ended_before: frozenset[str] | None = None
+
+    def now_s(self) -> float:
+        """Return the time by which sessions begin and end, in seconds since 1970."""
+        return self.clock.now().timestamp()
 
     async def close(self) -> None:
         """Close the store."""
@@ -83,8 +93,9 @@ class SessionRecords:
             ServiceUnavailableError: the cluster does not answer.
         """
         records = [SessionRecord.from_bytes(entry.value) for entry in await self._store.entries(PREFIX)]
+        self._removed_until_s = _latest_s(await self._store.entries(REMOVED_UNTIL))
         self._ended_before = frozenset(each.id for each in records if each.is_ended)
-        return [each for each in records if not each.is_ended and each.ends_s > time.time()]
+        return [each for each in records if not each.is_ended]
 
     def is_open(self, id_: str) -> bool:
         """Return whether a session has not been ended by somebody. This does not wait for other nodes."""
@@ -92,9 +103,23 @@ class SessionRecords:
             return False
         return not any(each.is_ended for each in self._known(_key(id_)))
 
+    def may_be_removed(self, id_: str, ends_s: float) -> bool:
+        """Return whether a session has no record here, and ends no later than one whose record was removed."""
+        until_s = max(self._removed_until_s, _latest_s(self._store.known(REMOVED_UNTIL)))
+        return ends_s <= until_s and not self._store.known(_key(id_))
+
+    async def is_recorded_as_open(self, id_: str) -> bool:
+        """Return whether the cluster has the record of an open session, which this node may not have received yet.
+
+        Raises:
+            ServiceUnavailableError: the cluster does not answer.
+        """
+        (entry,) = await self._store.read([_key(id_)])
+        return entry is not None and not SessionRecord.from_bytes(entry.value).is_ended
+
     def of(self, name: str) -> list[SessionRecord]:
         """Return the open sessions of a user, the newest first."""
-        now_s = time.time()
+        now_s = self.now_s()
         found = [r for r in self._known() if r.name == name and r.ends_s > now_s and self.is_open(r.id)]
         return sorted(found, key=lambda each: -each.began_s)
 
@@ -148,19 +173,37 @@ class SessionRecords:
         return list(filter(is_named, (SessionRecord.from_bytes(entry.value) for entry in entries)))
 
     async def begin(self, record: SessionRecord, details: SessionDetails) -> bool:
-        """Add a session, and remove outdated records. Return False if the id was used before, or has ended."""
+        """Add a session. Return False if the id was used before, or has ended."""
         value = record.to_bytes()
         entry = await change_record(self._store, _key(record.id), lambda known: known.value if known else value)
         if entry is None or entry.value != value:
             return False
         if details != SessionDetails():
             await self.keep_details(record.id, details)
-        now_s = time.time()
-        outdated = [each.id for each in self._known() if each.ends_s < now_s]
-        for id_ in outdated[:REMOVED_MAX]:
-            await change_record(self._store, _details_key(id_), lambda _: None)
-            await change_record(self._store, _key(id_), lambda _: None)
         return True
+
+    async def remove_expired(self) -> None:
+        """Remove the records of sessions whose time is over. If no majority agrees on the time, the earliest counts."""
+        now_s, clocks = self._retention_clock.now_s(), self.clock.compare()
+        if clocks.reference:
+            now_s = min(now_s, self.now_s() + min(clocks.offsets_s.values()))
+        if not (expired := [each for each in self._known() if each.ends_s < now_s]):
+            return
+        until_s = max(each.ends_s for each in expired)
+        await change_record(
+            self._store, REMOVED_UNTIL, lambda known: str(max(until_s, float(known.value) if known else 0.0)).encode()
+        )
+        for each in expired:
+            await change_record(self._store, _details_key(each.id), lambda _: None)
+            await change_record(self._store, _key(each.id), lambda _: None)
+
+    def find_postdated(self) -> list[SessionRecord]:
+        """Return the open sessions whose login is in the future."""
+        return [each for each in self._known() if not each.is_ended and self.is_postdated(each.began_s)]
+
+    def is_postdated(self, began_s: float) -> bool:
+        """Return whether the time of a login is in the future, so that its session would last too long."""
+        return self.clock.is_in_future(began_s - POSTDATED_S)
 
     async def keep_details(self, id_: str, details: SessionDetails) -> None:
         """Store the details of a session, unless it already has some."""
@@ -184,13 +227,17 @@ class SessionRecords:
         Raises:
             ServiceUnavailableError: the cluster cannot decide now, so the session goes on.
         """
-        record = SessionRecord(id_, name, time.time(), ends_s, is_ended=True)
+        record = SessionRecord(id_, name, self.now_s(), ends_s, is_ended=True)
         await change_record(self._store, _key(id_), lambda _: record.to_bytes())
         await change_record(self._store, _details_key(id_), lambda _: None)
 
     def _known(self, prefix: str = PREFIX) -> list[SessionRecord]:
         """Return the records as this node last knew them."""
         return [SessionRecord.from_bytes(entry.value) for entry in self._store.known(prefix)]
+
+
+def _latest_s(entries: Sequence[Entry]) -> float:
+    return max((float(entry.value) for entry in entries), default=0.0)
 
 
 def _details(entry: Entry | None) -> SessionDetails:

@@ -21,6 +21,7 @@ from app_framework.boot import (
 )
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.cluster.decision_store import DECISIONS, decision_store
+from app_framework.cluster.state.clocks import ClusterClock
 from app_framework.cluster.state.links import NO_FAULTS
 from app_framework.database.properties import DatabaseProperties
 from app_framework.documents.autoconfigure import UNUSED, DocumentTables, StorageService, follows_documents
@@ -99,7 +100,7 @@ class TablesAutoConfiguration:
             lacking=(lambda: node.lacking(Feature.DOCUMENTS)) if node else tuple,
             leads=(lambda: node.led_term() > 0) if node else lambda: True,
             is_starting=lambda: context.is_starting,
-            clock=clock,
+            clock=ClusterClock(clock, node._compare_clocks) if node else clock,
             databases=databases,
             purgeable=[name for name, declared in properties.tables.items() if declared.purge],
             declared={name: str(environment.origin(("tables", name), of_key=True)) for name in properties.tables},

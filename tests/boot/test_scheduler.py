@@ -94,6 +94,7 @@ class Claims:
     """Claims of a cluster whose store fails when a run has ended."""
 
     interrupted = ""
+    clock = SystemClock()
 
     def __init__(self) -> None:
         self.ended: list[bool] = []

@@ -131,6 +131,9 @@ class ClusterState(TypedDict):
     brokenLinks: NotRequired[
         Annotated[list[dict[str, str]], about("Running nodes between which messages are lost, as `from` and `to`.")]
     ]
+    clockOffsets: NotRequired[
+        Annotated[dict[str, int], about("Nodes whose clock differs from the others, with its lead in seconds.")]
+    ]
 
 
 class Decision(TypedDict):

@@ -94,6 +94,8 @@ def _obstacles(view: ClusterView) -> str:
         absent = f"{view.node_id} cannot reach {_joined(others)}. "
     if view.broken_links:
         absent += f"{describe_links(view.broken_links)} "
+    if clocks := view._clocks.describe():
+        absent += f"{clocks} "
     is_full = not all(why.startswith(DAMAGED_FILES) for why in view.troubles.values())
     advice = "Free up disk space there, and it recovers automatically. " if is_full else ""
     return absent + (f"{view.trouble}. {advice}" if view.troubles else "")

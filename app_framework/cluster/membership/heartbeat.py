@@ -11,6 +11,7 @@ from typing_extensions import override
 
 from app_framework._internal.clock import Clock
 from app_framework.cluster.identity import StoreKind
+from app_framework.cluster.state.clocks import RemoteClock
 from app_framework.cluster.state.supervisor import HeartbeatReport
 from app_framework.cluster.state.timings import ClusterRules
 from app_framework.cluster.state.view import NodeState
@@ -23,6 +24,8 @@ TROUBLE = "Trouble"
 """The header with the trouble of the sender."""
 HEARS = "Hears"
 """The header with the nodes whose heartbeats the sender receives."""
+CLOCKS = "Clocks"
+"""The header with the wall clock and the monotonic clock of the sender, in milliseconds. Nodes of 0.4 send none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +101,28 @@ class HeartbeatMonitor(Beacon[str]):
     def __init__(self, messenger: Messenger, clock: Clock, rules: ClusterRules) -> None:
         super().__init__(messenger, rules.pulse_s, rules.supervisor.inactive_s, clock.monotonic_s)
         self.last: dict[str, Heartbeat] = {}
+        self._clock = clock
+        self._clocks: dict[str, RemoteClock] = {}
+
+    def clock_headers(self) -> dict[str, str]:
+        """Return the headers from which other nodes measure the clock of this one."""
+        return {CLOCKS: f"{self._clock.now().timestamp() * 1000:.0f} {self._clock.monotonic_s() * 1000:.0f}"}
+
+    def record_clock(self, node: str, headers: Mapping[str, str]) -> None:
+        """Measure the clock of a node from the headers of its heartbeat."""
+        try:
+            wall_s, monotonic_s = (int(each) / 1000 for each in headers[CLOCKS].split())
+        except (KeyError, ValueError, OverflowError):
+            self._clocks.pop(node, None)
+        else:
+            self._clocks.setdefault(node, RemoteClock()).add_sample(wall_s, monotonic_s, self._clock.monotonic_s())
+
+    def clock_ahead_s(self, node: str) -> float | None:
+        """Return how far the clock of a node is ahead of this one; None if it has not told."""
+        remote = self._clocks.get(node)
+        if remote is None or remote.origin_s is None:
+            return None
+        return remote.origin_s + self._clock.monotonic_s() - self._clock.now().timestamp()
 
     def record(self, heartbeat: Heartbeat) -> None:
         """Record a heartbeat."""
@@ -110,6 +135,7 @@ class HeartbeatMonitor(Beacon[str]):
     def forget(self, sender: str) -> None:
         super().forget(sender)
         self.last.pop(sender, None)
+        self._clocks.pop(sender, None)
 
     def heard(self) -> tuple[str, ...]:
         """Return the nodes whose heartbeats arrive."""

@@ -347,7 +347,7 @@ class ClusterSession:
             trouble=self.status.storage_trouble[:TROUBLE_CHARS_MAX],
             hears=self.heartbeats.heard(),
         )
-        headers = heartbeat.headers() | self.releases.headers()
+        headers = heartbeat.headers() | self.releases.headers() | self.heartbeats.clock_headers()
         await self.heartbeats.send(f"{identity.subject}.pulse", heartbeat.as_bytes(), headers)
 
     async def _send_heartbeats(self) -> None:
@@ -375,6 +375,7 @@ class ClusterSession:
         if member is not None and member.uid != heartbeat.uid:
             return  # a refused or removed node
         is_new = heartbeat.id not in self.heartbeats.last or heartbeat.stopping
+        self.heartbeats.record_clock(heartbeat.id, message.headers)
         self.heartbeats.record(heartbeat)
         if heartbeat.uid == identity.founder_uid:
             self._comparison.note_process(heartbeat.nonce)

@@ -17,6 +17,7 @@ from app_framework.cluster.membership.heartbeat import HeartbeatMonitor
 from app_framework.cluster.membership.leader_election import LeaderElection
 from app_framework.cluster.membership.releases import MemberReleases
 from app_framework.cluster.state import registry as document
+from app_framework.cluster.state.clocks import ClockComparison, compare_clocks
 from app_framework.cluster.state.links import NO_FAULTS, Links, LinkWatch, describe_links
 from app_framework.cluster.state.quorum import UNKNOWN, Quorum
 from app_framework.cluster.state.registry import Registry, eligible
@@ -29,6 +30,8 @@ ELECTION_MAX_TTLS = 3
 """The longest duration of an election, in leases.
 
 An election takes the rest of the old leader's lease and some seconds. After that no leader is expected any more."""
+CLOCKS_LOGGED_S = 2.0
+"""The time between two looks at the clocks for the log, which reports what two of them in a row have found."""
 
 
 class ClusterStatus:
@@ -64,6 +67,8 @@ class ClusterStatus:
         self.links = NO_FAULTS
         self._link_watch = LinkWatch()
         self._had_leader = False
+        self._clocks_watched_s = float("-inf")
+        self._differing = self._differing_logged = frozenset[str]()
         self._remembered: Registry | None = None
         self._last = UNKNOWN
         self._whole: tuple[Registry | None, bool, Quorum] = None, False, UNKNOWN
@@ -176,8 +181,16 @@ class ClusterStatus:
             is_electing=leader_id is None and self.is_electing(quorum),
             troubles=troubles,
             broken_links=self.links.broken,
+            _clocks=self.compare_clocks(),
         )
         return replace(view, advice=_advice(view, registry)) if registry and not quorum.holds else view
+
+    def compare_clocks(self) -> ClockComparison:
+        """Return how the clocks of the members differ now. Any thread may call this."""
+        me, registry = self._store.me.identity.name, self.registry
+        others = [each.id for each in registry.members if each.id != me] if registry else []
+        ahead_s = {node: self._heartbeats.clock_ahead_s(node) for node in others}
+        return compare_clocks(me, ahead_s, [*filter(self._heartbeats.is_silent, others)])
 
     def no_majority(self) -> NoQuorumError | None:
         """Return the refusal of a change with what helps, None while a majority can be reached."""
@@ -219,6 +232,7 @@ class ClusterStatus:
         """Check for changes. Call it a few times a second."""
         before, self._last = self._last, self.quorum()
         self._watch_links(self._last)
+        self._watch_clocks()
         if before is self._last or before == self._last:
             return
         if not self._last.holds and (before.holds or before.is_lost != self._last.is_lost):
@@ -226,6 +240,17 @@ class ClusterStatus:
         elif not before.holds and self._last.holds:
             _logger.info("a majority of the voting nodes can be reached again")
         self._changed()
+
+    def _watch_clocks(self) -> None:
+        now_s = self._store.clock.monotonic_s()
+        if now_s < self._clocks_watched_s + CLOCKS_LOGGED_S:
+            return
+        clocks, before = self.compare_clocks(), self._differing
+        self._clocks_watched_s, self._differing = now_s, frozenset(clocks.differing)
+        if before == self._differing != self._differing_logged:
+            self._differing_logged = before
+            _logger.log(logging.WARNING if before else logging.INFO, clocks.describe() or "no clock differs now")
+            self._changed()
 
     def _watch_links(self, quorum: Quorum) -> None:
         """Compare whom the members hear."""

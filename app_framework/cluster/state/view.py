@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Literal
 
+from app_framework.cluster.state.clocks import ClockComparison
 from app_framework.cluster.state.quorum import UNKNOWN, Quorum
 
 NodeRole = Literal["LEADER", "FOLLOWER", "CANDIDATE"]
@@ -115,6 +116,7 @@ class ClusterView:
     troubles: Mapping[str, str] = field(default_factory=dict)
     advice: str = ""
     broken_links: tuple[tuple[str, str], ...] = ()
+    _clocks: ClockComparison = field(default_factory=ClockComparison, compare=False, repr=False)
 
     @property
     def lag(self) -> int:
@@ -142,6 +144,7 @@ class ClusterView:
     def as_json(self) -> dict[str, object]:
         """Return the body of `GET /api/cluster`."""
         links = [{"from": sender, "to": receiver} for sender, receiver in self.broken_links]
+        offsets = {node: round(offset_s) for node, offset_s in self._clocks.differing.items()}
         return {
             "enabled": self.enabled,
             "clusterId": self.cluster_id,
@@ -155,6 +158,7 @@ class ClusterView:
             "place": self.place,
             "nodes": [node.as_json() for node in self.nodes],
             **({"brokenLinks": links} if links else {}),
+            **({"clockOffsets": offsets} if offsets else {}),
         }
 
 
