@@ -65,6 +65,7 @@ class DirectoryFeed:
         self.state = FeedState()
         self._schema = table
         self._folder = folder
+        self._move_to_done = folder.done
         self._database = database
         self._rules = rules or DirectoryRules()
         self._done: dict[str, tuple[int, int]] = {}
@@ -166,7 +167,7 @@ class DirectoryFeed:
     def _move_committed(self, scanned: ScannedFile) -> None:
         """Move a committed file, but not a newer one that has the same name by now."""
         if self._folder.is_unchanged(scanned):
-            self._folder.done(scanned.name)
+            self._move_to_done(scanned.name)
 
     async def _take(self, scanned: ScannedFile) -> None:
         """Commit a file, or move it to the failed files."""
@@ -174,7 +175,9 @@ class DirectoryFeed:
         if opened is None:  # it was changed or removed after the scan
             return
         file, digest = opened
-        receipt = Receipt(self.name, scanned.name, digest, scanned.size, scanned.changed_ns)
+        # With a key, a file states values, which may return to earlier ones. Without one, its rows would count twice.
+        has_key = bool(self._schema.key)
+        receipt = Receipt(self.name, scanned.name, digest, scanned.size, scanned.changed_ns, replaces=has_key)
         with file:
             try:
                 try:

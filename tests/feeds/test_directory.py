@@ -118,6 +118,25 @@ def test_files_of_every_format_are_committed_one_by_one_in_order(shop: Shop) -> 
     shop.run(work)
 
 
+def test_a_file_that_returns_to_an_earlier_content_counts_if_the_table_has_a_key(shop: Shop) -> None:
+    async def deliver(context: ApplicationContext, *lines: str) -> None:
+        for line in lines:
+            shop.put("stock.csv", f"id,item\n{line}\n")
+            await shop.emptied()
+
+    async def without_key(context: ApplicationContext) -> None:
+        await deliver(context, "1,tea", "2,cup", "1,tea")
+        assert rows(context) == [(1, "tea"), (2, "cup")]
+
+    async def with_key(context: ApplicationContext) -> None:
+        await deliver(context, "1,tea", "1,pot", "1,tea", "1,tea")
+        assert rows(context) == [(1, "tea"), (2, "cup")]
+        assert context[Feeds].feeds[0].state.commits == 3, "only the last file is a repetition"
+
+    shop.run(without_key)
+    shop.run(with_key, {"database.tables.sales.key": "id"})
+
+
 def test_a_bad_file_is_put_aside_with_its_problems_and_the_next_one_is_taken(shop: Shop) -> None:
     shop.put("1.csv", "id,itme\nx,tea\n")
     shop.put("2.csv", "id,item\n1,tea\nmany,cup\n")

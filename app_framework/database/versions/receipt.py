@@ -24,7 +24,7 @@ class Receipt:
         digest: the hash of its content.
         size: its size in bytes.
         changed_ns: the time of its last change.
-        replaces: whether it replaces earlier receipts of the same item, which then is the position in a stream.
+        replaces: whether it replaces earlier receipts of the same item, such as the position in a stream.
     """
 
     source: str
@@ -51,8 +51,10 @@ class Receipts:
 
     def version(self, receipt: Receipt) -> int | None:
         """Return the version of the commit with an equal receipt, None if there is none."""
+        # An item has several receipts if earlier ones did not replace each other.
+        newest = "ORDER BY version DESC LIMIT 1" if receipt.replaces else ""
         rows = self._cursor.rows(
-            f"SELECT version FROM {META}.receipts WHERE source = ? AND item = ? AND digest = ?",  # noqa: S608
+            f"SELECT version FROM (FROM {META}.receipts WHERE source = ? AND item = ? {newest}) WHERE digest = ?",  # noqa: S608
             [receipt.source, receipt.item, receipt.digest],
         )
         return whole(rows[0][0]) if rows else None
