@@ -40,6 +40,7 @@ from app_framework.boot.management.builtin_health import (
 )
 from app_framework.boot.management.checks import exposure_of, groups_of, indicator_settings, whole_of
 from app_framework.boot.management.health import CompositeHealth, HealthContributor, HealthIndicator, contributor_names
+from app_framework.boot.management.health_metrics import add_disk_metrics, add_health_metrics
 from app_framework.boot.management.health_service import HealthService, flatten
 from app_framework.boot.management.logs import LoggingSystem, current_logging_system
 from app_framework.boot.management.metrics import Metrics
@@ -225,8 +226,10 @@ class ActuatorAutoConfiguration:
         return LogsEndpoint(logging)
 
     @bean
-    def metrics_endpoint(self, metrics: Metrics) -> MetricsEndpoint:
-        """Provide the ``metrics`` endpoint."""
+    def metrics_endpoint(self, metrics: Metrics, health: HealthService, disks: DiskSpaceHealth) -> MetricsEndpoint:
+        """Provide the ``metrics`` endpoint, and the meters that are measured when it or ``prometheus`` is read."""
+        add_health_metrics(metrics, health)
+        add_disk_metrics(metrics, disks)
         return MetricsEndpoint(metrics)
 
     @bean(on_module("prometheus_client"))

@@ -312,13 +312,14 @@ class MetricsEndpoint(Endpoint):
     def __init__(self, metrics: Metrics) -> None:
         self._metrics = metrics
 
-    def read(self, request: EndpointRequest) -> EndpointResponse:
+    async def read(self, request: EndpointRequest) -> EndpointResponse:
         """Return the names of all meters, or the meter with the requested name."""
         if not request.selector:
             return EndpointResponse({"names": list(self._metrics.names)})
         meter = self._metrics.find(request.selector)
         if meter is None:
             raise UnknownNameError("meter", request.selector, self._metrics.names)
+        await self._metrics._refresh(meter.name)
         wanted = _tags(request.query.get("tag", ()))
         samples = [sample for sample in meter.samples() if _fits(sample, wanted)]
         if not samples and wanted:
@@ -338,8 +339,9 @@ class PrometheusEndpoint(Endpoint):
     def __init__(self, metrics: Metrics) -> None:
         self._metrics = metrics
 
-    def read(self, request: EndpointRequest) -> EndpointResponse:
+    async def read(self, request: EndpointRequest) -> EndpointResponse:
         """Return all meters in this format."""
+        await self._metrics._refresh()
         text, media_type = self._metrics.prometheus_text()
         return EndpointResponse(text=text, media_type=media_type)
 

@@ -65,7 +65,7 @@ class DiskSpaceHealth(HealthIndicator):
 
     def health(self) -> Health:
         """Return the disk with the least free space. This may block on a network disk."""
-        usages = {str(folder): shutil.disk_usage(nearest_existing(folder)) for folder in sorted(self._folders)}
+        usages = self._measure()
         path, usage = min(usages.items(), key=lambda item: item[1].free)
         details: dict[str, object] = {
             "total": usage.total,
@@ -77,6 +77,9 @@ class DiskSpaceHealth(HealthIndicator):
         if usage.free >= self._free_min:
             return Health.up(**details)
         return Health.down(f"the disk of {path} is full; free up some space", **details)
+
+    def _measure(self) -> dict[str, shutil._ntuple_diskusage]:
+        return {str(folder): shutil.disk_usage(nearest_existing(folder)) for folder in sorted(self._folders)}
 
 
 def _joined(reasons: dict[str, str]) -> str:

@@ -10,9 +10,11 @@ first requested. A meter has a limited number of label sets. Values beyond the l
 
 from __future__ import annotations
 
+import asyncio
+import logging
 import re
 import threading
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from itertools import accumulate
 from typing import TYPE_CHECKING, TypeVar
 
@@ -23,6 +25,9 @@ if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric
 
 TIMER_BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
+REFRESH_S = 3.0
+"""The time that a request waits for measurements. Slower ones keep their last value, so that a scrape never fails."""
+_logger = logging.getLogger(__name__)
 _NAME = re.compile(r"[a-z][a-z0-9_]*(\.[a-z][a-z0-9_]*)*")
 
 M = TypeVar("M", bound=Meter)
@@ -49,6 +54,7 @@ class Metrics:
         self._timer_buckets_s = tuple(timer_buckets_s)
         self._meters: dict[str, Meter] = {}
         self._growing: set[str] = set()
+        self._refreshes: list[_Refresh] = []
         self._lock = threading.Lock()
         self._registry: CollectorRegistry | None = None
 
@@ -129,6 +135,15 @@ class Metrics:
         others = [each for each in REGISTRY.collect() if taken.isdisjoint(_list_names(each))]
         return generate_latest(_Collector(lambda: [*own, *others])).decode(), CONTENT_TYPE_LATEST
 
+    def _before_reading(self, prefix: str, measure: Callable[[], Awaitable[None]]) -> None:
+        """Call `measure` before an endpoint reads gauges with a prefix. Gauges themselves must not block."""
+        self._refreshes.append(_Refresh(_folded(prefix), measure))
+
+    async def _refresh(self, name: str | None = None) -> None:
+        """Take the measurements for one meter, or for all."""
+        if tasks := [each.start() for each in self._refreshes if not name or _folded(name).startswith(each.prefix)]:
+            await asyncio.wait(tasks, timeout=REFRESH_S)
+
     def _families(self) -> list[Metric]:
         meters = sorted(self._meters.items())
         found = [_family(meter, self._tags, is_counter=isinstance(meter, Counter)) for _, meter in meters]
@@ -158,6 +173,26 @@ class Metrics:
 
     def __repr__(self) -> str:
         return f"<Metrics {len(self._meters)} meters>"
+
+
+class _Refresh:
+    """A measurement that concurrent requests share, so that one that hangs does not pile up."""
+
+    def __init__(self, prefix: str, measure: Callable[[], Awaitable[None]]) -> None:
+        self.prefix = prefix
+        self._measure = measure
+        self._task: asyncio.Task[None] | None = None
+
+    def start(self) -> asyncio.Task[None]:
+        if self._task is None or self._task.done():
+            self._task = asyncio.create_task(self._run(), name=f"metrics {self.prefix}*")
+        return self._task
+
+    async def _run(self) -> None:
+        try:
+            await self._measure()
+        except Exception as error:
+            _logger.warning("the gauges %s* keep their last values: %s", self.prefix, error)
 
 
 class _Collector:
