@@ -6,6 +6,7 @@ import asyncio
 import contextvars
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,6 +20,7 @@ from app_framework.boot import (
     Environment,
     FailureAnalysis,
     Lifecycle,
+    Metrics,
     Outcome,
     auto_configuration,
     bean,
@@ -46,11 +48,13 @@ from app_framework.database.errors import (
 from app_framework.database.feeding.lake_feed import LakeFeed
 from app_framework.database.feeding.table_feed import FIRST_COPY_S, TableFeed
 from app_framework.database.files.formats import LAKES
-from app_framework.database.health import DatabaseHealth
+from app_framework.database.health import DatabaseHealth, add_metrics
 from app_framework.database.loading.setting_checks import check_files, check_settings, check_source
-from app_framework.database.model.schema import Table
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table
 from app_framework.database.model.table_queries import TableQueries
 from app_framework.database.properties import DatabaseProperties
+from app_framework.database.retention import Retention, RowRetention, check_kept_column
 
 ABOUT_DATA = frozenset({"source-unreadable", "not-unique", "null-key"})
 """Problems that only reading the files can show. The model may be right and the files wrong."""
@@ -115,6 +119,30 @@ class TableFeeds(Lifecycle):
 
 class LakeTables(TableFeeds):
     """Knows the snapshots of the tables from Delta and Iceberg, and follows new ones."""
+
+
+class Retentions(Lifecycle):
+    """Runs retentions from the start of the node until its end."""
+
+    phase = LoadedTables.phase + 1  # before anybody reads the old rows
+
+    def __init__(self, retentions: Sequence[Retention]) -> None:
+        self.all = tuple(retentions)
+
+    async def start(self) -> None:
+        """Run each for the first time, which may delete the data of years."""
+        for each in self.all:
+            with uncounted_time():
+                await each.start()
+
+    async def stop(self) -> None:
+        """Begin no further runs."""
+        for each in self.all:
+            await each.stop()
+
+
+class TableRetentions(Retentions):
+    """Deletes the old rows of the tables with `keep`."""
 
 
 @auto_configuration(
@@ -192,17 +220,40 @@ class DatabaseAutoConfiguration:
         return LakeTables(feeds)
 
     @bean(on_component(Database))
-    def database_health(self, database: Database, disks: DiskSpaceHealth | None, lakes: LakeTables) -> DatabaseHealth:
-        """The health of the database. If disk space is monitored, so is the disk with its file."""
+    def table_retentions(self, database: Database, properties: DatabaseProperties) -> TableRetentions:
+        """The component that deletes old rows."""
+        if problems := _keep_problems(properties, database):
+            raise ModelError(problems)
+        return TableRetentions(
+            [
+                RowRetention(name, column, period, database, properties.confirm_date)
+                for name, table in properties.tables.items()
+                for column, period in table.keep.items()
+            ]
+        )
+
+    @bean(on_component(Database))
+    def database_health(
+        self,
+        database: Database,
+        disks: DiskSpaceHealth | None,
+        lakes: LakeTables,
+        retentions: TableRetentions,
+        metrics: Metrics | None,
+        properties: DatabaseProperties,
+    ) -> DatabaseHealth:
+        """The health and the meters of the database. If disk space is monitored, so is the disk with its file."""
+        if metrics is not None and database.tables:
+            add_metrics(metrics, database, properties.tables)
         if disks is not None and database.path != ":memory:":
             disks.watch(Path(database.path).parent)
-        return DatabaseHealth(database, lakes.feeds)
+        return DatabaseHealth(database, lakes.feeds, retentions.all)
 
     @configuration_check
     def check_sources(self, environment: Environment) -> None:
         """Find missing files, and the settings for files that do not apply to the format of their source."""
         properties = environment.bind(DatabaseProperties)
-        problems = _source_problems(properties)
+        problems = [*_source_problems(properties), *_keep_problems(properties)]
         has_rows = Path(properties.path).exists()  # a source is then needed only if it is loaded again
         for table in properties.declared():
             problems += check_source(table)
@@ -248,6 +299,25 @@ def _source_problems(properties: DatabaseProperties) -> list[ModelProblem]:
         elif source.follows and len([table.key] if isinstance(table.key, str) else table.key) > 1:
             text = f"table {name!r} follows {source.follows!r}, so its `key` is one column: that of `follow(…)`"
             problems.append(ModelProblem((*path, "key"), "KEY_REQUIRED", text, of_key=True))
+    return problems
+
+
+def _keep_problems(properties: DatabaseProperties, database: Database | None = None) -> list[ModelProblem]:
+    """Return the mistakes in `keep`. Without a database, only declared columns are known."""
+    references = [*database.references] if database else []
+    for text in properties.references:
+        with suppress(ReferenceSyntaxError):  # the start reports it
+            references.append(Reference.parse(text))
+    problems: list[ModelProblem] = []
+    for name, table in properties.tables.items():
+        for column in table.keep:
+            types = None
+            if database is not None:
+                stored = database.tables[name].columns.values() if name in database.tables else ()
+                types = {each.name: each.type for each in stored}
+            elif column in table.columns or (table.columns and table.source is None):
+                types = {each: DataType.of_engine(kind) for each, kind in table.columns.items()}
+            problems += check_kept_column(name, column, types, references)
     return problems
 
 

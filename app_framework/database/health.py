@@ -1,18 +1,24 @@
-"""The health of the database, for ``/actuator/health``."""
+"""The health of the database, and its meters."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Mapping, Sequence
+from functools import partial
 
-from app_framework.boot import Health, HealthIndicator
+from app_framework.boot import Health, HealthIndicator, Metrics
 from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import TableFeed
+from app_framework.database.properties import TableProperties
+from app_framework.database.retention import Retention
+from app_framework.database.usage import DatabaseUsage
 
 
 class DatabaseHealth(HealthIndicator):
-    """UP while the engine answers, and UNKNOWN while a table cannot follow its source."""
+    """UP while the engine answers, UNKNOWN while a table cannot follow its source, and DOWN while `keep` is held up."""
 
-    def __init__(self, database: Database, lakes: Sequence[TableFeed] = ()) -> None:
+    def __init__(self, database: Database, lakes: Sequence[TableFeed] = (), retentions: Sequence[Retention] = ()) -> None:
+        self._retentions = retentions
         self._lakes = lakes
         self._database = database
 
@@ -29,6 +35,39 @@ class DatabaseHealth(HealthIndicator):
         }
         if self._lakes:
             details["lakes"] = {feed.table: feed.report() for feed in self._lakes}
+        if problems := [each.problem for each in self._retentions if each.problem]:
+            return Health.down("; ".join(problems), **details)
         if behind := self._database.behind:
             return Health.unknown(reason=f"behind their source: {', '.join(behind)}", behind=behind, **details)
         return Health.up(**details)
+
+
+def add_metrics(metrics: Metrics, database: Database, tables: Mapping[str, TableProperties]) -> None:
+    """Add the meters that show how a database grows, and whether its tables follow their sources."""
+    sources = {name: table.source for name, table in tables.items() if table.source is not None}
+    local = [name for name in database.tables if not (name in sources and sources[name].engine)]
+    usage = DatabaseUsage(database, local)
+    metrics._before_reading("database.", partial(asyncio.to_thread, usage.measure))
+    database._writer.on_commit = metrics.timer("database.commit", "Duration of transactions, without waiting.").record
+    for name, about in (
+        ("memory.used", "Memory of the engine, including cached parts of the file."),
+        ("memory.max", "Memory limit of the engine."),
+        ("file.size", "Size of the database file."),
+        ("log.size", "Size of the write-ahead log."),
+    ):
+        metrics.gauge(f"database.{name}", partial(usage.sizes.get, name), about, unit="bytes")
+
+    def read_age_s(table: str) -> float | None:
+        return read() if (read := database._source_ages.get(table)) else None
+
+    def read_interval_s(table: str) -> float | None:
+        if table not in database._source_ages:
+            return None
+        return source.every_s if (source := sources.get(table)) and not source.followed_by else 0.0
+
+    for name in local:
+        gauge = partial(metrics.gauge, labels={"table": name})
+        gauge("database.table.rows", partial(usage.rows.get, name), "Rows in the newest version of master.")
+        if name not in sources or sources[name]._is_mirrored:  # a task can fill a table without a source
+            gauge("database.source.age", partial(read_age_s, name), "Time since the last success.", unit="seconds")
+            gauge("database.source.interval", partial(read_interval_s, name), "Polling interval.", unit="seconds")

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any, Literal
+from datetime import date
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
-from pydantic import ValidationError, create_model, model_validator
+from pydantic import AfterValidator, ValidationError, create_model, model_validator
 
 from app_framework._internal.machine import processors
 from app_framework.boot import ConfigGlob, ConfigPath, ConfigProperties, DataSize, Duration, Field
 from app_framework.database.database import DatabaseLimits
 from app_framework.database.files.formats import FORMATS, SOURCES
 from app_framework.database.files.settings import FileSettings
+from app_framework.database.model.kept_period import parse_kept_period
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import Source
 
@@ -24,6 +26,7 @@ EVERY_MIN_S = 0.1
 """The shortest time between two looks at a relational database."""
 
 Files = ConfigGlob | tuple[ConfigGlob, ...] | None
+KeptPeriod = Annotated[str, AfterValidator(lambda text: parse_kept_period(text).words)]
 
 
 class FileProperties(ConfigProperties):
@@ -261,6 +264,11 @@ class SourceProperties(_FilesByFormat):
         return bool(self.sql or self.engine)
 
     @property
+    def _is_mirrored(self) -> bool:
+        """Whether the table stays equal to the source while the node runs."""
+        return bool(self.followed_by or self.is_elsewhere or self.every)
+
+    @property
     def every_s(self) -> float:
         """The time between two looks at a relational database."""
         return self.every.total_seconds() if self.every is not None else 1.0 if self.follows else 300.0
@@ -294,6 +302,19 @@ class TableProperties(FileProperties):
         default_factory=dict,
         description="Types by column. Required for all columns if there is no source.",
     )
+    keep: dict[str, KeptPeriod] = Field(
+        default_factory=dict,
+        description="A date or timestamp column and a period: `{day: last 90 days}`. Earlier rows are deleted at "
+        "startup and every hour.",
+    )
+
+    @model_validator(mode="after")
+    def _check_keep(self) -> TableProperties:
+        if len(self.keep) > 1:
+            raise ValueError(f"keep takes one column, but has {', '.join(self.keep)}")
+        if self.keep and self.source is not None and self.source._is_mirrored:
+            raise ValueError("keep is not for a table that mirrors its source. Delete or filter the old rows there")
+        return self
 
     def table(self, name: str) -> Table:
         """Return the table under its name."""
@@ -379,6 +400,11 @@ class DatabaseProperties(ConfigProperties, prefix="database"):
     )
     commit_timeout: Duration = Field(default="2m", description="Timeout for a commit, including the time in the queue.")
     max_branches: int = Field(default=16, ge=0, le=1_000, description="Maximum number of branches besides `master`.")
+    confirm_date: date | None = Field(
+        default=None,
+        description="Today's date. It confirms the clock when `keep` has stopped deleting, for example after more "
+        "than two days without a run. It has no effect two days later.",
+    )
     versions: VersionsProperties = Field(default=VersionsProperties(), description="Data versions.")
     rejects: RejectsProperties = Field(default=RejectsProperties(), description="Rows rejected by commits.")
 

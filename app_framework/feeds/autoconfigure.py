@@ -20,6 +20,7 @@ from app_framework.boot import (
     on_module,
     on_property,
 )
+from app_framework.database.autoconfigure import Retentions
 from app_framework.database.database import Database
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.properties import DatabaseProperties
@@ -68,6 +69,10 @@ class Feeds(Lifecycle):
         return f"<Feeds {', '.join(feed.name for feed in self.feeds)}>"
 
 
+class FeedRetentions(Retentions):
+    """Deletes the old files of the feeds with `keep`."""
+
+
 async def _stop(feeds: Sequence[Feed]) -> None:
     found = await asyncio.gather(*(feed.stop() for feed in feeds), return_exceptions=True)
     for error in found:
@@ -112,11 +117,28 @@ class FeedsAutoConfiguration:
         return Feeds(feeds)
 
     @bean(on_component(Feeds))
-    def feeds_health(self, feeds: Feeds) -> FeedsHealth:
+    def feed_retentions(
+        self, feeds: Feeds, properties: FeedsProperties, database: Database, environment: Environment
+    ) -> FeedRetentions:
+        """Limit the folders with committed files."""
+        from app_framework.feeds.directory import DirectoryFeed
+        from app_framework.feeds.retention import FileRetention
+
+        confirmed, retentions = environment.bind(DatabaseProperties).confirm_date, []
+        periods = {name: each.keep for name, each in properties.feeds.items()}
+        for feed in feeds.feeds:
+            if isinstance(feed, DirectoryFeed) and (period := periods.get(feed.name)):
+                retention = FileRetention(feed.name, feed._folder, period, database, confirmed)
+                feed._move_to_done = retention.move_to_done
+                retentions.append(retention)
+        return FeedRetentions(retentions)
+
+    @bean(on_component(Feeds))
+    def feeds_health(self, feeds: Feeds, retentions: FeedRetentions) -> FeedsHealth:
         """Report the state of the feeds."""
         from app_framework.feeds.health import FeedsHealth
 
-        return FeedsHealth(feeds.feeds)
+        return FeedsHealth(feeds.feeds, retentions.all)
 
     @configuration_check
     def check_feeds(self, environment: Environment) -> None:

@@ -185,12 +185,13 @@ class Folder:
             return False
         return entry.is_file()
 
-    def _move(self, name: str, folder: str) -> None:
+    def _move(self, name: str, folder: str) -> Path | None:
         try:
-            (self.path / name).rename(self._free(folder, name))
+            return (self.path / name).rename(self._free(folder, name))
         except FileNotFoundError:
             if (self.path / name).exists():
                 raise
+        return None
 
     def _free(self, folder: str, name: str) -> Path:
         """Return an unused path in a subdirectory, because files with the same name may arrive repeatedly."""

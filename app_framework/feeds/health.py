@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from app_framework.boot import Health, HealthIndicator
+from app_framework.database.retention import Retention
 from app_framework.feeds.feed import Feed
 
 
@@ -13,7 +14,8 @@ class FeedsHealth(HealthIndicator):
 
     reveals_data = True
 
-    def __init__(self, feeds: Sequence[Feed]) -> None:
+    def __init__(self, feeds: Sequence[Feed], retentions: Sequence[Retention] = ()) -> None:
+        self._retentions = retentions
         self._feeds = feeds
 
     async def health(self) -> Health:
@@ -22,6 +24,8 @@ class FeedsHealth(HealthIndicator):
         broken = sorted(feed.name for feed in self._feeds if feed.state.problem)
         if broken:
             return Health.down(f"feeds with a problem: {', '.join(broken)}", feeds=described)
+        if problems := [each.problem for each in self._retentions if each.problem]:
+            return Health.down("; ".join(problems), feeds=described)
         return Health.up(feeds=described)
 
 

@@ -9,10 +9,10 @@ from pydantic import model_validator
 
 from app_framework.boot import ConfigPath, ConfigProperties, DataSize, Duration, Field
 from app_framework.database.files.formats import FileFormat
-from app_framework.database.properties import FileProperties
+from app_framework.database.properties import FileProperties, KeptPeriod
 from app_framework.olap.execution.row_formats import ROW_FORMATS
 
-_OF_DIRECTORIES = ("pattern", "order", "afterwards", "interval", "max_files", *FileProperties.model_fields)
+_OF_DIRECTORIES = ("pattern", "order", "afterwards", "keep", "interval", "max_files", *FileProperties.model_fields)
 _OF_SUBJECTS = ("messenger", "queue_group", "max_rows", "max_delay", "max_messages", "max_bytes")
 
 
@@ -49,6 +49,10 @@ class FeedProperties(FileProperties):
     afterwards: Literal["move", "keep"] = Field(
         default="move", description="Whether processed files are moved to the folders `done` and `failed`, or stay."
     )
+    keep: KeptPeriod | None = Field(
+        default=None,
+        description="Period for which committed files stay in `done`, such as `last 30 days`. Default: forever.",
+    )
     interval: Duration = Field(
         default="1s",
         gt=timedelta(0),
@@ -82,6 +86,8 @@ class FeedProperties(FileProperties):
             raise ValueError(f"{', '.join(misplaced)}: only for a feed of a {kind}")
         if self.subject is not None and self.format not in (None, *ROW_FORMATS):
             raise ValueError(f"messages cannot be {self.format}; write {', '.join(ROW_FORMATS)}")
+        if self.keep and self.afterwards == "keep":
+            raise ValueError("keep limits the folder `done`, so it needs `afterwards: move`")
         return self
 
 

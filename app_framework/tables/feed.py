@@ -43,6 +43,8 @@ class KeyedTableFeed(FieldTableFeed):
         database: the analytic database.
     """
 
+    _is_pushed = True
+
     def __init__(self, table: str, source: KeyedTableSource, tables: KeyedTables, database: Database) -> None:
         followed = f"the entries of {source.table}"
         super().__init__(table, followed, f"table {source.table} into {table}", ENTRY_KEY, database)

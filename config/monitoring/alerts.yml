@@ -40,3 +40,61 @@ groups:
         expr: process_open_fds > 10000
         for: 15m
         annotations: {summary: "{{ $labels.instance }} has {{ $value }} open files"}
+      - alert: ComponentDown
+        expr: health_status{status=~"DOWN|OUT_OF_SERVICE"} == 1
+        for: 5m
+        annotations:
+          summary: "{{ $labels.component }} of {{ $labels.instance }} is {{ $labels.status }}; see /actuator/health"
+      - alert: DiskAlmostFull
+        expr: disk_free_bytes < 0.1 * disk_total_bytes
+        for: 5m
+        annotations: {summary: "{{ $labels.path }} of {{ $labels.instance }} has {{ $value | humanize }}B left"}
+  - name: app-framework-data
+    rules:
+      - alert: DiskFillsUp
+        expr: predict_linear(disk_free_bytes[6h], 4 * 86400) < 0 and disk_free_bytes < 0.4 * disk_total_bytes
+        for: 1h
+        annotations: {summary: "{{ $labels.path }} of {{ $labels.instance }} will be full within four days"}
+      - alert: TableGrowsFast
+        expr: database_table_rows > 2 * database_table_rows offset 1d and database_table_rows > 1e6
+        for: 1h
+        annotations: {summary: "table {{ $labels.table }} of {{ $labels.instance }} has doubled within a day"}
+      - alert: TableEmptied
+        expr: database_table_rows == 0 and database_table_rows offset 1h > 0
+        for: 15m
+        annotations: {summary: "table {{ $labels.table }} of {{ $labels.instance }} has no rows any more"}
+      - alert: SlowCommits
+        expr: rate(database_commit_seconds_sum[5m]) > 0.7
+        for: 15m
+        annotations:
+          summary: "commits take {{ $value | humanizePercentage }} of the time of {{ $labels.instance }}; send larger batches"
+      - alert: EngineMemoryAlmostFull
+        expr: database_memory_used_bytes > 0.9 * database_memory_max_bytes
+        for: 30m
+        annotations:
+          summary: "the tables of {{ $labels.instance }} outgrow database.memory-limit, so queries use the disk"
+      - alert: LargeWriteAheadLog
+        expr: database_log_size_bytes > 512e6
+        for: 15m
+        annotations: {summary: "checkpoints of {{ $labels.instance }} fail, so a start after a crash will take long"}
+      - alert: SourceStale
+        expr: database_source_age_seconds > 2 * database_source_interval_seconds + 300
+        for: 1m
+        annotations:
+          summary: "table {{ $labels.table }} of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind its source"
+      - alert: FeedStuck
+        expr: feed_lag_seconds > 900
+        annotations: {summary: "files or messages wait for feed {{ $labels.feed }} of {{ $labels.instance }}"}
+      - alert: FeedLeavesOutData
+        expr: increase(feed_refused_total[1h]) + increase(feed_dropped_total[1h]) > 0
+        annotations: {summary: "feed {{ $labels.feed }} of {{ $labels.instance }} has refused or dropped data"}
+      - alert: BackupFails
+        expr: backup_overdue > 0
+        for: 15m
+        annotations: {summary: "backups of {{ $labels.instance }} fail; its log has the reason"}
+      - alert: BackupLate
+        expr: backup_lag_seconds > 3600
+        annotations: {summary: "a backup of {{ $labels.instance }} was due {{ $value | humanizeDuration }} ago"}
+      - alert: DeadLetters
+        expr: max by (job, target) (messages_dead) > 0
+        annotations: {summary: "{{ $value }} durable events could not be delivered to {{ $labels.target }}"}

@@ -276,4 +276,5 @@ def test_the_dashboard_and_the_alerts_use_metrics_that_exist(pods: Pods) -> None
     scraped = pods.thread(lambda: call(pods[0], "GET", "/actuator/prometheus")[1].decode()).result()
     known = set(re.findall(r"^([a-z_]+)[{ ]", scraped, re.MULTILINE))
     assert len(used) > 12
-    assert used <= known
+    # These pods have no analytic tables. tests/database/test_metrics.py checks the names of their meters.
+    assert {name for name in used if not name.startswith("database_")} <= known

@@ -54,6 +54,8 @@ class TableFeed(ABC):
 
     expected: ClassVar[tuple[type[Exception], ...]] = (ServiceUnavailableError, UserError, DatabaseError)
     """The errors that end when their cause does, so that they are reported without a traceback."""
+    _is_pushed: ClassVar[bool] = False
+    """Whether the source sends its changes, so that the table is current until trouble is reported."""
 
     def __init__(self, table: str, followed: str, name: str, database: Database) -> None:
         self.table = table
@@ -63,6 +65,7 @@ class TableFeed(ABC):
         self._database = database
         self._tasks = BackgroundTasks(name)
         self._completed = asyncio.Event()
+        self._succeeded_s = database._clock.monotonic_s()
 
     @property
     @abstractmethod
@@ -94,11 +97,13 @@ class TableFeed(ABC):
             self._complete()
         else:
             self._refuse_reads()
+        self._database._source_ages[self.table] = self._read_age_s
         self._tasks.start(self._run(), "changes")
 
     async def stop(self) -> None:
         """Stop after the current commit."""
         await self._tasks.stop()
+        self._database._source_ages.pop(self.table, None)
         self._database._report_behind(self.table, is_behind=False)
 
     async def wait(self, timeout_s: float) -> None:
@@ -110,15 +115,25 @@ class TableFeed(ABC):
         if isinstance(error, self.expected):
             if failures >= FAILURES_LOGGED and str(error) != self.state.trouble:
                 self._report_trouble(str(error))
-                _logger.info("table %r does not get changes of %s now: %s", self.table, self.followed, error)
+                _logger.warning("table %r does not get changes of %s now: %s", self.table, self.followed, error)
         else:
             self._report_trouble(type(error).__name__)
             _logger.error("table %r does not follow %s", self.table, self.followed, exc_info=error)
 
     def _report_trouble(self, trouble: str) -> None:
         """Record why the table lacks changes, or with an empty text that it has them. Answers are marked meanwhile."""
+        if not trouble or self._is_current:
+            self._succeeded_s = self._database._clock.monotonic_s()
         self.state.trouble = trouble
         self._database._report_behind(self.table, is_behind=bool(trouble))
+
+    @property
+    def _is_current(self) -> bool:
+        return self._is_pushed and self.state.is_complete and not self.state.trouble
+
+    def _read_age_s(self) -> float:
+        """Return the time since the last success, or since the start. It also grows while an attempt hangs."""
+        return 0.0 if self._is_current else self._database._clock.monotonic_s() - self._succeeded_s
 
     def _complete(self) -> None:
         self.state.is_complete = True

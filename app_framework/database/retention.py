@@ -1,0 +1,163 @@
+"""Retention: deletes the rows or files before a period, at the start and every hour.
+
+A wrong clock would delete everything, so each run records its time in the database. A run long after the last one waits
+until an operator confirms the date, or the clock returns.
+"""
+
+# ruff: noqa: S608 - names are quoted, days are literals
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import UTC, date, datetime, timedelta
+
+from typing_extensions import override
+
+from app_framework._internal.background import BackgroundTasks
+from app_framework.database.database import Database
+from app_framework.database.errors import ModelProblem
+from app_framework.database.model.changes import Condition, Delete
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.kept_period import parse_kept_period
+from app_framework.database.model.quoting import quote
+from app_framework.database.model.schema import Reference
+from app_framework.database.versions.receipt import Receipt
+from app_framework.errors import FrameworkError, UserError, near_matches, plain_words
+
+_logger = logging.getLogger(__name__)
+
+INTERVAL_S = 3_600.0
+RETRY_S = 60.0
+LEAP_MAX = timedelta(days=2)
+"""The longest time since the last run after which the clock is still believed."""
+
+
+class Retention(ABC):
+    """Deletes what is older than a period.
+
+    Args:
+        name: the subject of messages, under which the last run is recorded: ``table sales``.
+        period: the period that is kept, in words.
+        database: has the clock, and the record of the last run.
+        confirmed: the date that an operator has confirmed as today's.
+
+    Attributes:
+        problem: the reason why nothing is deleted; empty if the last run has succeeded.
+    """
+
+    def __init__(self, name: str, period: str, database: Database, confirmed: date | None) -> None:
+        self.problem = ""
+        self._name = name
+        self._period = parse_kept_period(period)
+        self._database = database
+        self._clock = database._clock
+        self._confirmed = confirmed
+        self._source = f"retention of {name}"
+        self._tasks = BackgroundTasks(self._source)
+
+    async def start(self) -> None:
+        """Run once, and then in the background."""
+        began = await self._run()
+        self._tasks.start(self._repeat(began), "hourly run")
+
+    async def stop(self) -> None:
+        """Begin no further run."""
+        await self._tasks.stop()
+
+    @abstractmethod
+    async def _find_latest_day(self, today: date) -> date | None:
+        """Return the day of the newest row or file that is not in the future."""
+
+    @abstractmethod
+    async def _delete_before(self, first: date, receipt: Receipt) -> None:
+        """Delete everything before a day, and commit the receipt of the run."""
+
+    async def _repeat(self, began: datetime) -> None:
+        while True:
+            # Runs begin on the hour, so that all replicas move their boundary together, at midnight.
+            due_s = (began.timestamp() // INTERVAL_S + 1) * INTERVAL_S - self._clock.now().timestamp()
+            await asyncio.sleep(min(due_s, RETRY_S if self.problem else INTERVAL_S))
+            began = await self._run()
+
+    async def _run(self) -> datetime:
+        """Delete once, or record why not. Return the time at which the run began."""
+        now = self._clock.now().astimezone(UTC)
+        try:
+            first = self._period.days(now.date())[0]
+            if doubt := await self._find_doubt(now, first):
+                self._report(
+                    f"the clock says {now.date()}, but {doubt}. Correct the clock or, to delete everything before"
+                    f" {first}, restart with --database.confirm-date={now.date()}"
+                )
+            else:
+                await self._delete_before(first, Receipt(self._source, "last run", now.isoformat(), replaces=True))
+                self.problem = ""
+        except Exception as error:
+            self._report(plain_words(error), None if isinstance(error, OSError | UserError | FrameworkError) else error)
+        return now
+
+    async def _find_doubt(self, now: datetime, first: date) -> str:
+        """Return the reason to suspect that the clock is ahead; empty if there is none."""
+        if self._confirmed is not None and abs(now.date() - self._confirmed) < LEAP_MAX:
+            return ""
+        if runs := await self._database.receipts(self._source).wait():
+            last = datetime.fromisoformat(runs[-1].digest)
+            return f"the last run was on {last.date()}" if now - last > LEAP_MAX else ""
+        # Before the first run, only the data can contradict the clock.
+        latest = await self._find_latest_day(now.date())
+        return f"the newest data is from {latest}" if latest is not None and latest < first else ""
+
+    def _report(self, reason: str, unexpected: Exception | None = None) -> None:
+        problem = f"`keep` of {self._name} deletes nothing: {reason}"
+        if problem != self.problem:
+            _logger.warning("%s", problem, exc_info=unexpected)
+        self.problem = problem
+
+
+class RowRetention(Retention):
+    """Deletes the old rows of a table in master, by an ordinary commit. Future and undated rows stay."""
+
+    def __init__(self, table: str, column: str, period: str, database: Database, confirmed: date | None) -> None:
+        super().__init__(f"table {table}", period, database, confirmed)
+        self._table = table
+        self._column = quote(column)
+
+    @override
+    async def _find_latest_day(self, today: date) -> date | None:
+        rows = f"{quote(self._table)} WHERE {self._write_before(today + timedelta(days=1))}"
+        ((latest,),) = await self._database.submit(f"SELECT CAST(max({self._column}) AS DATE) FROM {rows}").wait()
+        return latest if isinstance(latest, date) else None
+
+    @override
+    async def _delete_before(self, first: date, receipt: Receipt) -> None:
+        delete = Delete(self._table, Condition(self._write_before(first)))
+        commit = await self._database.submit_commit([delete], receipt=receipt, timeout_s=INTERVAL_S).wait()
+        if count := commit.rows[0]:
+            _logger.info("%s: deleted %d rows before %s (`keep`), version %d", self._name, count, first, commit.version)
+
+    def _write_before(self, day: date) -> str:
+        return f"{self._column} < '{day}'"  # the text gets the type of the column, and sessions are in UTC
+
+
+def check_kept_column(
+    table: str, column: str, types: Mapping[str, DataType] | None, references: Sequence[Reference]
+) -> Iterator[ModelProblem]:
+    """Yield the reasons why a table cannot have `keep` with a column. `types` is None until its files are read."""
+    path = ("database", "tables", table, "keep", column)
+    if reference := next((each for each in references if each.target == table), None):
+        text = (
+            f"table {table!r} cannot have `keep`, because rows of {reference.source!r} would lose the rows that they"
+            f" refer to ({reference}). Remove `keep`, and delete unused rows yourself."
+        )
+        yield ModelProblem(path[:-1], "INVALID_KEEP", text, of_key=True)
+    if types is None:
+        return
+    if column not in types:
+        text = f"table {table!r} has no column {column!r}."
+        yield ModelProblem(path, "UNKNOWN_COLUMN", text, near_matches(column, types), of_key=True)
+    elif types[column].family not in ("date", "timestamp", "zoned"):
+        text = f"`keep` needs a column with dates or timestamps, and {column!r} is {types[column]}."
+        yield ModelProblem(path, "INVALID_KEEP", text, of_key=True)
