@@ -1,4 +1,4 @@
-"""The Python client of a node or a cluster. It imports no server package.
+"""Cubes, keyed tables and documents, for components and for remote programs. It imports no server package.
 
 >>> from app_framework.client import connect
 >>> client = connect("http://localhost:8080", auth=("admin", "…"))       # doctest: +SKIP
@@ -15,7 +15,9 @@ from app_framework._internal.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
     from app_framework.client.answer import Answer as Answer, CellRows as CellRows, Column as Column, Rows as Rows
+    from app_framework.client.async_cubes import AsyncCube as AsyncCube, AsyncCubes as AsyncCubes
     from app_framework.client.client import Client as Client, connect as connect
+    from app_framework.client.cube_writes import CubeCommit as CubeCommit
     from app_framework.client.cubes import Cube as Cube, Cubes as Cubes
     from app_framework.client.distribution import CubeDistribution as CubeDistribution, MaskReport as MaskReport
     from app_framework.client.documents.access import DocumentChange as DocumentChange
@@ -52,7 +54,7 @@ if TYPE_CHECKING:
         UnavailableProblemError as UnavailableProblemError,
         UnreachableError as UnreachableError,
     )
-    from app_framework.client.following import Following as Following
+    from app_framework.client.following import AsyncFollowing as AsyncFollowing, Following as Following
 
 
 if not TYPE_CHECKING:

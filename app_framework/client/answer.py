@@ -6,15 +6,18 @@ import json
 from collections import namedtuple
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from copy import copy
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from datetime import date, datetime, time
 from decimal import Decimal
 from functools import cached_property, lru_cache, partial
 from html import escape
 from itertools import product
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Self, TypeVar
+from uuid import UUID
 
 from app_framework._internal.format import Format, FormatError, NumberFormat, time_format
+from app_framework.client.access.json_answer import JsonAnswer
+from app_framework.client.errors import UnavailableProblemError
 from app_framework.client.frames import pivot, to_arrow, to_index, to_pandas, to_polars, warn
 from app_framework.client.query_document import Names, names
 from app_framework.client.text import (
@@ -38,6 +41,7 @@ if TYPE_CHECKING:
     from app_framework.client.charts import ChartKind
 
 Row = tuple[Any, ...]
+T = TypeVar("T")
 
 SHOWN_MAX = 20
 GROUPING = "grouping"
@@ -85,8 +89,8 @@ class Column:
         return lambda value: write(_time(str(value), self.type))
 
 
-class Rows(Sequence[Row]):
-    """Rows with typed columns. They are printed as a table, also in a notebook.
+class Rows(JsonAnswer, Sequence[Row]):
+    """Rows with typed columns. They are printed as a table, also in a notebook. A route can return them.
 
     Decimals are `Decimal`, exact to the last digit; dates and times are text in ISO 8601.
 
@@ -102,10 +106,12 @@ class Rows(Sequence[Row]):
         missing: for a partial answer, each node that this concerns, with its `members` and the `reason`.
     """
 
+    _accepts_marks = True  # False if the query could have asked for a partial answer, and has not
+
     def __init__(self, document: Mapping[str, Any]) -> None:
         self.cube = str(document["cube"])
         self.columns = tuple(
-            Column(each["name"], each.get("role", "column"), each["type"], each.get("format"))
+            _make_column(each["name"], each.get("role", "column"), each["type"], each.get("format"))
             for each in document["columns"]
         )
         exact = [column.type.startswith("decimal") for column in self.columns]
@@ -126,10 +132,53 @@ class Rows(Sequence[Row]):
         """Parse a JSON answer without losing digits of decimals."""
         return cls(json.loads(text, parse_float=Decimal))
 
+    @classmethod
+    def _of_values(cls, document: Mapping[str, Any], rows: Iterable[Iterable[Any]]) -> Self:
+        """Return an answer with rows whose values need no conversion."""
+        made = cls({**document, "rows": ()})
+        made.rows = tuple(map(_row_maker(tuple([column.name for column in made.columns])), rows))
+        return made
+
     def to_dicts(self) -> list[dict[str, Any]]:
-        """Return each row as a dictionary by column name."""
+        """Return each row as a dictionary by column name. If the answer lacks data, an `AnswerWarning` says so."""
+        if self.note:
+            warn(self.note)
         names = [column.name for column in self.columns]
         return [dict(zip(names, row, strict=True)) for row in self.rows]
+
+    def to_objects(self, kind: Callable[..., T]) -> list[T]:
+        """Return each row as an object whose fields have the names of the columns. Dates and times are not text here.
+
+        Args:
+            kind: a dataclass, a pydantic model, or any function that takes the columns by name.
+
+        Raises:
+            UnavailableProblemError: if the answer lacks data, which objects cannot show. After a query with
+                ``unavailable="partial"``, and for the rows of a drillthrough, it is an `AnswerWarning`.
+        """
+        if self.note and not self._accepts_marks:
+            detail = f'{self.note} To use such an answer, query with unavailable="partial".'
+            problem = {"code": "SERVICE_UNAVAILABLE", "detail": detail, "missing": [*self.missing]}
+            raise UnavailableProblemError("", 503, problem)
+        rows, fields = self.to_dicts(), getattr(kind, "model_fields", {})
+        for column in self.columns:
+            alias = getattr(fields.get(column.name), "validation_alias", None)
+            name = alias if isinstance(alias, str) else column.name
+            if column.type.startswith(("date", "time", "uuid")):
+                for row in rows:
+                    row[column.name] = _read_text(row[column.name], column.type)
+            if name != column.name:
+                for row in rows:
+                    row[name] = row.pop(column.name)
+        return [kind(**row) for row in rows]
+
+    @property
+    def value(self) -> Any:
+        """The only value of an answer with one row and one column, as in `to_objects`."""
+        if len(self) != 1 or len(self.columns) != 1:
+            size = f"{len(self):,} by {len(self.columns)}"
+            raise ValueError(f"the answer has {size} cells, not one value; query one measure without levels")
+        return self.to_objects(lambda **row: row[self.columns[0].name])[0]
 
     def to_arrow(self) -> pyarrow.Table:
         """Return the rows as an Arrow table with typed columns.
@@ -174,6 +223,14 @@ class Rows(Sequence[Row]):
         if self.note:
             warn(self.note)
         return self.to_arrow()
+
+    def _to_document(self) -> dict[str, object]:
+        columns = [
+            {name: value for name, value in asdict(each).items() if value is not None or each.role == "measure"}
+            for each in self.columns
+        ]
+        document = {"cube": self.cube, "columns": columns, "rows": self.rows, "versions": self.versions}
+        return {**document, "partial": self.partial, **_drop_empty(missing=self.missing, notices=self._notices)}
 
     def _metadata(self) -> dict[str, str]:
         marks = {"partial": "true", "missing": json.dumps(self.missing, default=str)} if self.partial else {}
@@ -354,6 +411,10 @@ class Answer(Rows):
             whole.grouping += (bits,) * len(totals)
         return whole
 
+    def _to_document(self) -> dict[str, object]:
+        optional = _drop_empty(periods=self.periods, leftOut=self.left_out)
+        return {**super()._to_document(), "grouping": self.grouping, "elapsed_ms": self.elapsed_ms, **optional}
+
     def __getstate__(self) -> dict[str, Any]:
         """Leave out the connection to the node."""
         return {name: value for name, value in vars(self).items() if name != "_source"}
@@ -382,10 +443,16 @@ class CellRows(Rows):
         super().__init__(document)
         self.cell_count = int(document["count"])
 
+    def _to_document(self) -> dict[str, object]:
+        return {**super()._to_document(), "count": self.cell_count}
+
     def __repr__(self) -> str:
         hidden = self.cell_count - min(len(self), SHOWN_MAX)
         heads, cells, right, _ = self._shown(SHOWN_MAX, exact=False)
         return self._add_note(text_table(heads, cells, right, hidden, width=terminal_width()))
+
+
+_make_column = lru_cache(maxsize=1_000)(Column)
 
 
 @lru_cache(maxsize=100)
@@ -405,6 +472,17 @@ def _row_maker(names: tuple[str, ...]) -> Callable[[Iterable[Any]], Row]:
 
 def _plain(value: object) -> str | None:
     return None
+
+
+def _drop_empty(**fields: object) -> dict[str, object]:
+    return {name: value for name, value in fields.items() if value}
+
+
+def _read_text(value: Any, kind: str) -> object:
+    """Return the date, time or UUID for its text in JSON."""
+    if isinstance(value, list):
+        return [_read_text(each, kind.removesuffix("[]")) for each in value]
+    return None if value is None else UUID(value) if kind == "uuid" else _time(value, kind)
 
 
 def _time(text: str, kind: str) -> object:

@@ -7,13 +7,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from app_framework.client.access.modes import BlockedLoopError, complete
 from app_framework.client.description import Document, levels_of
 from app_framework.errors import ServiceUnavailableError, UserError
 
 if TYPE_CHECKING:
     from app_framework.client.answer import Answer
+    from app_framework.client.async_cubes import AsyncCube
     from app_framework.client.charts import ChartModel
-    from app_framework.client.cubes import Cube
 
 OF_DETAILS = ("totals", "having", "top", "order", "limit", "offset", "all-members")
 """The fields of a query that do not change its totals."""
@@ -24,8 +25,13 @@ MEMBERS_NAMED = 3
 class AnswerSource:
     """The cube that has answered, and the query."""
 
-    cube: Cube
+    cube: AsyncCube
     query: Document
+
+    @property
+    def _blocking(self) -> AsyncCube:
+        """The cube for `complete`, because pivot tables and charts are not awaited."""
+        return type(self.cube)(self.cube._access.with_mode(is_blocking=True), self.cube.name)
 
     def query_totals(self, answer: Answer, kept: Sequence[int]) -> Answer:
         """Return the totals of an answer by the levels at some positions, for the same version of the data.
@@ -37,7 +43,7 @@ class AnswerSource:
         query = {key: value for key, value in self.query.items() if key not in OF_DETAILS}
         query["levels"] = [self.query["levels"][at] for at in kept]
         query |= {} if answer.partial else {"version": dict(answer.versions)}
-        totals = type(answer).of_json(self.cube.ask("query", query))
+        totals = complete(self._blocking._access.query(self.cube.name, query))
         if (totals.versions, totals.missing) != (answer.versions, answer.missing):
             raise ServiceUnavailableError("the data has changed since the query")
         return totals
@@ -46,7 +52,7 @@ class AnswerSource:
         """Return the captions, members and filters for a chart."""
         from app_framework.client.charts import MEMBERS_MAX, ChartModel
 
-        cube = self.cube.discovery()
+        cube = complete(self._blocking.discovery())
         fields = {str(measure["name"]): measure for measure in cube["measures"]}
         for level in levels_of(cube):
             fields |= {level.name: level.document, str(level.document["full_name"]): level.document}
@@ -60,8 +66,8 @@ class AnswerSource:
 
         def list_members(level: str) -> list[Any]:
             try:
-                return self.cube.members(level, limit=MEMBERS_MAX)
-            except UserError:  # a user may have the right to query a cube, and not to list its members
+                return complete(self._blocking.members(level, limit=MEMBERS_MAX))
+            except (UserError, BlockedLoopError):  # a user may have no right to list members
                 return list(answer[level])
 
         return ChartModel(fields, list_members, " \u00b7 ".join(words), notes)

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import json
-import math
 import os
 import ssl
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from decimal import Decimal
 from html import escape
 from pathlib import Path
 from typing import Any, Self, TypeAlias
@@ -18,6 +16,8 @@ from weakref import finalize
 
 import httpx
 
+from app_framework._internal.json_values import exact_number
+from app_framework.client.access.http_cubes import HttpCubeAccess
 from app_framework.client.address import Address, authorization_of, header_of
 from app_framework.client.answer import Rows
 from app_framework.client.background_loop import BACKGROUND, in_thread, iterate
@@ -145,7 +145,7 @@ class Client:
         self._opened: tuple[httpx.Client, FailoverClient] | None = None
         self._pid = 0
         self.cluster = Cluster(self)
-        self.cubes = Cubes(self)
+        self.cubes = Cubes(HttpCubeAccess(self))
         self.tables = Tables(self)
         self.tasks = Tasks(self)
 
@@ -459,13 +459,3 @@ def _json(answer: httpx.Response) -> Any:
     except ValueError:
         detail = f"the answer of {answer.url} is not JSON, so this is not the address of a node"
         raise problem_error(str(answer.url), answer.status_code, {"code": NOT_A_NODE, "detail": detail}) from None
-
-
-def exact_number(text: str) -> float | Decimal:
-    """Return a JSON number as a float, or as a decimal if a float would lose digits.
-
-    >>> exact_number("0.5"), exact_number("12345678901234567.89")
-    (0.5, Decimal('12345678901234567.89'))
-    """
-    number, exact = float(text), Decimal(text)
-    return number if math.isfinite(number) and Decimal(repr(number)) == exact else exact

@@ -1,4 +1,4 @@
-"""The results of writes to query cubes, and the versions that the next queries of a client must see."""
+"""Writes through cubes, their results, and the versions that the next queries of a client must see."""
 
 from __future__ import annotations
 
@@ -6,15 +6,19 @@ import threading
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Literal
 
+from app_framework._internal.row_json import write_values
+from app_framework.client.frames import write_arrow
+
+LONG_ROWS = 100
 KEPT_S = 60.0
 """The time after which every node knows a write. A node that is lost for good must not fail queries for longer."""
 
 
 @dataclass(frozen=True, slots=True)
 class CubeCommit:
-    """The result of a write to a query cube.
+    """The result of a write through a cube.
 
     Args:
         table: the name of the table.
@@ -25,6 +29,26 @@ class CubeCommit:
     table: str
     rows: int
     versions: Mapping[str, int]
+
+
+@dataclass(frozen=True, slots=True)
+class CubeWrite:
+    """An insert or a delete."""
+
+    table: str
+    format: Literal["json", "arrow"] | None  # that of the rows; None for a delete
+    content: Any  # a list of mappings, a data frame, or the filters
+    node: str | None
+    branch: str
+
+    @property
+    def is_long(self) -> bool:
+        """Whether `encode` may take too long for an event loop."""
+        return self.format == "arrow" or len(self.content) > LONG_ROWS
+
+    def encode(self) -> bytes:
+        """Return the rows or the filters as nodes read them."""
+        return write_arrow(self.content) if self.format == "arrow" else write_values(self.content).encode()
 
 
 class WrittenVersions:

@@ -8,31 +8,117 @@ with client.cubes["till"].follow(["revenue"], levels=["item"]) as follow:
 from __future__ import annotations
 
 import asyncio
-import json
-import time
-from collections.abc import AsyncGenerator, Mapping, Sequence
-from decimal import Decimal
+from collections.abc import AsyncIterator, Mapping
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Self
+from urllib.parse import unquote
 
-import httpx
-
+from app_framework.client.access.cubes import CubeAccess
+from app_framework.client.access.modes import blocking, complete
 from app_framework.client.answer import Answer
-from app_framework.client.background_loop import BACKGROUND
-from app_framework.client.continued_stream import continued
-from app_framework.client.errors import AnswerLostError, MissingLibraryError, problem_error
-from app_framework.client.failover import Attempt, NodeFailedError, Request, error_of
-from app_framework.client.query_document import plain
-from app_framework.errors import ServiceUnavailableError
 
 if TYPE_CHECKING:
-    from websockets.asyncio.client import ClientConnection
-
     from app_framework.client.client import Client
 
-OPEN_S = 10.0
-"""Seconds to wait for a connection before the next node is tried."""
+_read_content = attrgetter("columns", "rows", "grouping", "partial", "missing", "left_out", "periods")
+"""Returns the parts that make an answer a new one."""
 
-_ID = "1"
+
+class AsyncFollowing:
+    """A continuous query for coroutines: ``async with cube.follow(…) as answers``, then ``async for``.
+
+    Attributes:
+        answer: the newest answer; None before the first one.
+        versions: the newest data version of each node for which the answer is valid.
+    """
+
+    def __init__(self, access: CubeAccess, cube: str, query: Mapping[str, Any]) -> None:
+        self.answer: Answer | None = None
+        self.versions: Mapping[str, int] = {}
+        self._access = access
+        self._cube = cube
+        self._accepts_marks = query.get("unavailable") == "partial"
+        self._news = access.follow(cube, query)
+        self._coming: asyncio.Task[Answer | None] | None = None
+        self._is_entered = False
+        self._is_closed = False
+
+    async def next(self, timeout_s: float | None = None) -> Answer | None:
+        """Return the next answer that differs, or None after the time limit or if the query is closed.
+
+        Args:
+            timeout_s: the time limit; None to wait without one.
+
+        Raises:
+            ProblemError: if the node cannot answer the query and a retry would not help.
+        """
+        return None if self._is_closed else await self._access.run_in_loop(self._wait(timeout_s))
+
+    async def close(self) -> None:
+        """End the query. A waiting `next` returns None."""
+        if not self._is_closed:
+            self._is_closed = True
+            await self._access.run_in_loop(self._end())
+
+    async def __aiter__(self) -> AsyncIterator[Answer]:
+        try:
+            while (answer := await self.next()) is not None:
+                yield answer
+        finally:
+            if not self._is_entered:  # nobody else would close it
+                await self.close()
+
+    async def __anext__(self) -> Answer:
+        if (answer := await self.next()) is None:
+            raise StopAsyncIteration
+        return answer
+
+    async def __aenter__(self) -> Self:
+        if not self._is_entered and self.answer is None and self._coming is None:
+            await self._access.run_in_loop(self._open())
+        self._is_entered = True
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    def __repr__(self) -> str:
+        rows = "no answer yet" if self.answer is None else f"{len(self.answer)} rows"
+        return f"<Following /cubes/{self._cube}/stream {rows}>"
+
+    async def _open(self) -> None:
+        await anext(self._news, None)
+
+    async def _wait(self, timeout_s: float | None) -> Answer | None:
+        """Wait for `_read`, which goes on after the time limit: to cancel it would end the query."""
+        if self._is_closed:
+            return None
+        coming = self._coming = self._coming or asyncio.create_task(self._read())
+        if not (await asyncio.wait({coming}, timeout=timeout_s))[0]:
+            return None
+        self._coming = None
+        if coming.cancelled() or (answer := coming.result()) is None:
+            return None
+        answer._accepts_marks = self._accepts_marks
+        self.answer, self.versions = answer, answer.versions
+        return answer
+
+    async def _read(self) -> Answer | None:
+        async for news in self._news:
+            if isinstance(news, Exception):
+                raise news
+            if news is not None:
+                if self.answer is None or _read_content(news) != _read_content(self.answer):
+                    return news
+                self.versions = self.answer.versions = news.versions
+        self._is_closed = True
+        return None
+
+    async def _end(self) -> None:
+        if self._coming is not None:
+            self._coming.cancel()
+            await asyncio.gather(self._coming, return_exceptions=True)
+        await self._news.aclose()
 
 
 class Following:
@@ -45,47 +131,24 @@ class Following:
         client: knows the nodes.
         path: the path of the cube.
         question: the query as a JSON document.
-
-    Attributes:
-        answer: the newest answer; None before the first one.
-        versions: the newest data version of each node for which the answer is valid.
     """
 
-    def __init__(self, client: Client, path: str, question: Mapping[str, Any]) -> None:
-        self.answer: Answer | None = None
-        self.versions: Mapping[str, int] = {}
-        self._client = client
-        self._path = f"{path}/stream"
-        self._query = dict(question)
-        self._document: dict[str, Any] = {}
-        self._messages = continued(f"continuous query {self._path}", self._received)
-        self._coming: asyncio.Task[str] | None = None
-        self._is_closed = False
-        BACKGROUND.run(self._next_message(None))
+    def __init__(self, client: Client | CubeAccess, path: str, question: Mapping[str, Any]) -> None:
+        access = client if isinstance(client, CubeAccess) else client.cubes._access
+        self._twin = complete(AsyncFollowing(access, unquote(path.rpartition("/")[2]), question).__aenter__())
 
-    def next(self, timeout_s: float | None = None) -> Answer | None:
-        """Return the next answer that differs, or None after the time limit or if the query is closed.
+    @property
+    def answer(self) -> Answer | None:
+        """The newest answer; None before the first one."""
+        return self._twin.answer
 
-        Args:
-            timeout_s: the time limit; None to wait without one.
+    @property
+    def versions(self) -> Mapping[str, int]:
+        """The newest data version of each node for which the answer is valid."""
+        return self._twin.versions
 
-        Raises:
-            ProblemError: if the node cannot answer the query and a retry would not help.
-        """
-        deadline_s = None if timeout_s is None else time.monotonic() + timeout_s
-        while not self._is_closed:
-            left_s = None if deadline_s is None else max(deadline_s - time.monotonic(), 0.0)
-            text = BACKGROUND.run(self._next_message(left_s))
-            if text is None:
-                return None
-            if text and self._read(json.loads(text, parse_float=Decimal)):
-                return self.answer
-        return None
-
-    def close(self) -> None:
-        """End the query. A waiting `next` returns None."""
-        self._is_closed = True
-        BACKGROUND.run(self._end())
+    next = blocking(AsyncFollowing.next)
+    close = blocking(AsyncFollowing.close)
 
     def __iter__(self) -> Self:
         return self
@@ -103,122 +166,4 @@ class Following:
         self.close()
 
     def __repr__(self) -> str:
-        rows = "no answer yet" if self.answer is None else f"{len(self.answer)} rows"
-        return f"<Following {self._path} {rows}>"
-
-    async def _next_message(self, timeout_s: float | None) -> str | None:
-        """Return the next message, or None after the time limit or if the query is closed."""
-        if self._coming is None:
-            self._coming = asyncio.ensure_future(anext(self._messages))
-        coming = self._coming
-        if not (await asyncio.wait({coming}, timeout=timeout_s))[0]:
-            return None
-        self._coming = None
-        return None if coming.cancelled() else coming.result()
-
-    async def _end(self) -> None:
-        if self._coming is not None:
-            self._coming.cancel()
-            await asyncio.wait({self._coming})
-        await self._messages.aclose()
-
-    async def _received(self) -> AsyncGenerator[str, None]:
-        """Send the query to the first node that answers, and yield its messages after an empty one.
-
-        Raises:
-            UnreachableError: if no node answers.
-            ProblemError: if a node refuses the query, or if no node can answer now.
-            AnswerLostError: if the connection is lost.
-        """
-        try:
-            from websockets.exceptions import ConnectionClosed
-        except ModuleNotFoundError:
-            raise MissingLibraryError("websockets", "continuous queries") from None
-        socket = await self._client._failover.try_nodes(Request("GET", self._path), self._connected)
-        try:
-            await socket.send(json.dumps({"type": "register", "id": _ID, "query": self._query}, default=plain))
-            yield ""
-            while True:
-                yield str(await socket.recv())
-        except ConnectionClosed as error:
-            raise AnswerLostError(self._path, str(error)) from None
-        finally:
-            await socket.close()
-
-    async def _connected(self, attempt: Attempt) -> ClientConnection:
-        from websockets.asyncio.client import connect
-        from websockets.exceptions import InvalidStatus, WebSocketException
-
-        url, authorization = attempt.url + self._path, self._client.authorization
-        try:
-            return await connect(
-                url.replace("http", "ws", 1),
-                additional_headers={"Authorization": authorization} if authorization else {},
-                open_timeout=OPEN_S,
-                max_size=None,
-                proxy=None,
-                ssl=self._client.tls if url.startswith("https") else None,
-            )
-        except InvalidStatus as error:
-            found = error.response
-            answer = httpx.Response(found.status_code, content=bytes(found.body), request=httpx.Request("GET", url))
-            problem = error_of(answer)
-            # This node may be starting or behind a proxy, and another one, or the same one later, may answer.
-            if isinstance(problem, ServiceUnavailableError):
-                raise NodeFailedError.by(problem) from None
-            if problem.status >= 500:
-                raise NodeFailedError(problem.detail) from None
-            raise problem from None
-        except (OSError, WebSocketException) as error:  # a timeout is an OSError
-            raise NodeFailedError(str(error) or "it does not answer in time") from None
-
-    def _read(self, message: Mapping[str, Any]) -> bool:
-        """Apply a message, and return whether the answer has changed."""
-        kind = message["type"]
-        if kind == "problem":
-            if not message["retrying"]:
-                problem = message["problem"]
-                raise problem_error(self._client.url + self._path, int(problem["status"]), problem)
-            return False
-        before = self._document
-        if kind == "view":
-            self._document = dict(message)
-        elif kind in ("changes", "seen"):
-            self._document = {**before, **changed(before, message)}
-        else:  # a message type of a newer node
-            return False
-        self.versions = dict(message.get("versions") or self.versions)
-        if self.answer is not None and all(before.get(key) == self._document.get(key) for key in _SHOWN):
-            self.answer.versions = self.versions
-            return False
-        self.answer = Answer(self._document)
-        return True
-
-
-_SHOWN = ("columns", "rows", "grouping", "partial", "missing", "leftOut", "periods")
-"""The fields that make an answer a new one."""
-
-
-def changed(document: Mapping[str, Any], message: Mapping[str, Any]) -> dict[str, Any]:
-    """Return an answer after a change: rows are removed by their old positions and inserted at their new ones.
-
-    >>> before = {"rows": [["cup", 1], ["tea", 2]], "grouping": [0, 0]}
-    >>> news = {"versions": {"till": 8}, "removed": [1], "at": [1, 2], "rows": [["pot", 1], ["tea", 3]],
-    ...         "grouping": [0, 0]}
-    >>> changed(before, news)["rows"]
-    [['cup', 1], ['pot', 1], ['tea', 3]]
-    """
-    answer = {"versions": message["versions"]}
-    if message.get("type") == "seen":
-        return answer
-    gone = set(message["removed"])
-    rows = _patched(document["rows"], gone, message["at"], message["rows"])
-    grouping = _patched(document["grouping"], gone, message["at"], message["grouping"])
-    return {**answer, "rows": rows, "grouping": grouping, "elapsed_ms": message.get("elapsed_ms", 0.0)}
-
-
-def _patched(before: Sequence[Any], gone: set[int], at: Sequence[int], put: Sequence[Any]) -> list[Any]:
-    kept = iter([each for place, each in enumerate(before) if place not in gone])
-    new = dict(zip(at, put, strict=True))
-    size = len(before) - len(gone) + len(new)
-    return [new[place] if place in new else next(kept) for place in range(size)]
+        return repr(self._twin)

@@ -17,6 +17,7 @@ from heapq import heappop, heappush
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from app_framework._internal.row_json import include_index
 from app_framework.client.errors import AnswerWarning, MissingLibraryError
 from app_framework.client.text import ROLLED_UP
 
@@ -81,7 +82,7 @@ def read_arrow(stream: bytes) -> pyarrow.Table:
 def write_arrow(rows: object) -> bytes:
     """Return a table or a data frame as an Arrow IPC stream, without the unnamed index of pandas."""
     arrow = _library("pyarrow", "Arrow tables")
-    table, sink = arrow.table(rows), arrow.BufferOutputStream()
+    table, sink = arrow.table(include_index(rows)), arrow.BufferOutputStream()
     table = table.drop_columns([name for name in table.column_names if name.startswith("__index_level_")])
     with arrow.ipc.new_stream(sink, table.schema) as writer:
         writer.write_table(table)

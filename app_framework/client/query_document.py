@@ -6,10 +6,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import date, datetime, time
 from decimal import Decimal
-from typing import Any, NoReturn, TypeAlias
+from typing import Any, Literal, NoReturn, TypeAlias, TypedDict
 from uuid import UUID
 
 Names: TypeAlias = str | Iterable[str]
@@ -20,6 +20,31 @@ Order: TypeAlias = str | Mapping[str, Any] | Iterable[str | Mapping[str, Any]]
 
 Where: TypeAlias = Mapping[str, Any]
 """A filter for each level or hierarchy."""
+
+Totals: TypeAlias = Literal["none", "grand", "all"]
+
+
+class ReadOptions(TypedDict, total=False):
+    """The further fields of a query and of a drillthrough. None leaves a field out."""
+
+    any: Sequence[Where] | None
+    define: Mapping[str, Any] | None
+    time_zone: str | None
+    branch: str | None
+    version: int | Mapping[str, int] | None
+    min_version: Mapping[str, int] | None
+    timeout: float | str | None
+
+
+class CubeQueryOptions(ReadOptions, total=False):
+    """The further fields of a query."""
+
+    having: Where | None
+    all_members: Names | None
+    top: Mapping[str, Any] | None
+    offset: int | None
+    unavailable: Literal["fail", "partial"] | None
+
 
 SHOWN_CHARS_MAX = 80
 

@@ -32,6 +32,7 @@ from dataclasses import dataclass
 
 from app_framework.database.errors import ResultTooLargeError
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, with_near
+from app_framework.olap.errors import WriteRefusedError as WriteRefusedError
 
 MEMBERS_SHOWN_MAX = 5
 
@@ -223,17 +224,6 @@ class RulesUnfitError(ServiceUnavailableError):
             f"The rules of cube {self.cube!r} do not fit its data cubes, so your access cannot be determined."
             " Administrators can find the reason in this node's log and health details."
         )
-
-
-@dataclass(eq=False)
-class WriteRefusedError(UserError):
-    """Raised when a forwarded write is refused."""
-
-    sentence: str
-    code: str = "INVALID_REQUEST"
-
-    def __str__(self) -> str:
-        return self.sentence
 
 
 @dataclass(eq=False)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.features import ClusterFeatures
+from app_framework.client.cube_writes import CubeWrite
 from app_framework.cluster.store.records import change_record
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.discovery.description import (
@@ -451,6 +452,11 @@ class QueryCube:
     ) -> CubeCommit:
         """Delete the rows that match all filters on every node with the table, or only on `node`. See `insert`."""
         return await CubeWriter(self._started.registry).write(TableWrite.of_filters(table, where, branch), node)
+
+    async def _forward_write(self, write: CubeWrite, body: bytes) -> CubeCommit:
+        """Carry out an encoded write of `AsyncCube`."""
+        forwarded = TableWrite(write.table, write.branch, write.format, body)
+        return await CubeWriter(self._started.registry).write(forwarded, write.node)
 
     # -- for other packages --------------------------------------------------------------------------------------------
 

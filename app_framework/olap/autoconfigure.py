@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import ClassVar
+from typing import TYPE_CHECKING, ClassVar
 
+from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
     ApplicationContext,
     ConfigProblem,
@@ -40,6 +41,14 @@ from app_framework.olap.modeler import ModelChange, Modeler
 from app_framework.olap.planner.rewrites import Rewrites
 from app_framework.olap.properties import OlapProperties
 from app_framework.security.cube_rules import CubeRules
+
+if TYPE_CHECKING:
+    from app_framework.client.async_cubes import AsyncCubes
+    from app_framework.client.cubes import Cubes
+    from app_framework.olap.node_cubes import NodeCubeAccess
+
+if not TYPE_CHECKING:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 _log = logging.getLogger(__name__)
 
@@ -199,6 +208,31 @@ class OlapAutoConfiguration:
             sources=sources,
             rules=rules,
         )
+
+    @bean(on_component(Manager))
+    async def node_cube_access(
+        self, manager: Manager, properties: OlapProperties, context: ApplicationContext
+    ) -> AsyncIterator[NodeCubeAccess]:
+        """The connection of `AsyncCubes` and `Cubes` with the manager."""
+        from app_framework.olap.node_cubes import Followers, NodeCubeAccess
+
+        followers = Followers(manager, properties.olap.follow.max_rows, properties.olap.follow.pace.total_seconds())
+        yield NodeCubeAccess(manager, context.node_name, followers)
+        await followers.close()
+
+    @bean(on_component(Manager), on_missing_component("app_framework.client.async_cubes:AsyncCubes"))
+    def node_async_cubes(self, access: NodeCubeAccess) -> AsyncCubes:
+        """The cubes for coroutines."""
+        from app_framework.olap.node_cubes import NodeAsyncCubes
+
+        return NodeAsyncCubes(access)
+
+    @bean(on_component(Manager), on_missing_component("app_framework.client.cubes:Cubes"))
+    def node_cubes(self, access: NodeCubeAccess) -> Cubes:
+        """The cubes for ordinary functions."""
+        from app_framework.olap.node_cubes import NodeCubes
+
+        return NodeCubes(access)
 
     @bean(on_component(Manager))
     async def cubes_endpoint(self, manager: Manager, environment: Environment, events: Events) -> CubesEndpoint:

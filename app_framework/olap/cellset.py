@@ -11,6 +11,7 @@ from datetime import UTC, datetime, tzinfo
 from typing import Literal
 
 from app_framework._internal.time_zones import load_zone
+from app_framework.client.access.json_answer import JsonAnswer
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.rows import Row
 from app_framework.olap.model.expressions import Format, read_format
@@ -47,7 +48,7 @@ class CellColumn:
         return document if self.role == "level" and not self.format else {**document, "format": self.format}
 
 
-class CellSet:
+class CellSet(JsonAnswer):
     """The answer to a `CubeQuery`.
 
     It keeps either rows or columns, as received, and converts them when the other form is first used.
@@ -140,6 +141,9 @@ class CellSet:
         if self.left_out:
             document["leftOut"] = dict(self.left_out)
         return {**document, "missing": list(self.missing)} if self.partial else document
+
+    def _to_document(self) -> dict[str, object]:
+        return self.to_dict()
 
     def to_csv(self) -> str:
         """Return the answer as CSV. A missing member is ``N/A``. Rolled-up members and missing numbers are empty."""

@@ -200,3 +200,14 @@ class IncompleteAnswerError(ServiceUnavailableError):
 
     def __str__(self) -> str:
         return f"{describe_marks(self.missing)} {self.action}"
+
+
+@dataclass(eq=False)
+class WriteRefusedError(UserError):
+    """Raised when a write through a cube is refused."""
+
+    sentence: str
+    code: str = "INVALID_REQUEST"
+
+    def __str__(self) -> str:
+        return self.sentence

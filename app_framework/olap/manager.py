@@ -169,6 +169,10 @@ class Manager:
         origins = self._modeler.origins if self._modeler is not None else {}
         return tables_behind(found.model, origins) if isinstance(found, Cube) else set()
 
+    def _is_distributed(self, cube: str) -> bool:
+        """Return whether a cube of this node is a part of a larger one."""
+        return "application" in self._about(cube)
+
     def explain_rules(self, cube: str, principal: Principal) -> dict[str, object]:
         """Return what a user would see of a cube, and the meaning of each rule for this user. It is for administrators.
 

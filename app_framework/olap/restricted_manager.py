@@ -67,6 +67,9 @@ class ReadableManager(Manager):
     async def _exchange(self, change: Callable[[Modeler], tuple[list[Catalog], ModelChange]]) -> ModelChange:
         return await self._whole._exchange(change)
 
+    def _is_distributed(self, cube: str) -> bool:
+        return self._whole._is_distributed(cube)
+
     def _about(self, cube: str) -> dict[str, object]:
         """Leave out what other sources know about the whole cube."""
         return {} if self.restricts(cube) else self._whole._about(cube)

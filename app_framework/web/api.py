@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import fastapi
 from fastapi import APIRouter, FastAPI
+from fastapi.encoders import encoders_by_class_tuples
 from fastapi.exceptions import RequestValidationError
 from fastapi.routing import iter_route_contexts
 from starlette.applications import Starlette
@@ -21,6 +22,7 @@ from starlette.routing import BaseRoute, Match, Router
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from app_framework._internal.error_monitors import find_recording_span
+from app_framework._internal.json_values import DocumentAnswer, encode_answer
 from app_framework.boot import ApplicationContext
 from app_framework.errors import near_matches
 from app_framework.web.app import Direct, Later
@@ -49,6 +51,9 @@ if TYPE_CHECKING:
 
 UNVERSIONED = "unversioned"
 """The version in the API documentation if `app.version` is not set."""
+
+# For a route without a return type, FastAPI would send the attributes of an answer, or take its rows for a dictionary.
+encoders_by_class_tuples[encode_answer] = (DocumentAnswer,)
 
 
 def build_api(

@@ -9,10 +9,10 @@ from __future__ import annotations
 import math
 import re
 import sys
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Annotated, Any, cast
 from urllib.parse import quote
 
 from pydantic import Field
@@ -24,6 +24,7 @@ from starlette.websockets import WebSocket
 from typing_extensions import TypedDict
 
 from app_framework._internal.error_codes import CODES as CODES
+from app_framework._internal.problems import Mistake as Mistake, list_mistakes, merge_mistakes, read_facts, read_mistake
 from app_framework.errors import FrameworkError, UserError, did_you_mean
 from app_framework.security import Role
 from app_framework.web.encoding import dumps, loads
@@ -32,7 +33,6 @@ from app_framework.web.errors import BodyTooLargeError
 if TYPE_CHECKING:
     from fastapi.exceptions import RequestValidationError
 
-Text = TypeVar("Text", str, str | None)
 PROBLEM_JSON = "application/problem+json"
 
 
@@ -63,36 +63,14 @@ class Facts(TypedDict, total=False):
     ]
 
 
-FACTS = tuple(Facts.__annotations__)
-
-# Domain errors do not know the path parameter that contained the unknown name.
-_PATH_FIELDS = {"UNKNOWN_CUBE": "cube", "UNKNOWN_TABLE": "table"}
 # Several codes share a status. The first one in the table is used for it.
 _HTTP_CODES = {status: code for code, (status, _) in reversed(list(CODES.items()))}
 RETRY_AFTER_S = 1.0
 WEBSOCKET_REFUSED = 1008
 """The code with which a WebSocket is closed because of a policy (RFC 6455)."""
 
-DETAIL_CHARS_MAX = 10_000
-FIELD_CHARS_MAX = 1_000
-"""The most characters of a client's own text that an answer repeats."""
-
 CHALLENGES = ('Basic realm="app-framework", charset="UTF-8"', "Bearer")
 """The login methods, each in a header of its own. Chromium shows its login dialog only if Basic has its own header."""
-
-
-@dataclass(frozen=True, slots=True)
-class Mistake:
-    """One entry of a problem's `errors`."""
-
-    code: str  # a code of `CODES`
-    detail: str  # what is wrong and what to do
-    field: str | None = None  # the place in the request, as the client wrote it
-    near: tuple[str, ...] = ()  # similar names that the client may have meant
-
-    def as_json(self) -> dict[str, object]:
-        """Return the entry as JSON."""
-        return {"code": self.code, "field": self.field, "detail": self.detail, "near": list(self.near)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +80,7 @@ class Problem:
     code: str  # a code of `CODES`
     detail: str  # the sentence for this case
     errors: tuple[Mistake, ...] = ()  # the single mistakes, at least one
-    facts: Mapping[str, object] = field(default_factory=dict)  # further fields from the error, see `FACTS`
+    facts: Mapping[str, object] = field(default_factory=dict)  # further fields from the error, see `Facts`
     status: int = 0  # the HTTP status, by default that of the code
     headers: Mapping[str, str] = field(default_factory=dict)  # further response headers, such as ``Allow``
     challenges: tuple[str, ...] = ()  # the login methods that the client can use
@@ -188,8 +166,8 @@ def problem_of(error: BaseException) -> Problem:
     code = getattr(error, "code", "INTERNAL")
     if isinstance(error, UserError) or (isinstance(error, FrameworkError) and code != "INTERNAL"):
         if re.fullmatch("[45][0-9][0-9]", str(code)):  # the error of another NATS service
-            return Problem(code_of_status(int(code)), _mistake(error, code).detail, status=int(code))
-        return _of_own(error, code)
+            return Problem(code_of_status(int(code)), read_mistake(error, code).detail, status=int(code))
+        return _of_own(error)
     return Problem("INTERNAL", "Internal error. Search the node's log for this request id.")
 
 
@@ -198,45 +176,12 @@ def code_of_status(status: int) -> str:
     return _HTTP_CODES.get(status, "INVALID_REQUEST" if status < 500 else "INTERNAL")
 
 
-def merge(mistakes: Iterable[Mistake]) -> Problem:
-    """Return one problem for several mistakes, with their common code, or INVALID_QUERY if the codes differ."""
-    found = tuple(mistakes)
-    codes = {mistake.code for mistake in found}
-    code = codes.pop() if len(codes) == 1 else "INVALID_QUERY"
-    return Problem(code, _joined([mistake.detail for mistake in found]), found)
-
-
-def _joined(details: Sequence[str]) -> str:
-    """Join several sentences.
-
-    >>> _joined(["no measure 'ride'.", "no level 'yeer'."])
-    "no measure 'ride'; no level 'yeer'."
-    """
-    *before, last = details
-    return "; ".join([*(detail.removesuffix(".") for detail in before), last])
-
-
-def _of_own(error: BaseException, code: str) -> Problem:
-    facts = {name: getattr(error, name) for name in FACTS if getattr(error, name, None) is not None}
-    parts = getattr(error, "problems", ()) or getattr(error, "errors", ()) or (error,)
-    problem = merge(_mistake(part, code) for part in parts)
-    challenges = CHALLENGES if problem.code == "UNAUTHENTICATED" else ()
+def _of_own(error: BaseException) -> Problem:
+    mistakes = list_mistakes(error)
+    code, detail = merge_mistakes(mistakes)
+    challenges = CHALLENGES if code == "UNAUTHENTICATED" else ()
     retry_after_s = getattr(error, "retry_after_s", RETRY_AFTER_S)
-    return replace(problem, facts=facts, challenges=challenges, retry_after_s=retry_after_s)
-
-
-def _mistake(part: object, code: str) -> Mistake:
-    """Convert an error, or a value that describes one, to a `Mistake`."""
-    return Mistake(
-        code=getattr(part, "code", code),
-        detail=_clipped(getattr(part, "detail", None) or str(part), DETAIL_CHARS_MAX),
-        field=_clipped(getattr(part, "field", None) or _PATH_FIELDS.get(getattr(part, "code", code)), FIELD_CHARS_MAX),
-        near=tuple(getattr(part, "near", ())),
-    )
-
-
-def _clipped(text: Text, most: int) -> Text:
-    return f"{text[:most]}…" if text is not None and len(text) > most else text
+    return Problem(code, detail, mistakes, read_facts(error), challenges=challenges, retry_after_s=retry_after_s)
 
 
 def _of_validation(error: RequestValidationError) -> Problem:

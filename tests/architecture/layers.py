@@ -35,13 +35,13 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
     "messaging": ("security",),
     "database": ("backup",),
     "cluster": ("messaging", "security"),
-    "olap": ("database", "security"),
+    "olap": ("client", "database", "security"),
     "feeds": ("database", "messaging", "olap"),
     "inference": ("database", "olap"),
     "storage": ("cluster",),
     "documents": ("backup", "client", "cluster", "database", "messaging", "security", "storage"),
-    "tables": ("backup", "cluster", "database", "documents", "messaging", "storage"),
-    "distribution": ("backup", "cluster", "database", "messaging", "olap", "security"),
+    "tables": ("backup", "client", "cluster", "database", "documents", "messaging", "storage"),
+    "distribution": ("backup", "client", "cluster", "database", "messaging", "olap", "security"),
     "sql": ("database",),
     "outbox": ("messaging", "sql"),
     "engines": ("database", "olap"),
@@ -88,7 +88,7 @@ ALONE = ("client",)
 ALONE_MAY_IMPORT = (
     "errors",
     *(f"_internal.{name}" for name in ("background", "deprecation", "format", "json_text", "lazy_exports", "loopback")),
-    *("_internal.marks", "_internal.row_json"),  # the client words marks and encodes rows as nodes do
+    *(f"_internal.{name}" for name in ("json_values", "marks", "problems", "row_json")),  # they are as on nodes
 )
 """The modules that they may import."""
 
@@ -158,7 +158,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "*.properties",
         "client.documents.models",
     ),
-    "pydantic_core": ("boot", "web"),
+    "pydantic_core": ("boot", "client.access.json_answer", "web"),
     "pyiceberg": ("database.lakes.iceberg",),
     "pytest": ("testing.pytest_plugin", "testing.pytest_shrinking"),
     "sqlglot": ("engines",),

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import signal
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from decimal import Decimal
 from pathlib import Path
 
@@ -92,16 +93,17 @@ def test_mistakes_are_told(client: Client) -> None:
     assert (unknown.value.status, unknown.value.near) == (404, ("till",))
 
 
-def test_an_answer_is_new_when_other_data_is_missing(client: Client) -> None:
+def test_an_answer_is_new_when_other_data_is_missing(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     """Also if its rows are the same."""
+    view = {**json.loads(client.cubes["till"].ask("query", {"measures": ["sold"]})), "type": "view"}
+
+    async def receive(_: object) -> AsyncIterator[str]:
+        for text in ("", *map(json.dumps, (view, view, {**view, "leftOut": {"sales": 2}}))):
+            yield text
+
+    monkeypatch.setattr("app_framework.client.access.http_stream.AnswerStream._received", receive)
     with client.cubes["till"].follow(["sold"]) as follow:
-        answer = next(follow)
-        view = {**follow._document, "type": "view"}
-        assert not follow._read(view)
-        assert follow._read({**view, "leftOut": {"sales": 2}})
-        assert follow.answer is not answer
-        assert follow.answer is not None
-        assert follow.answer.left_out == {"sales": 2}
+        assert [next(follow).left_out, next(follow).left_out] == [{}, {"sales": 2}]
 
 
 def test_a_node_that_restarts_is_waited_for(

@@ -1,4 +1,4 @@
-"""Routes of `/cubes/{cube}/tables`, which forward writes to the nodes with the rows.
+"""Routes of `/cubes/{cube}/tables`, which commit on this node, or forward writes to the nodes with the rows.
 
 curl -X POST http://localhost:8080/cubes/world/tables/rates/rows -d '{"currency": "USD", "rate": 0.93}'
 """
@@ -8,13 +8,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from dataclasses import asdict, replace
-from typing import Annotated
+from typing import Annotated, NotRequired
 
 from fastapi import APIRouter, Depends, Path, Query
 from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
+from app_framework.boot import ApplicationContext
 from app_framework.database.http.body_formats import charset, read_format
 from app_framework.database.http.routes import (
     BODY_FORMATS,
@@ -22,16 +23,20 @@ from app_framework.database.http.routes import (
     ROWS,
     BranchChoice,
     Delete,
+    OnErrorChoice,
     TableName,
     body_file,
     check_file,
+    delete_rows,
     find_unpacked_max,
+    insert_rows,
 )
 from app_framework.database.versions.branches import MASTER
-from app_framework.distribution import Distribution, NotDistributedError
+from app_framework.distribution import Distribution
 from app_framework.distribution.writing.cube_writer import CubeWriter
 from app_framework.distribution.writing.table_write import Caller, TableWrite
 from app_framework.olap import Manager
+from app_framework.olap.local_writes import check_local_write
 from app_framework.web.access import access_of, note_write, principal_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.encoding import dumps
@@ -40,47 +45,55 @@ from app_framework.web.openapi import JSON, about, answers
 from app_framework.web.properties import ServerProperties
 from app_framework.web.request_body import JsonBody
 
-QueryCubeName = Annotated[str, Path(description="The name of a query cube.")]
+CubeName = Annotated[str, Path(description="The name of a query cube, or of a cube that is not distributed.")]
 NewOwner = Annotated[str | None, Query(description="The node for facts without an owner, and for `local-tables`.")]
 OnlyNode = Annotated[str | None, Query(description="The only node on which rows are deleted.")]
 _CODES = ("UNKNOWN_CUBE", "CONFLICT", "PARTLY_WRITTEN")
 
 
 class CubeCommit(TypedDict):
-    """A change of a table on several nodes."""
+    """A change of a table on one or several nodes."""
 
     table: str
     rows: Annotated[int, about("Number of inserted rows, or of the rows that all nodes together have deleted.")]
     versions: Annotated[dict[str, int], about("The version of each node with the change, for `min-version`.")]
+    version: NotRequired[Annotated[int, about("Of a cube that is not distributed: the version with the change.")]]
+    rejected: NotRequired[Annotated[int, about("With `on-error=reject`: number of rows that were left out.")]]
+    rejects: NotRequired[Annotated[str | None, about("The file of the node that has them.")]]
 
 
 def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> None:
     """Add the routes. `find` returns the distributed cubes of this node, or None if there are none."""
 
-    def open_writer(cube: str) -> CubeWriter:
+    def open_writer(cube: str) -> CubeWriter | None:
         if (distribution := find()) is None or cube not in distribution.query_cubes:
-            raise NotDistributedError(cube, needed="query cube")
+            return None
         return CubeWriter(distribution.query_cubes[cube]._started.registry)
 
     @router.post("/cubes/{cube}/tables/{table}/rows", dependencies=[Depends(_check_rights)])
     @answers(CubeCommit, *ROW_CODES, *_CODES, "NO_OWNER", takes=ROWS, body_formats=BODY_FORMATS)
     async def insert_cube_rows(
-        cube: QueryCubeName,
+        cube: CubeName,
         table: TableName,
         request: Request,
         properties: Autowired[ServerProperties],
+        manager: Autowired[Manager],
+        context: Autowired[ApplicationContext],
         node: NewOwner = None,
         branch: BranchChoice = MASTER,
+        on_error: OnErrorChoice = "refuse",
     ) -> Response:
         """Insert facts on every node that holds their member, or rows of a joined table on every node that has it.
 
         It needs the rights of `/database/tables/{table}/rows`.
         """
+        if (writer := open_writer(cube)) is None:
+            database = check_local_write(manager, cube, table, node).database
+            return await insert_rows(table, request, database, properties, context, on_error, branch)
         content_type, unpacked_max = request.headers.get("content-type", ""), find_unpacked_max(properties)
         row_format = read_format(content_type, request.headers.get("content-encoding", ""))
         write = TableWrite(table, branch, row_format, encoding=charset(content_type), unpacked_max=unpacked_max)
-        writer = open_writer(cube)
-        if request.query_params.get("on-error", "refuse") != "refuse":
+        if on_error != "refuse":
             raise InvalidBodyError(
                 f"a query cube takes all rows or none; {write.path} can reject some", field="on-error"
             )
@@ -92,10 +105,12 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
     @router.post("/cubes/{cube}/tables/{table}/delete", dependencies=[Depends(_check_rights)])
     @answers(CubeCommit, "INVALID_QUERY", "UNKNOWN_BRANCH", "UNKNOWN_TABLE", *_CODES)
     async def delete_cube_rows(
-        cube: QueryCubeName,
+        cube: CubeName,
         table: TableName,
         body: JsonBody[Delete],
         request: Request,
+        manager: Autowired[Manager],
+        context: Autowired[ApplicationContext],
         node: OnlyNode = None,
         branch: BranchChoice = MASTER,
     ) -> Response:
@@ -103,8 +118,11 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
 
         It needs the rights of `/database/tables/{table}/delete`.
         """
+        if (writer := open_writer(cube)) is None:
+            database = check_local_write(manager, cube, table, node).database
+            return await delete_rows(table, body, request, database, context, branch)
         write = TableWrite.of_filters(table, body.where, branch)
-        return await _forward(request, open_writer(cube), write, node)
+        return await _forward(request, writer, write, node)
 
 
 async def _check_rights(request: Request, manager: Autowired[Manager]) -> None:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from operator import itemgetter
 from typing import TYPE_CHECKING
 
+from app_framework.client.cube_writes import CubeCommit as CubeCommit
 from app_framework.database.errors import InvalidRowsError, UnknownTableError
 from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
@@ -43,21 +44,6 @@ if TYPE_CHECKING:
 STEP_S = 60.0
 """The time in which a node that sends heartbeats must carry out a step."""
 LONG_ROWS = 20_000
-
-
-@dataclass(frozen=True, slots=True)
-class CubeCommit:
-    """The result of a write to a query cube.
-
-    Args:
-        table: the name of the table.
-        rows: the number of inserted rows, or of the rows that all nodes together have deleted.
-        versions: the version of each node that has the change. Pass it as `min_version` to a query on another node.
-    """
-
-    table: str
-    rows: int
-    versions: Mapping[str, int]
 
 
 @dataclass(frozen=True, slots=True)

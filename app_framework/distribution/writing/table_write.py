@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Literal, TypeVar
 
-from app_framework._internal.row_json import write_values
+from app_framework._internal.row_json import include_index, write_values
 from app_framework.database.errors import RowProblem
 from app_framework.database.files.formats import FileFormat
 from app_framework.database.model.columns import is_arrow
@@ -66,7 +66,7 @@ class TableWrite:
     def of_rows(table: str, rows: Iterable[Mapping[str, object]] | ArrowStream, branch: str) -> TableWrite:
         """Return the insert of rows."""
         if is_arrow(rows):
-            return TableWrite(table, branch, "arrow", write_ipc(rows))
+            return TableWrite(table, branch, "arrow", write_ipc(include_index(rows)))
         return TableWrite(table, branch, "json", write_values(rows).encode())
 
     @staticmethod

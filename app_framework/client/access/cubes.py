@@ -1,0 +1,63 @@
+"""The operations on cubes that a remote client and a node each implement."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import AsyncGenerator, Sequence
+from typing import TYPE_CHECKING, Any
+
+from app_framework.client.access.modes import Access
+
+if TYPE_CHECKING:
+    from app_framework.client.answer import Answer, CellRows
+    from app_framework.client.cube_writes import CubeCommit, CubeWrite
+    from app_framework.client.description import Document
+    from app_framework.client.distribution import CubeDistribution
+    from app_framework.client.errors import ProblemError
+
+ARROW = "application/vnd.apache.arrow.stream"
+XLSX = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
+
+
+class CubeAccess(Access, ABC):
+    """Reads and writes cubes. Queries are the documents of the HTTP API, and refusals are a `ProblemError`."""
+
+    @abstractmethod
+    async def describe(self, cube: str | None, /, *, for_display: bool = False) -> dict[str, Any]:
+        """Return the description of a cube, or of all catalogs. A display waits less for it than a query."""
+
+    @abstractmethod
+    async def query(self, cube: str, query: Document, /) -> Answer:
+        """Answer a query."""
+
+    @abstractmethod
+    async def query_all(self, queries: Sequence[Document], /) -> list[Answer | ProblemError]:
+        """Answer queries that each name their ``cube``."""
+
+    @abstractmethod
+    async def drillthrough(self, cube: str, cell: Document, /) -> CellRows:
+        """Return the rows that a cell counts."""
+
+    @abstractmethod
+    async def export(self, cube: str, endpoint: str, query: Document, accept: str | None, /) -> tuple[bytes, str]:
+        """Return an encoded answer, and why it is partial if its format cannot say so."""
+
+    @abstractmethod
+    async def list_members(self, cube: str, wanted: Document, /) -> Document:
+        """Return the ``members`` of a level, and their marks."""
+
+    @abstractmethod
+    async def write(self, cube: str, write: CubeWrite, /) -> CubeCommit:
+        """Insert or delete rows. Later queries through this access see the change."""
+
+    @abstractmethod
+    def follow(self, cube: str, query: Document, /) -> AsyncGenerator[Answer | Exception | None, None]:
+        """Yield None once a continuous query is accepted, then its answers and lasting failures. It runs in `loop`."""
+
+    @abstractmethod
+    def open_distribution(self, cube: str, /) -> CubeDistribution:
+        """Return the administration of a distributed cube."""
+
+    def link_studio(self, cube: str, /) -> str:
+        """Return the address of a cube's page, or an empty text."""
+        return ""

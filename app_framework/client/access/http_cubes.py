@@ -1,0 +1,127 @@
+"""The cubes of a remote node."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncGenerator, Sequence
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any
+from urllib.parse import quote, urlencode
+
+from app_framework._internal.format import seconds_of
+from app_framework.client.access.cubes import ARROW, CubeAccess
+from app_framework.client.access.http_stream import AnswerStream
+from app_framework.client.access.modes import over_http
+from app_framework.client.answer import Answer, CellRows
+from app_framework.client.background_loop import BACKGROUND
+from app_framework.client.cube_writes import CubeCommit, CubeWrite, WrittenVersions
+from app_framework.client.description import Document
+from app_framework.client.distribution import CubeDistribution
+from app_framework.client.errors import ProblemError, problem_error
+
+if TYPE_CHECKING:
+    from app_framework.client.client import Client
+
+TRAVEL_S = 5.0
+"""Seconds to wait for an answer beyond the time limit of the node."""
+
+DISPLAY_S = 3.0
+"""Seconds to wait for the description of a cube that a shell or notebook shows."""
+
+
+class HttpCubeAccess(CubeAccess):
+    """Sends the requests for cubes through a client."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._written = WrittenVersions()
+
+    @property
+    def place(self) -> str:
+        """The URL of the node that gets the next request."""
+        return self._client.url
+
+    @property
+    def loop(self) -> asyncio.AbstractEventLoop:
+        """The event loop of all clients."""
+        return BACKGROUND.loop
+
+    @over_http
+    def describe(self, cube: str | None, /, *, for_display: bool = False) -> dict[str, Any]:
+        """Request a description."""
+        path = "/cubes" if cube is None else _path_of(cube)
+        found: dict[str, Any] = self._client.get_json(path, timeout_s=DISPLAY_S if for_display else None)
+        return found
+
+    @over_http
+    def query(self, cube: str, query: Document, /) -> Answer:
+        """Send a query."""
+        return Answer.of_json(self._post(cube, "query", query, None)[0])
+
+    @over_http
+    def query_all(self, queries: Sequence[Document], /) -> list[Answer | ProblemError]:
+        """Send several queries in one request."""
+        limit_s = max(map(self._find_time_limit_s, queries), default=None)
+        sent = [self._written.require(str(each.get("cube")), each) for each in queries]
+        body = self._client.post("/cubes/query", sent, replaces=True, timeout_s=limit_s)
+        return [
+            problem_error(f"{self.place}/cubes/query", int(each["status"]), each) if "code" in each else Answer(each)
+            for each in json.loads(body, parse_float=Decimal)
+        ]
+
+    @over_http
+    def drillthrough(self, cube: str, cell: Document, /) -> CellRows:
+        """Send a drillthrough."""
+        return CellRows.of_json(self._post(cube, "drillthrough", cell, None)[0])
+
+    @over_http
+    def export(self, cube: str, endpoint: str, query: Document, accept: str | None, /) -> tuple[bytes, str]:
+        """Request an answer in a media type."""
+        return self._post(cube, endpoint, query, accept)
+
+    @over_http
+    def list_members(self, cube: str, wanted: Document, /) -> Document:
+        """Request the members of a level."""
+        sent = self._written.require(cube, wanted)
+        if "min-version" in sent:
+            sent["min-version"] = json.dumps(sent["min-version"])
+        found: Document = self._client.get_json(f"{_path_of(cube)}/members?{urlencode(sent)}")
+        return found
+
+    @over_http
+    def write(self, cube: str, write: CubeWrite, /) -> CubeCommit:
+        """Send a write, and remember its versions for the next queries."""
+        wanted = urlencode({"branch": write.branch} | ({} if write.node is None else {"node": write.node}))
+        path = f"{_path_of(cube)}/tables/{quote(write.table, safe='')}/{'rows' if write.format else 'delete'}?{wanted}"
+        body = write.encode() if write.format else b'{"where":%b}' % write.encode()
+        done = self._client.post_json(path, body, headers={"Content-Type": ARROW} if write.format == "arrow" else {})
+        if "version" not in done:  # a cube on one node always sees its own commits
+            self._written.note(cube, write.branch, done["versions"])
+        return CubeCommit(write.table, done["rows"], done["versions"])
+
+    def follow(self, cube: str, query: Document, /) -> AsyncGenerator[Answer | Exception | None, None]:
+        """Follow a query over a WebSocket."""
+        return AnswerStream(self._client, f"{_path_of(cube)}/stream", self._written.require(cube, query)).read()
+
+    def open_distribution(self, cube: str, /) -> CubeDistribution:
+        """Return the distribution of a cube on the node that the client was created with."""
+        return CubeDistribution(self._client, _path_of(cube))
+
+    def link_studio(self, cube: str, /) -> str:
+        """Return the address of a cube's page."""
+        return f"{self.place}/studio{_path_of(cube)}"
+
+    def _post(self, cube: str, endpoint: str, query: Document, accept: str | None) -> tuple[bytes, str]:
+        if endpoint in ("query", "explain", "drillthrough"):
+            query = self._written.require(cube, query)
+        return self._client._query(f"{_path_of(cube)}/{endpoint}", query, accept, self._find_time_limit_s(query))
+
+    def _find_time_limit_s(self, query: Document) -> float:
+        """Return the seconds to wait for an answer: those of the client, or more if the query has more time."""
+        seconds = seconds_of(query.get("timeout"))
+        return max(self._client.timeout_s, seconds + TRAVEL_S) if seconds else self._client.timeout_s
+
+
+def _path_of(cube: str) -> str:
+    return f"/cubes/{quote(cube, safe='')}"

@@ -1,0 +1,130 @@
+"""The answers of a continuous query, read from the WebSocket of any node that answers."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from contextlib import aclosing
+from copy import copy
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any
+
+import httpx
+
+from app_framework.client.answer import Answer
+from app_framework.client.continued_stream import continued
+from app_framework.client.errors import AnswerLostError, MissingLibraryError, problem_error
+from app_framework.client.failover import Attempt, NodeFailedError, Request, error_of
+from app_framework.client.query_document import plain
+from app_framework.errors import ServiceUnavailableError
+
+if TYPE_CHECKING:
+    from websockets.asyncio.client import ClientConnection
+
+    from app_framework.client.client import Client
+
+OPEN_S = 10.0
+"""Seconds to wait for a connection before the next node is tried."""
+
+_ID = "1"
+
+
+class AnswerStream:
+    """One continuous query. If the connection is lost, it is registered again."""
+
+    def __init__(self, client: Client, path: str, query: Mapping[str, Any]) -> None:
+        self._client = client
+        self._path = path
+        self._query = query
+
+    async def read(self) -> AsyncGenerator[Answer | Exception | None, None]:
+        """Yield what `CubeAccess.follow` describes. Message types of newer nodes are skipped."""
+        document: dict[str, Any] = {}
+        answer: Answer | None = None
+        async with aclosing(continued(f"continuous query {self._path}", self._received)) as texts:
+            async for text in texts:
+                match message := json.loads(text or "null", parse_float=Decimal):
+                    case None:
+                        yield None
+                    case {"type": "problem", "retrying": False, "problem": problem}:
+                        yield problem_error(self._client.url + self._path, int(problem["status"]), problem)
+                    case {"type": "view" | "changes" as kind}:
+                        document = message if kind == "view" else document | changed(document, message)
+                        yield (answer := Answer(document))
+                    case {"type": "seen", "versions": versions} if answer is not None:
+                        answer = copy(answer)
+                        answer.versions = versions
+                        yield answer
+
+    async def _received(self) -> AsyncGenerator[str, None]:
+        """Send the query to the first node that answers, and yield its messages after an empty one.
+
+        Raises:
+            UnreachableError: if no node answers.
+            ProblemError: if a node refuses the query, or if no node can answer now.
+            AnswerLostError: if the connection is lost.
+        """
+        try:
+            from websockets.exceptions import ConnectionClosed
+        except ModuleNotFoundError:
+            raise MissingLibraryError("websockets", "continuous queries") from None
+        socket = await self._client._failover.try_nodes(Request("GET", self._path), self._connected)
+        try:
+            await socket.send(json.dumps({"type": "register", "id": _ID, "query": self._query}, default=plain))
+            yield ""
+            while True:
+                yield str(await socket.recv())
+        except ConnectionClosed as error:
+            raise AnswerLostError(self._path, str(error)) from None
+        finally:
+            await socket.close()
+
+    async def _connected(self, attempt: Attempt) -> ClientConnection:
+        from websockets.asyncio.client import connect
+        from websockets.exceptions import InvalidStatus, WebSocketException
+
+        url, authorization = attempt.url + self._path, self._client.authorization
+        try:
+            return await connect(
+                url.replace("http", "ws", 1),
+                additional_headers={"Authorization": authorization} if authorization else {},
+                open_timeout=OPEN_S,
+                max_size=None,
+                proxy=None,
+                ssl=self._client.tls if url.startswith("https") else None,
+            )
+        except InvalidStatus as error:
+            found = error.response
+            answer = httpx.Response(found.status_code, content=bytes(found.body), request=httpx.Request("GET", url))
+            problem = error_of(answer)
+            # This node may be starting or behind a proxy, and another one, or the same one later, may answer.
+            if isinstance(problem, ServiceUnavailableError):
+                raise NodeFailedError.by(problem) from None
+            if problem.status >= 500:
+                raise NodeFailedError(problem.detail) from None
+            raise problem from None
+        except (OSError, WebSocketException) as error:  # a timeout is an OSError
+            raise NodeFailedError(str(error) or "it does not answer in time") from None
+
+
+def changed(document: Mapping[str, Any], message: Mapping[str, Any]) -> dict[str, Any]:
+    """Return an answer after a change: rows are removed by their old positions and inserted at their new ones.
+
+    >>> before = {"rows": [["cup", 1], ["tea", 2]], "grouping": [0, 0]}
+    >>> news = {"versions": {"till": 8}, "removed": [1], "at": [1, 2], "rows": [["pot", 1], ["tea", 3]],
+    ...         "grouping": [0, 0]}
+    >>> changed(before, news)["rows"]
+    [['cup', 1], ['pot', 1], ['tea', 3]]
+    """
+    answer = {"versions": message["versions"]}
+    gone = set(message["removed"])
+    rows = _patched(document["rows"], gone, message["at"], message["rows"])
+    grouping = _patched(document["grouping"], gone, message["at"], message["grouping"])
+    return {**answer, "rows": rows, "grouping": grouping, "elapsed_ms": message.get("elapsed_ms", 0.0)}
+
+
+def _patched(before: Sequence[Any], gone: set[int], at: Sequence[int], put: Sequence[Any]) -> list[Any]:
+    kept = iter([each for place, each in enumerate(before) if place not in gone])
+    new = dict(zip(at, put, strict=True))
+    size = len(before) - len(gone) + len(new)
+    return [new[place] if place in new else next(kept) for place in range(size)]

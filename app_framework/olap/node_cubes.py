@@ -1,0 +1,324 @@
+"""The cubes that components receive as `AsyncCubes` and `Cubes`. They call the manager, without HTTP.
+
+As in the manager, modules that only queries need are imported with the first query.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import math
+from collections.abc import AsyncGenerator, Iterable, Sequence
+from contextlib import closing
+from copy import copy
+from datetime import UTC
+from decimal import Decimal
+from functools import cached_property
+from importlib.util import find_spec
+from io import BytesIO
+from typing import TYPE_CHECKING, Any, NoReturn, Self
+
+from app_framework._internal import json_text
+from app_framework._internal.json_values import to_json_value
+from app_framework.client.access.cubes import ARROW, XLSX, CubeAccess
+from app_framework.client.access.modes import in_node
+from app_framework.client.answer import Answer, CellRows
+from app_framework.client.async_cubes import AsyncCubes
+from app_framework.client.cube_writes import CubeCommit, CubeWrite
+from app_framework.client.cubes import Cubes
+from app_framework.client.description import Document
+from app_framework.client.errors import MissingLibraryError, ProblemError
+from app_framework.client.text import missing_text
+from app_framework.errors import FrameworkError, UserError
+from app_framework.olap.errors import INVALID_REQUEST, QueryError, QueryProblem, WriteRefusedError
+from app_framework.olap.freshness import catch_up, list_marks, write_marks
+from app_framework.olap.local_writes import check_local_write
+
+if TYPE_CHECKING:
+    from app_framework.database.model.changes import Change
+    from app_framework.olap.cellset import CellSet
+    from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage
+    from app_framework.olap.execution.drillthrough import RowSet
+    from app_framework.olap.manager import Manager, Question
+    from app_framework.security.principal import Principal
+
+ROWS_IN_LOOP_MAX = 20_000
+"""Longer answers are converted in a thread, so that the node serves other requests meanwhile."""
+
+JSON, CSV = "application/json", "text/csv"
+_UNCHANGED = ("string", "int8", "int16", "int32", "int64", "uint", "decimal", "boolean")
+"""The types of columns whose values a client reads from JSON as the engine returns them."""
+
+
+class NodeAsyncCubes(AsyncCubes):
+    """The cubes of this node for coroutines."""
+
+    _access: NodeCubeAccess
+
+    def seen_by(self, principal: Principal | None) -> Self:
+        """Return the cubes under the rules for a user. Handlers of requests receive these."""
+        return type(self)(self._access.restrict(principal))
+
+
+class NodeCubes(Cubes):
+    """The cubes of this node for ordinary functions."""
+
+    _access: NodeCubeAccess
+
+    def seen_by(self, principal: Principal | None) -> Self:
+        """Return the cubes under the rules for a user. Handlers of requests receive these."""
+        return type(self)(self._access.restrict(principal))
+
+
+class NodeCubeAccess(CubeAccess):
+    """Reads and writes the cubes of a manager. Create it in the event loop of the node."""
+
+    def __init__(self, manager: Manager, node: str, followers: Followers) -> None:
+        self._whole = self._manager = manager
+        self._node = node
+        self._followers = followers
+        self._loop = asyncio.get_running_loop()
+
+    @property
+    def place(self) -> str:
+        """This node."""
+        return f"node {self._node!r}"
+
+    @property
+    def loop(self) -> asyncio.AbstractEventLoop:
+        """The event loop of the node."""
+        return self._loop
+
+    def restrict(self, principal: Principal | None) -> Self:
+        """Return the access to the parts of the cubes that a user may read."""
+        seen = copy(self)
+        seen._manager = self._manager.seen_by(principal)
+        return seen
+
+    async def describe(self, cube: str | None, /, *, for_display: bool = False) -> dict[str, Any]:
+        """Return a description. It waits for nothing, so blocking callers can have it in the event loop, too."""
+        access = self.with_mode(is_blocking=False) if asyncio._get_running_loop() is self._loop else self
+        return await access._describe(cube)
+
+    @in_node
+    async def _describe(self, cube: str | None) -> dict[str, Any]:
+        return dict(to_json_value(self._manager.discovery() if cube is None else self._manager.describe(cube)))
+
+    @in_node
+    async def query(self, cube: str, query: Document, /) -> Answer:
+        """Run a query."""
+        return await _convert_cells(await self._manager.query(cube, self._manager.read(cube, query)))
+
+    @in_node
+    async def query_all(self, queries: Sequence[Document], /) -> list[Answer | ProblemError]:
+        """Run several queries as one batch."""
+        answers: list[Answer | ProblemError] = []
+        for each in await self._manager.query_all([self._read_question(query) for query in queries]):
+            answer = self.convert_error(each) if isinstance(each, Exception) else await _convert_cells(each)
+            if not isinstance(answer, Answer | ProblemError):
+                raise answer
+            answers.append(answer)
+        refused = [each for each in answers if isinstance(each, ProblemError) and each.code == "OVERLOADED"]
+        if refused and len(refused) == len(answers):
+            raise refused[0]
+        return answers
+
+    def _read_question(self, query: Document) -> Question:
+        if not isinstance(cube := query.get("cube"), str):
+            return QueryError.of([QueryProblem(INVALID_REQUEST, "cube", "`cube` is required: the name of a cube.")])
+        try:
+            return cube, self._manager.read(cube, {name: each for name, each in query.items() if name != "cube"})
+        except (UserError, FrameworkError) as error:
+            return error
+
+    @in_node
+    async def drillthrough(self, cube: str, cell: Document, /) -> CellRows:
+        """Read the rows that a cell counts."""
+        with await self._manager.drillthrough(cube, self._manager.read_drillthrough(cube, cell)) as rows:
+            return await asyncio.to_thread(_convert_row_set, rows)
+
+    async def export(self, cube: str, endpoint: str, query: Document, accept: str | None, /) -> tuple[bytes, str]:
+        """Encode an answer as the endpoint does."""
+        if accept == XLSX and find_spec("xlsxwriter") is None:
+            raise MissingLibraryError("xlsxwriter", "workbooks")
+        return await self._export(cube, endpoint, query, accept or JSON)
+
+    @in_node
+    async def _export(self, cube: str, endpoint: str, query: Document, accept: str) -> tuple[bytes, str]:
+        from app_framework.olap.execution import arrow
+
+        manager = self._manager
+        if endpoint not in ("query", "explain", "drillthrough") or accept not in (JSON, CSV, ARROW, XLSX):
+            raise UserError(f"Only a remote client can ask {endpoint!r} for {accept}.")
+        if endpoint == "explain":
+            return _write_json(await manager.explain(cube, manager.read(cube, query))), ""
+        if endpoint == "drillthrough":
+            with await manager.drillthrough(cube, manager.read_drillthrough(cube, query)) as rows:
+                body, missing = await asyncio.to_thread(_encode_rows, rows, accept), rows.missing
+        elif accept == ARROW:
+            with closing(await manager.query_stream(cube, manager.read(cube, query))) as stream:
+                body, missing = await asyncio.to_thread(b"".join, arrow.cell_pieces(stream)), stream.missing
+        else:
+            cells = await manager.query(cube, manager.read(cube, query))
+            body, missing = await asyncio.to_thread(_encode_cells, cells, accept), cells.missing
+        return body, missing_text(to_json_value(missing)) if missing and accept != JSON else ""
+
+    @in_node
+    async def list_members(self, cube: str, wanted: Document, /) -> Document:
+        """Read the members of a level."""
+        from app_framework.olap.cellset import shown_in
+        from app_framework.olap.query import CubeQuery
+
+        found, options = self._manager.cube(cube), dict(wanted)
+        least = options.pop("min-version", {})
+        await catch_up(found, CubeQuery(["-"], branch=options["branch"], min_version=least))
+        members = await found.members(**options)
+        in_utc = [shown_in(UTC, each) if getattr(each, "tzinfo", None) else each for each in members]
+        return dict(to_json_value({"members": in_utc, **write_marks(list_marks(members))}))
+
+    @in_node
+    async def write(self, cube: str, write: CubeWrite, /) -> CubeCommit:
+        """Commit a write here, or let a query cube forward it. Both read the same bytes as their routes do."""
+        from app_framework.olap.execution.deletion import delete_where
+        from app_framework.olap.execution.row_formats import RowFormatError, read_rows
+
+        found = self._manager.cube(cube)
+        self._check_rules(cube, write.table)
+        body = await asyncio.to_thread(write.encode) if write.is_long else write.encode()
+        if forward := getattr(found, "_forward_write", None):
+            forwarded: CubeCommit = await forward(write, body)
+            return forwarded
+        local = check_local_write(self._whole, cube, write.table, write.node)
+        table = local.database.tables[write.table]
+        try:
+            change: Change = (
+                read_rows(BytesIO(body), write.format, table)
+                if write.format
+                else delete_where(table, json.loads(body, parse_float=Decimal))
+            )
+            commit = await local.database.submit_commit([change], branch=write.branch).wait()
+        except RowFormatError as error:
+            raise WriteRefusedError(f"The body {error.reason}.") from error
+        return CubeCommit(write.table, commit.rows[0], {local.node: commit.version})
+
+    def _check_rules(self, cube: str, table: str) -> None:
+        """Refuse a user who sees only a part of this cube, or of another one with the same table."""
+        restricting = filter(self._manager.restricts, self._whole.cubes)
+        if any(each == cube or table in self._whole._tables_behind(each) for each in restricting):
+            text = f"security.cube-rules show you only a part of this data, so you cannot change table {table!r}."
+            raise WriteRefusedError(text, "FORBIDDEN")
+
+    async def follow(self, cube: str, query: Document, /) -> AsyncGenerator[Answer | Exception | None, None]:
+        """Follow a query until the node stops. A slow reader skips outdated answers."""
+        from app_framework.olap.continuous.service import AnswerMessage
+
+        inbox = asyncio.Queue["AnswerMessage | FailureMessage | None"]()
+        try:
+            self._manager.cube(cube)
+            yield None
+            if self._followers.is_closed:
+                return
+            read = self._manager.read(cube, query)
+            follow = self._followers.queries.follow(cube, read, inbox.put_nowait, self._manager)
+        except Exception as error:
+            raise self.convert_error(error)  # noqa: B904 - it has its cause
+        self._followers.inboxes.add(inbox)
+        try:
+            while (message := await inbox.get()) is not None:
+                if isinstance(message, AnswerMessage):
+                    answer = await _convert_cells(message.cells)
+                    answer.versions = message.versions
+                    yield answer
+                elif not message.passing:
+                    yield self.convert_error(message.error)
+                follow.delivered()
+        finally:
+            self._followers.inboxes.discard(inbox)
+            follow.stop()
+
+    def open_distribution(self, cube: str, /) -> NoReturn:
+        """Refuse: the administration of a node has its own component."""
+        raise UserError(f"Inside a node, take `app_framework.distribution.Distribution` and use its cube({cube!r}).")
+
+
+class Followers:
+    """The continuous queries of a node's components, with the limits of `olap.follow`."""
+
+    def __init__(self, manager: Manager, rows_max: int, pace_s: float) -> None:
+        self._manager = manager
+        self._limits = rows_max, pace_s
+        self.inboxes: set[asyncio.Queue[AnswerMessage | FailureMessage | None]] = set()
+        self.is_closed = False
+
+    @cached_property
+    def queries(self) -> ContinuousQueries:
+        """The service, which the first follower creates."""
+        from app_framework.olap.continuous.service import ContinuousQueries, FollowLimits
+
+        return ContinuousQueries(self._manager, FollowLimits(*self._limits))
+
+    async def close(self) -> None:
+        """End the loops of all followers."""
+        self.is_closed = True
+        for inbox in self.inboxes:
+            inbox.put_nowait(None)
+        if "queries" in vars(self):
+            await self.queries.close()
+
+
+async def _convert_cells(cells: CellSet) -> Answer:
+    def convert() -> Answer:
+        document = cells.to_dict() | {"missing": to_json_value(cells.missing, Decimal) if cells.partial else ()}
+        return Answer._of_values(document, _convert_rows(cells.rows, [each.type for each in cells.columns]))
+
+    return convert() if len(cells) <= ROWS_IN_LOOP_MAX else await asyncio.to_thread(convert)
+
+
+def _convert_row_set(rows: RowSet) -> CellRows:
+    types = [each.type for each in rows.columns]
+    converted = (row for piece in rows.pieces() for row in _convert_rows(piece, types))
+    return CellRows._of_values(to_json_value(rows.head(), Decimal), converted)
+
+
+def _convert_rows(rows: Sequence[Sequence[Any]], types: Sequence[str]) -> Iterable[Sequence[Any]]:
+    """Return rows with the values that a client has: dates are texts, and NaN is None. Most columns need no work."""
+    changed = [
+        at
+        for at, kind in enumerate(types)
+        if not kind.startswith(_UNCHANGED)
+        and not (kind == "double" and math.isfinite(sum([row[at] or 0.0 for row in rows])))
+    ]
+    if not changed or not rows:
+        return rows
+    columns: list[Iterable[Any]] = [*zip(*rows, strict=True)]
+    for at in changed:
+        if types[at] == "date":
+            texts = {day: to_json_value(day) for day in set(columns[at])}
+            columns[at] = map(texts.__getitem__, columns[at])
+        else:
+            columns[at] = map(to_json_value, columns[at])
+    return zip(*columns, strict=True)
+
+
+def _encode_cells(cells: CellSet, media_type: str) -> bytes:
+    if media_type == XLSX:
+        from app_framework.olap.http.workbook import workbook_of
+
+        return workbook_of(cells)
+    return cells.to_csv().encode() if media_type == CSV else _write_json(cells.to_dict())
+
+
+def _encode_rows(rows: RowSet, media_type: str) -> bytes:
+    from app_framework.olap.execution import arrow
+
+    if media_type == XLSX:
+        from app_framework.olap.http.workbook import workbook_of_rows
+
+        return workbook_of_rows(rows)
+    if media_type == JSON:
+        return _write_json({**rows.head(), "rows": [*rows]})
+    return "".join(rows.csv_pieces()).encode() if media_type == CSV else b"".join(arrow.row_pieces(rows))
+
+
+def _write_json(document: object) -> bytes:
+    return json_text.write(to_json_value(document, Decimal)).encode()

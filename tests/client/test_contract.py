@@ -1,0 +1,210 @@
+"""Every method of cubes and keyed tables gives the same values, types and errors in all places."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import io
+import math
+import zipfile
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from typing import Any
+
+import pandas
+import polars
+import pytest
+from pydantic import BaseModel
+
+from app_framework import Application
+from app_framework.client import AsyncCube, AsyncCubes, AsyncFollowing, Cubes, ProblemError, connect
+from app_framework.database import Database
+from app_framework.testing import ContextRunner, DistributionTestHelper
+
+pytestmark = pytest.mark.slow
+
+COLUMNS = {
+    "id": "bigint",
+    "region": "text",
+    "day": "date",
+    "seen": "timestamptz",
+    "amount": "decimal(20,2)",
+    "weight": "double",
+}
+CUBE = {
+    "dimensions": {"Region": ["region"], "Day": ["day"], "Seen": ["seen"], "Amount": ["amount"]},
+    "measures": {"revenue": {"sum": "amount"}, "orders": {"count": "*"}, "load": {"sum": "weight"}},
+}
+ONE = {
+    "app": {"name": "a"},
+    "database": {"tables": {"sales": {"columns": COLUMNS, "key": "id"}}},
+    "schemas": {"Shop": {"base": "sales", "cubes": {"sales": CUBE}}},
+}
+THREE = ONE | {
+    "schemas": {"Shop": {"base": "sales", "cubes": {"part": CUBE}}},
+    "distribution": {
+        "data-cubes": {"part": {"application": "shop"}},
+        "query-cubes": {"sales": {"applications": {"shop": {"distributing-levels": ["region"]}}}},
+    },
+}
+DAY, NOON, WIDE = date(2026, 1, 2), datetime(2026, 1, 2, 12, 0, 0, 500, UTC), Decimal("12345678901234567.89")
+
+
+class Sale(BaseModel):
+    id: int
+    region: str
+    day: date
+    seen: datetime
+    amount: Decimal
+
+
+@dataclass
+class Parcel:
+    id: int
+    region: str
+    weight: float
+
+
+@dataclass
+class Line:
+    day: date | None
+    seen: datetime | None
+    revenue: Decimal
+
+
+class Transcript:
+    """Calls methods, awaited or not, and notes the results with their types."""
+
+    def __init__(self) -> None:
+        self.lines: list[str] = []
+        self.called: set[str] = set()
+
+    async def call(self, method: Any, /, *args: Any, **kwargs: Any) -> Any:
+        if not callable(method):  # a property of the blocking class
+            return method
+        self.called.add(method.__qualname__)
+        result = method(*args, **kwargs)
+        return await result if inspect.isawaitable(result) else result
+
+    async def refuse(self, code: str, method: Any, /, *args: Any, **kwargs: Any) -> None:
+        with pytest.raises(ProblemError) as raised:
+            await self.call(method, *args, **kwargs)
+        error = raised.value
+        assert error.code == code, error
+        self.note(type(error), error.status, str(error), error.errors)
+
+    def note(self, *values: object) -> None:
+        self.lines.append(repr(values))
+
+
+async def use_cubes(cubes: Any, log: Transcript, owners: str) -> None:
+    sales, call, note, refuse = cubes["sales"], log.call, log.note, log.refuse
+    sale = Sale(id=1, region="north", day=DAY, seen=NOON, amount=WIDE)
+    firsts = [sale, Parcel(2, "south", 0.5), {"id": 3, "region": "west", "amount": 1.5}]
+    for row, node in zip(firsts, owners, strict=True):
+        commit = await call(sales.insert, "sales", [row], node=node)
+        assert (commit.table, commit.rows, [*commit.versions]) == ("sales", 1, [node])
+    frame = pandas.DataFrame({"region": ["north", "south"], "amount": [2, 3]}, pandas.RangeIndex(4, 6, name="id"))
+    for rows in (frame, polars.DataFrame({"id": [6], "region": ["west"], "weight": [math.inf]}), sale, iter([])):
+        note((await call(sales.insert, "sales", rows)).rows)
+
+    assert (await call(sales.query, "revenue")).value == WIDE + Decimal("6.50")
+    answer = await call(sales.query, "revenue", ["day", "seen"], order="-revenue")
+    assert answer.to_objects(Line) == [Line(DAY, NOON, WIDE), Line(None, None, Decimal("6.50"))]
+    for options in (
+        {"levels": ["region", "day"], "totals": "all"},
+        {"levels": "seen", "time_zone": "Asia/Tokyo", "where": {"day": DAY}},
+        {"levels": "amount", "where": {"amount": [1.5, WIDE]}, "limit": 1, "offset": 1},
+        {"levels": "day", "where": {"region": "nowhere"}},
+    ):
+        answer = await call(sales.query, ["revenue", "orders", "load"], **options)
+        note(type(answer), answer.columns, answer.rows, answer.grouping, answer.partial, answer.to_dicts())
+        note((await call(sales.query_arrow, "revenue", **options)).to_pylist())
+    good, *bad = await call(
+        cubes.query_all, [{"cube": "sales", "measures": "orders"}, {"cube": "x", "measures": "y"}, {}]
+    )
+    note(good.value, [(type(each), each.code, each.detail) for each in bad])
+    note([await call(sales.members, level) for level in ("region", "day", "seen", "amount")])
+    assert await call(sales.members, "region", prefix="s", limit=1) == ["south"]
+    rows = await call(sales.drillthrough, {"day": DAY}, min_version=commit.versions)
+    assert rows.to_objects(Sale) == [sale]
+    note(type(rows), rows.columns, rows.rows, rows.cell_count)
+    note((await call(sales.drillthrough_arrow, {"day": DAY})).to_pylist())
+    for book in (await call(sales.query_xlsx, "orders", "region"), await call(sales.drillthrough_xlsx, {"day": DAY})):
+        note(zipfile.ZipFile(io.BytesIO(book)).read("xl/worksheets/sheet1.xml"))
+    note(await call(sales.ask, "query", {"measures": ["revenue"], "levels": ["day"]}, "text/csv"))
+    assert {"plan", "sql", "nodes"} <= (await call(sales.explain, "orders")).keys()
+    note(sorted(await call(sales.measures)), sorted((await call(sales.levels)).items()))
+    note((await call(sales.discovery))["name"], (await call(cubes.discovery))["manager"])
+
+    following = await call(sales.follow, "orders")
+    assert (await call(following.next)).value == 6
+    assert await call(following.next, 0.01) is None
+    assert (await call(sales.delete, "sales", {"id": 5})).rows == 1
+    assert (await call(following.next)).value == following.answer.value == 5
+    await call(following.close)
+    assert await call(following.next) is None
+
+    await call(sales.insert, "sales", {"id": 9, "region": "east"}, branch="plan", node="a")
+    assert (await call(sales.query, "orders", where={"region": "east"}, branch="plan")).value == 1
+    assert "east" in await call(sales.members, "region", branch="plan")
+    assert "east" not in await call(sales.members, "region")
+    assert (await call(sales.delete, "sales", {"id": 9}, branch="plan", node="a")).rows == 1
+
+    await refuse("UNKNOWN_CUBE", cubes["sale"].query, "revenue")
+    await refuse("UNKNOWN_CUBE", cubes["sale"].insert, "sales", [])
+    await refuse("INVALID_QUERY", sales.query, "revenu", "regio")
+    await refuse("INVALID_REQUEST", sales.query, "revenue", wher={})
+    await refuse("UNKNOWN_LEVEL", sales.members, "regio")
+    await refuse("UNKNOWN_LEVEL", sales.drillthrough, {"regio": 1})
+    await refuse("UNKNOWN_TABLE", sales.insert, "sale", [sale])
+    await refuse("INVALID_ROWS", sales.insert, "sales", [{"id": "x", "region": "north"}, 7])
+    await refuse("INVALID_QUERY", sales.delete, "sales", {"idd": 1})
+    await refuse("UNKNOWN_MEASURE", (mistaken := await call(sales.follow, "revenu")).next)
+    await call(mistaken.close)
+    assert (await call(sales.delete, "sales", {})).rows == 5
+
+
+@dataclass
+class Contract:
+    use: Callable[[Any, Transcript, str], Coroutine[Any, Any, None]]
+    attribute: str  # of the client
+    asynchronous: type
+    blocking: type
+    classes: tuple[type, ...]  # those whose methods `use` must call
+
+    async def run(self, api: object, owners: str = "aaa") -> list[str]:
+        await self.use(api, log := Transcript(), owners)
+        methods = {f"{each.__name__}.{name}" for each in self.classes for name in vars(each) if name[0] != "_"}
+        assert methods <= log.called or isinstance(api, self.blocking)
+        return log.lines
+
+    def run_blocking(self, api: object, owners: str = "aaa") -> list[str]:
+        with pytest.raises(StopIteration) as end:  # nothing is awaited, so it needs no event loop
+            self.run(api, owners).send(None)
+        return end.value.value
+
+
+CONTRACTS = [Contract(use_cubes, "cubes", AsyncCubes, Cubes, (AsyncCubes, AsyncCube, AsyncFollowing))]
+
+
+@pytest.mark.parametrize("contract", CONTRACTS, ids=lambda each: each.attribute)
+def test_every_method_does_the_same_on_one_node_on_three_and_in_the_client(contract: Contract) -> None:
+    runner = ContextRunner.of(Application("a")).properties(ONE | {"server": {"port": 0, "enabled": True}})
+    with runner.run() as context, connect(context.addresses["http"]) as client:
+        context[Database].create_branch("plan").result()
+        remote = getattr(client, contract.attribute)
+        expected = contract.run_blocking(remote)
+        assert asyncio.run(contract.run(remote.asynchronous)) == expected
+        assert context.call(contract.run(context[contract.asynchronous])) == expected
+        assert asyncio.run(contract.run(context[contract.asynchronous])) == expected
+        assert contract.run_blocking(context[contract.blocking]) == expected
+    with DistributionTestHelper(seed=1) as distribution:
+        a, b, _ = nodes = distribution.cluster(Application("a"), properties=THREE)
+        for node in nodes:
+            node.client.post("/database/branches", json={"name": "plan"}).raise_for_status()
+        distribution.advance("5s")
+        assert a.run(contract.run(a[contract.asynchronous], "abc")) == expected
+        assert b.run(lambda: contract.run_blocking(b[contract.blocking], "abc")) == expected
