@@ -375,12 +375,16 @@ class Writer:
     def _compact(
         self, cursor: Cursor, leaving: Mapping[str, frozenset[int]], oldest: int, bases: Sequence[int]
     ) -> Mapping[str, frozenset[int]]:
-        """Delete removed rows that no kept version needs, and return the versions for which this remains to be done."""
+        """Delete removed rows that no kept version or hold needs, and return the versions for which this remains."""
         left = dict(leaving)
         for name, versions in leaving.items():
             if name in self._tables and min(versions, default=oldest + 1) <= oldest:
-                compact(cursor, self._tables[name], oldest, bases)
+                horizon = self._snapshots.holds.advance_horizon(name, oldest)
+                if min(versions) <= horizon:
+                    compact(cursor, self._tables[name], horizon, bases)
                 later = frozenset(version for version in versions if version > oldest)
+                if held := [version for version in versions if horizon < version <= oldest]:
+                    later |= {horizon + 1, max(held)}  # they stand for all versions between them
                 left[name] = later | {0} if bases else later
         return left
 

@@ -62,15 +62,24 @@ class LastChanges:
 
     added: int = 0  # the last version that added rows, 0 for none
     removed: int = 0  # the last version that removed rows, 0 for none
+    first: int = field(default=0, compare=False)  # a version before which the table is unchanged, 0 if it still is
+    rows_added: int = field(default=0, compare=False)  # the number of rows that all these versions added
+    rows_removed: int = field(default=0, compare=False)
 
     @property
     def last(self) -> int:
         """The last version that changed the table, 0 for none."""
         return max(self.added, self.removed)
 
-    def plus(self, effect: Effect, version: int) -> LastChanges:
-        """Return the changes after another commit."""
-        return LastChanges(version if effect.added else self.added, version if effect.removed else self.removed)
+    def plus(self, effect: Effect, version: int, first: int = 0) -> LastChanges:
+        """Return the changes after another transaction, which may have several versions from `first` on."""
+        return LastChanges(
+            version if effect.added else self.added,
+            version if effect.removed else self.removed,
+            self.first or ((first or version) if effect.added or effect.removed else 0),
+            self.rows_added + effect.added,
+            self.rows_removed + effect.removed,
+        )
 
 
 UNCHANGED = LastChanges()

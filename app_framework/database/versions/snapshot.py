@@ -11,7 +11,16 @@ from app_framework._internal.clock import Clock
 from app_framework.database.errors import VersionGoneError
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.versions.branches import MASTER, Overlay
-from app_framework.database.versions.history import UNCHANGED, DataView, Effect, LastChanges, changes_since, view_at
+from app_framework.database.versions.history import (
+    UNCHANGED,
+    DataView,
+    Effect,
+    LastChanges,
+    changes_since,
+    tables_with_history,
+    view_at,
+)
+from app_framework.database.versions.holds import Holds
 from app_framework.database.versions.version import Branch, Ledger
 
 if TYPE_CHECKING:
@@ -38,6 +47,7 @@ class Snapshots:
     Attributes:
         changes: the changes of master's tables since the database was opened. The changes of a commit are added before
             its rows can be read.
+        holds: the readers that need removed rows for longer than their versions are kept.
         prepare_ledger: creates a ledger that was postponed. Call it before a transaction that uses the ledger.
     """
 
@@ -51,6 +61,7 @@ class Snapshots:
         self.kept = kept
         self.branches = branches
         self.changes: Mapping[str, LastChanges] = MappingProxyType({})
+        self.holds = Holds(kept[-1], lambda table: self.changes.get(table, UNCHANGED), clock)
         self.prepare_ledger: Callable[[], None] = lambda: None
         self._tables = tables
         self._clock = clock
@@ -62,6 +73,11 @@ class Snapshots:
     def newest(self) -> int:
         """The newest version."""
         return self.kept[-1]
+
+    @property
+    def is_quiet(self) -> bool:
+        """Whether the last commit was so long ago that another one is unlikely."""
+        return self._clock.monotonic_s() - self._published_s >= QUIET_S
 
     def read(self, cursor: Cursor, job: Callable[[DataView], T], version: int | None = None, branch: str = MASTER) -> T:
         """Run a job whose statements all see one version.
@@ -77,7 +93,7 @@ class Snapshots:
             NoSuchBranchError: there is no such branch.
         """
         begun, newest = self._begun, self.newest
-        quiet = begun == self._ended and self._clock.monotonic_s() - self._published_s >= QUIET_S
+        quiet = begun == self._ended and self.is_quiet
         if quiet and branch == MASTER and version in (None, newest):
             result = job(DataView(newest))
             if begun == self._begun:
@@ -116,8 +132,8 @@ class Snapshots:
         self, kept: tuple[int, ...], branches: Mapping[str, Branch], effects: Mapping[str, Effect]
     ) -> Iterator[None]:
         """Announce a commit before the block runs it, and publish its versions and branches afterwards."""
-        before = self.changes
-        after = {name: before.get(name, UNCHANGED).plus(effect, kept[-1]) for name, effect in effects.items()}
+        before, first = self.changes, self.newest + 1
+        after = {name: before.get(name, UNCHANGED).plus(effect, kept[-1], first) for name, effect in effects.items()}
         self.changes = MappingProxyType({**before, **after})
         self._begun += 1
         try:
@@ -133,7 +149,11 @@ class Snapshots:
     def refresh(self, cursor: Cursor) -> None:
         """Read the versions and branches from the database."""
         ledger = Ledger(cursor, self._clock)
-        self.kept, self.branches = ledger.kept(), ledger.branches()
+        kept = ledger.kept()
+        # A commit that failed may have reached the disk all the same, and may have changed any table.
+        unknown = dict.fromkeys(tables_with_history(cursor), Effect(1, 1)) if kept[-1] != self.newest else {}
+        with self.publishing(kept, ledger.branches(), unknown):
+            pass
 
     def view(self, cursor: Cursor, version: int | None = None, branch: str = MASTER) -> DataView:
         """Return the tables of a version. This must be the first statement of a transaction.
