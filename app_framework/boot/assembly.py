@@ -45,6 +45,7 @@ from app_framework.boot.decorators import (
     snake_case,
 )
 from app_framework.boot.definition import Definition, Definitions, FactoryKind, is_ours, locate, type_name
+from app_framework.boot.injector.sources import define_providers, restore_providers, withdraw_providers
 from app_framework.boot.ordering import order_auto_configurations
 from app_framework.boot.report import ConditionReport, ReportEntry
 from app_framework.boot.sources import (
@@ -235,12 +236,14 @@ def assemble(
     context = ConditionContext(environment, assembly.definitions, hidden_modules, assembly.late_ones)
     for source in _read(sources, auto_configurations, assembly):
         _decide_source(source, assembly, context)
+    providers = withdraw_providers(assembly.definitions)
     kept = _without_excluded(auto_configurations, tuple(excluded), assembly.report)
     waiting = order_auto_configurations(kept)
     while any(auto.mark.order <= 0 for auto in waiting):
         _decide_auto_configuration(waiting.pop(0), assembly, context)
     for auto in order_auto_configurations([*waiting, *_find_companions(assembly, auto_configurations)]):
         _decide_auto_configuration(auto, assembly, context)
+    restore_providers(providers, assembly.definitions)
     assembly.requirements = _requirements(assembly.definitions.values(), assembly.requirement_readers, assembly)
     own = [each for each in assembly.definitions.values() if not is_ours(each)]
     for definition in own:
@@ -253,7 +256,21 @@ def assemble(
     if overrides:
         _override(assembly, overrides)
         assembly.requirements = _requirements(assembly.definitions.values(), assembly.requirement_readers, Assembly())
+    _define_stand_ins(assembly)
     return assembly
+
+
+def _define_stand_ins(assembly: Assembly) -> None:
+    """Define the bean that a required class names in `_af_stand_in`, if no component provides that class.
+
+    Conditions and optional parameters still find that the real component is missing.
+    """
+    for parameter in _parameters_of(assembly.definitions.values(), assembly.requirements):
+        path = vars(parameter.type).get("_af_stand_in") if isinstance(parameter.type, type) else None
+        if path and parameter.is_required and not assembly.definitions.providing(parameter.type):
+            (candidate,) = read_sources([resolve_name(path)], (), assembly.warnings)
+            assert isinstance(candidate, Candidate)
+            add_under_free_name(replace(candidate.definition, _only_if_required=True), assembly.definitions)
 
 
 def _find_companions(assembly: Assembly, known: Iterable[AutoConfiguration]) -> list[AutoConfiguration]:
@@ -338,6 +355,7 @@ def _readable(
 def _decide_source(source: Candidate | ConfigurationSource, assembly: Assembly, context: ConditionContext) -> None:
     if isinstance(source, Candidate):
         _decide(source.definition.name, source, assembly, context)
+        assembly.warnings += define_providers(source.definition, assembly.definitions)
         return
     entry = _entry(source.name, source.conditions, context, source.target)
     assembly.report.add(entry)
@@ -480,7 +498,9 @@ def _bind_properties(assembly: Assembly, environment: Environment) -> None:
     """Define a component for every property model that another component or a handler requires."""
     definitions = assembly.definitions
     for model in _models_of(definitions.values(), assembly.requirements):
-        if not any(each.provides is model for each in definitions.providing(model)):
+        if not any(
+            each.provides is model and each.kind is not FactoryKind.PROVIDER for each in definitions.providing(model)
+        ):
             properties = Definition(
                 name=snake_case(model.__name__),
                 provides=model,

@@ -1,4 +1,4 @@
-"""The store of components. Users can have them in a container of dependency-injector, which only this module imports.
+"""The store of components. Users can have them in a container of dependency-injector.
 
 `wiring` has decided what each parameter receives, so this module only keeps the objects. It does not use the library's
 factories and ``@inject``; see docs/decisions.
@@ -14,13 +14,15 @@ from logging import getLogger
 from typing import TYPE_CHECKING, Any
 
 from app_framework.boot.autowiring.parameters import Multiplicity, Parameter
-from app_framework.boot.definition import Definition, FactoryKind, type_name
+from app_framework.boot.definition import ContainerDefinition, Definition, FactoryKind, ProviderDefinition, type_name
 from app_framework.boot.injection import Lazy
 from app_framework.boot.wiring import Binding, Wiring
 from app_framework.errors import FrameworkError
 
 if TYPE_CHECKING:
     from dependency_injector import containers
+
+    from app_framework.boot.injector.running import RunningContainer
 
 _logger = getLogger(__name__)
 
@@ -80,11 +82,17 @@ class ComponentStore:
     Attributes:
         wiring: the component graph. One with further components may replace it.
         absent: the names of the application's beans that have returned None.
+        providers: the components that containers among the sources provide, by name.
+        sources: those of these containers that exist, by name.
     """
 
     def __init__(self, wiring: Wiring) -> None:
         self.wiring = wiring
         self.absent: set[str] = set()
+        self.providers = {
+            name: each for name, each in wiring.definitions.items() if isinstance(each, ProviderDefinition)
+        }
+        self.sources: dict[str, RunningContainer] = {}
         self._components: dict[str, Any] = {}
         self._reported: set[str] = set()
 
@@ -96,15 +104,34 @@ class ComponentStore:
         container = containers.DynamicContainer()
         for name, value in self._components.items():
             container.set_provider(self._key(name), providers.Object(value))
+        self._share_providers(container)
         return container
 
     def make(self, name: str) -> Any:
         """Call the factory and return its result: the component, or a coroutine or generator that produces it."""
         return self.wiring.definitions[name].factory(**self.arguments(name, self.get))
 
+    async def provide(self, name: str) -> Any:
+        """Return a component, and wait for it if it comes from an asynchronous provider."""
+        provider = self.providers.get(name)
+        if provider is None or provider.kind is FactoryKind.VALUE:
+            return self.get(name)
+        return await self._find_source(provider).provide(provider)
+
+    async def provide_arguments(self, name: str, resolve: Callable[[str], Any]) -> dict[str, Any]:
+        """Return the same as `arguments`, with one call of a provider for each parameter that receives it."""
+        arguments: dict[str, Any] = {}
+        for binding in self.wiring.bindings[name]:
+            names = () if binding.parameter.is_deferred else binding.names
+            found = {each: await self.provide(each) if each in self.providers else resolve(each) for each in names}
+            arguments |= self.arguments_of([binding], found.__getitem__)
+        return arguments
+
     def keep(self, name: str, value: object) -> None:
         """Store a component."""
         self._components[name] = value
+        if isinstance(self.wiring.definitions[name], ContainerDefinition):
+            self._add_source(name, value)
         if value is None and self.wiring.definitions[name].kind is not FactoryKind.VALUE:
             self.absent.add(name)
             self.report_none(self.wiring.definitions[name])
@@ -112,6 +139,7 @@ class ComponentStore:
             from dependency_injector import providers
 
             self.container.set_provider(self._key(name), providers.Object(value))
+            self._share_providers(self.container)
 
     def report_none(self, bean: Definition) -> None:
         """Warn once about a bean that has returned None although its annotation does not allow it."""
@@ -128,6 +156,9 @@ class ComponentStore:
         Raises:
             NotCreatedError: when it has not been created yet, or no longer exists.
         """
+        if (provider := self.providers.get(name)) is not None:
+            is_overridden = provider.kind is FactoryKind.VALUE
+            return provider.factory() if is_overridden else self._find_source(provider).provide_now(provider)
         try:
             found = self._components[name]
             return self.container.providers[self._key(name)]() if "container" in vars(self) else found
@@ -156,6 +187,7 @@ class ComponentStore:
         for name in list(self._components if names is None else names):
             self._components.pop(name, None)
             self.absent.discard(name)
+            self.sources.pop(name, None)
             if "container" in vars(self):
                 self.container.providers.pop(self._key(name), None)
 
@@ -182,6 +214,35 @@ class ComponentStore:
             return Lazy(partial(self._value, binding, self.look_up))
         return self._value(binding, resolve)
 
+    def drop_repeated(self, components: dict[str, Any]) -> dict[str, Any]:
+        """Return components by name, without the providers whose object is among them already."""
+        if not self.providers:
+            return components
+        names = {id(value): name for name, value in components.items() if name not in self.providers}
+        return {
+            name: value
+            for name, value in components.items()
+            if name not in self.providers or names.setdefault(id(value), name) == name
+        }
+
+    def _add_source(self, name: str, container: object) -> None:
+        from app_framework.boot.injector.running import RunningContainer
+
+        source = self.sources[name] = RunningContainer(name, container)
+        for each in self.providers.values():
+            if each.container == name and each.kind is FactoryKind.VALUE:
+                source.override(each, each.factory())
+
+    def _find_source(self, provider: ProviderDefinition) -> RunningContainer:
+        self.get(provider.container)  # a job creates it now
+        return self.sources[provider.container]
+
+    def _share_providers(self, container: containers.DynamicContainer) -> None:
+        for each in self.providers.values():
+            if each.container in self.sources:
+                for name in filter(None, (each.name, each.qualifier and each.alias)):
+                    container.set_provider(self._key(name), self.sources[each.container].find_provider(each))
+
     def _value(self, binding: Binding, resolve: Callable[[str], Any]) -> Any:
         parameter, definitions = binding.parameter, self.wiring.definitions
         if parameter.want is Multiplicity.ONE:
@@ -197,6 +258,7 @@ class ComponentStore:
         else:
             found = {name: resolve(name) for name in binding.names}
         present = {name: value for name, value in found.items() if not self._is_absent(name, value)}
+        present = self.drop_repeated(present)
         if parameter.want is Multiplicity.DICT:
             return parameter.collection({definitions[name].selector: value for name, value in present.items()})
         return parameter.collection(present.values())

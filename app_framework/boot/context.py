@@ -288,12 +288,23 @@ class ApplicationContext:
         Raises:
             LateStartError: when one of them cannot be created or started. The next call tries again.
         """
+        await self._begin(wanted)
+        await self._begin_providers(wanted)
+
+    async def _begin(self, wanted: Any) -> None:
         if self.is_late(wanted):
             if self._beginning is None:  # it goes on when the request that needs it first is cancelled
                 beginning = asyncio.create_task(self._begin_late(), name="late components", context=self._variables())
                 beginning.add_done_callback(self._began)
                 self._beginning = beginning
             await asyncio.shield(self._beginning)
+
+    async def _begin_providers(self, wanted: Any) -> None:
+        """Wait for the asynchronous singletons and resources of a type, so that look-ups find them."""
+        if self._store is not None and self._store.providers:
+            for each in select(self._assembly.definitions, _parameter_of(wanted, None)).found:
+                if (provider := self._store.providers.get(each.name)) and provider.is_shared:
+                    await self._store.provide(each.name)
 
     def _began(self, beginning: asyncio.Task[None]) -> None:
         self._beginning = None
@@ -435,6 +446,7 @@ class ApplicationContext:
             self._beginning.cancel()
             await asyncio.gather(self._beginning, return_exceptions=True)
         if self._runner is not None:
+            self._runner.adopt_resources()
             self.stop_failures += await self._runner.stop(until_s)
             self._runner = None
         self._options._units.remove(self)
@@ -478,8 +490,13 @@ class ApplicationContext:
         """Return every component of a type, in order."""
         self._begin_now(wanted)
         found = [each for each in self._assembly.definitions.providing(wanted) if each.scope == "application"]
-        found = [each for each in found if each.name not in self.store.absent] if found else []
-        return [self.store.get(each.name) for each in sorted(found, key=lambda each: each.order)]
+        found = (
+            [each for each in found if each.name not in self.store.absent and not each._only_if_required]
+            if found
+            else []
+        )
+        components = {each.name: self.store.get(each.name) for each in sorted(found, key=lambda each: each.order)}
+        return list(self.store.drop_repeated(components).values()) if found else []
 
     def definition_of(self, wanted: Any, name: str | None = None) -> Definition:
         """Return the definition of the component that `get` would return.
@@ -567,7 +584,7 @@ class ApplicationContext:
     async def _provide(self, parameter: Parameter) -> Binding:
         """Return the components for a parameter, after creating those that only exist from their first use on."""
         for each in parameter.types:
-            await self.begin(each)
+            await self._begin(each)
         return self.bind(parameter)
 
     async def _require(self, names: Iterable[str]) -> None:

@@ -30,7 +30,7 @@ from app_framework.boot.autowiring.forms import (
 )
 from app_framework.boot.autowiring.matching import Fit, compare, is_named, loaded_class
 from app_framework.boot.autowiring.parameters import Parameter
-from app_framework.boot.decorators import BeanMark, mark_of
+from app_framework.boot.decorators import BeanMark, FunctionMark, MethodMark, mark_of, marked_attributes
 from app_framework.boot.injection import Named, Scope
 from app_framework.boot.origin import Origin
 
@@ -58,6 +58,7 @@ class FactoryKind(Enum):
     ASYNC_GENERATOR = "async generator"
     VALUE = "value"
     PROPERTIES = "properties"
+    PROVIDER = "provider"
 
 
 @dataclass(frozen=True, eq=False)
@@ -102,6 +103,7 @@ class Definition:
     labels: tuple[object, ...] = ()
     is_optional: bool = False
     fallback: bool = False
+    _only_if_required: bool = False  # whether lists and optional parameters do without it, unless they name it
 
     @property
     def selector(self) -> str:
@@ -190,6 +192,32 @@ class Definition:
 
     def __repr__(self) -> str:
         return f"<Definition {self.name!r} provides {type_name(self.provides)} at {self.origin}>"
+
+
+@dataclass(frozen=True, eq=False, repr=False, kw_only=True)
+class ContainerDefinition(Definition):
+    """A source that is a container of dependency-injector."""
+
+    left_out: tuple[str, ...]  # a sentence for each provider that cannot be injected
+
+
+@dataclass(frozen=True, eq=False, repr=False, kw_only=True)
+class ProviderDefinition(Definition):
+    """A provider of such a container. It is called for each injection and look-up."""
+
+    container: str  # the name of the container's component
+    path: tuple[str, ...]  # the names of nested containers, and its own
+    is_shared: bool  # whether all callers receive the same object
+    is_async: bool  # whether it may need the event loop
+
+    @property
+    def is_active(self) -> bool:
+        """Whether its class has work to do even if nobody injects it, such as listeners or schedules."""
+        is_marked = any(marked_attributes(self.provided_class, kind) for kind in (MethodMark, FunctionMark))
+        return is_marked or self.satisfies("app_framework.boot.lifecycle:Lifecycle")
+
+    def _has_methods_of(self, protocol: type) -> bool:
+        return False  # its class was not written for this framework, so a method `health` means nothing
 
 
 class Definitions(dict[str, Definition]):

@@ -259,6 +259,11 @@ class LifecycleRunner:
         """Stop the components of another runner together with those of this one, in the order of their phases."""
         self._finalizers += late._finalizers
 
+    def adopt_resources(self) -> None:
+        """Let the stop close the resources of dependency-injector, after all components that may use them."""
+        steps = (step for source in self._store.sources.values() for step in source.list_finalizers())
+        self._finalizers[:0] = [_Finalizer(name, run, self._stop_timeout_s) for name, run in steps]
+
     def pending(self, name: str) -> tuple[str, ...]:
         """Return the tree of components that wait for a component, which is the root."""
         lines: list[str] = []
@@ -318,7 +323,14 @@ class LifecycleRunner:
         )
 
     async def _create(self, definition: Definition) -> Any:
-        made = self._store.make(definition.name)
+        store, name = self._store, definition.name
+        if definition.kind is FactoryKind.PROVIDER:
+            return await store.provide(name)
+        made = (
+            definition.factory(**await store.provide_arguments(name, store.get))
+            if store.providers
+            else store.make(name)
+        )
         match definition.kind:
             case FactoryKind.COROUTINE:
                 return await made

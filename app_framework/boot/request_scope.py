@@ -85,6 +85,8 @@ class RequestScope:
             looked_up = self._store.wiring.looked_up.get(name, ())
             if looked_up or binding.parameter.is_deferred:
                 CURRENT_REQUEST.set(self._made)
+            if binding.parameter.is_deferred and name in self._store.providers:
+                continue
             for each in (*looked_up, name):
                 try:
                     found[each] = await self._resolve(self._store.wiring.definitions[each])
@@ -149,6 +151,8 @@ class RequestScope:
         await self.end(error)
 
     async def _resolve(self, definition: Definition) -> Any:
+        if definition.kind is FactoryKind.PROVIDER:
+            return await self._store.provide(definition.name)
         if definition.scope == "application":
             return self._store.get(definition.name)
         name = definition.name
@@ -170,11 +174,15 @@ class RequestScope:
         wiring, needed = self._store.wiring, {}
         bindings = wiring.bindings[definition.name]
         for each in wiring.dependencies(definition.name) if bindings else ():
-            needed[each] = await self._resolve(wiring.definitions[each])
+            if each not in self._store.providers:
+                needed[each] = await self._resolve(wiring.definitions[each])
         before = _CREATING.get()
         _CREATING.set(True)
         try:
-            arguments = self._store.arguments_of(bindings, needed.__getitem__) if bindings else {}
+            if self._store.providers:
+                arguments = await self._store.provide_arguments(definition.name, needed.__getitem__)
+            else:
+                arguments = self._store.arguments_of(bindings, needed.__getitem__) if bindings else {}
             value = await self._enter(definition, arguments)
         finally:
             _CREATING.set(before)

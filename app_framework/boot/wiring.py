@@ -19,7 +19,7 @@ from app_framework.boot.autowiring.matching import compare
 from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.autowiring.selection import ComponentChoice, select
 from app_framework.boot.decorators import ListenerMark, marked_attributes
-from app_framework.boot.definition import Definition, Definitions, type_name
+from app_framework.boot.definition import Definition, Definitions, ProviderDefinition, type_name
 from app_framework.boot.events import Events
 from app_framework.boot.report import ConditionReport, ReportEntry
 from app_framework.boot.wiring_problems import (
@@ -110,7 +110,7 @@ def _connect(assembly: Assembly) -> tuple[Wiring, list[WiringProblem]]:
     return Wiring(
         definitions,
         bindings,
-        _background_early(wiring, order),
+        _background_early(wiring, _without_idle_providers(wiring, order, [each for _, each in required])),
         _looked_up(wiring, has_request_listeners=bool(listeners)),
         listeners,
         tuple(dict.fromkeys((*assembly.warnings, *matcher.warnings()))),
@@ -345,6 +345,16 @@ def _creation_order(wiring: Wiring) -> tuple[tuple[str, ...], list[Cycle]]:
     for name in wiring.definitions:
         visit(name, ())
     return tuple(ordered), list(cycles.values())
+
+
+def _without_idle_providers(wiring: Wiring, order: tuple[str, ...], required: Sequence[Binding]) -> tuple[str, ...]:
+    """Leave out factories, and singletons and resources that nobody needs. Their library creates them on first use."""
+    providers = [each for each in wiring.definitions.values() if isinstance(each, ProviderDefinition)]
+    if not providers:
+        return order
+    needed = {name for bindings in (*wiring.bindings.values(), required) for each in bindings for name in each.names}
+    idle = {each.name for each in providers if not (each.is_shared and (each.name in needed or each.is_active))}
+    return tuple(name for name in order if name not in idle)
 
 
 def _background_early(wiring: Wiring, order: tuple[str, ...]) -> tuple[str, ...]:

@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from app_framework.cluster.state.view import ClusterView, Decision, NodeDocument
 
 
 class ClusterService(Protocol):
-    """The state and the operations of a node's cluster. Every method may be called from any thread's event loop."""
+    """The state and the operations of a node's cluster. Every method may be called from any thread's event loop.
+
+    On a node without a cluster, `view().enabled` is False, and changes of the members are refused.
+    """
+
+    if not TYPE_CHECKING:  # it is not part of the protocol
+        _af_stand_in = "app_framework.cluster.http.autoconfigure:no_cluster"
 
     def view(self) -> ClusterView:
         """Return the state that this node knows now, without waiting."""

@@ -137,21 +137,21 @@ class HandlerComponents:
             parameter = _parameter_of(resolver, request)
             wanted = read_parameter(parameter.name, resolver.wanted, parameter.default is not parameter.empty)
             for each in wanted.types:
-                await self._context.begin(each)
+                await self._context._begin(each)
             binding = self._bindings[resolver] = self._context.bind(wanted)
             if not binding.is_given:
                 self.found[resolver] = parameter.default
                 return parameter.default
-        wiring = self._context.wiring
+        wiring, store = self._context.wiring, self._context.store
         if resolver in self._of_requests or any(
-            wiring.definitions[name].scope == "request" or name in wiring.looked_up for name in binding.names
+            wiring.definitions[name].scope == "request" or name in wiring.looked_up or name in store.providers
+            for name in binding.names
         ):
             self._of_requests.add(resolver)
             components = self.request_scope(request)
             after_yield = _is_used_after_yield(resolver, request) if after_yield is None else after_yield
             request[REQUEST_CONTEXT].scoped.use_here(after_yield=after_yield)
             return await components.value_of(binding)
-        store = self._context.store
         value = self.found[resolver] = store.argument(binding, store.get)
         return value
 

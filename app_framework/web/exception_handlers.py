@@ -110,8 +110,9 @@ class ExceptionHandlers:
 
 def _functions(context: ApplicationContext) -> Iterator[tuple[Callable[..., Any], ExceptionHandlerMark]]:
     """Yield the marked functions among the sources, and the marked methods of components."""
+    created = set(context.wiring.order)
     for definition in context.definitions.values():
-        if definition.scope != "application":
+        if definition.name not in created:
             continue
         value = context.store.get(definition.name)
         if inspect.isfunction(value):

@@ -49,6 +49,24 @@ def test_without_the_section_nothing_of_it_is_there(tmp_path: Path) -> None:
         assert context.all(ClusterNode) == []
 
 
+@pytest.mark.parametrize("has_cluster", [False, True])
+def test_a_component_that_requires_the_service_runs_with_and_without_a_cluster(
+    tmp_path: Path, has_cluster: bool
+) -> None:
+    class Maintenance:
+        def __init__(self, required: ClusterService, optional: ClusterService | None) -> None:
+            self.required, self.optional = required, optional
+
+    with (
+        runner(tmp_path, IN_MEMORY if has_cluster else "messaging: {type: in-memory}")
+        .sources(Maintenance)
+        .run() as context
+    ):
+        found = context[Maintenance]
+        assert found.required.view().enabled is has_cluster
+        assert found.optional is (found.required if has_cluster else None)
+
+
 @pytest.mark.parametrize("off", ["false", "off", "0"])
 def test_a_section_that_is_switched_off_is_not_there_either(tmp_path: Path, off: str) -> None:
     """`cluster.enabled: false` keeps the rest for another day."""

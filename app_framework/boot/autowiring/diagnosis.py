@@ -21,7 +21,7 @@ from app_framework.boot.autowiring.forms import (
 from app_framework.boot.autowiring.matching import compare, limits_of
 from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.autowiring.selection import ComponentChoice
-from app_framework.boot.definition import Definition, Definitions, is_ours, type_name
+from app_framework.boot.definition import ContainerDefinition, Definition, Definitions, is_ours, type_name
 from app_framework.boot.injection import Lazy, Named
 
 _BARE = (list, tuple, set, dict, typing.List, typing.Tuple, typing.Set, typing.Dict)  # noqa: UP006
@@ -111,6 +111,8 @@ def near_misses(
             cure = _undeclared(each, wanted) or _wrapped(each, wanted) or _partly(each, wanted, parameter, definitions)
             if cure or (not is_certain and (cure := _different(each, wanted))):
                 yield f"{each.name!r} ({each.origin}) {cure}"
+    if not is_certain:
+        yield from (note for each in own if isinstance(each, ContainerDefinition) for note in each.left_out)
 
 
 def _undeclared(component: Definition, wanted: Any) -> str:

@@ -24,7 +24,7 @@ from app_framework.boot.decorators import (
     mark_of,
     marks_of,
 )
-from app_framework.boot.definition import Definition, FactoryKind, describe, locate
+from app_framework.boot.definition import Definition, FactoryKind, ProviderDefinition, describe, locate
 
 _DECORATORS: Mapping[type, str] = {
     BackgroundTaskMark: "@background_task",
@@ -65,6 +65,11 @@ def idle_marks_of_component(definition: Definition) -> Iterator[str]:
         yield (
             f"start() and stop() of component {definition.name!r} ({definition.origin}) are not called, because it "
             "is request-scoped. Create it in a @bean that is a generator"
+        )
+    if isinstance(definition, ProviderDefinition) and definition.is_active and not definition.is_shared:
+        yield (
+            f"the objects of the provider {definition.name!r} ({definition.origin}) are not started, scheduled or sent "
+            "events, because there can be many. Make it a Singleton"
         )
     own = [base for base in reversed(cls.__mro__[:-1]) if not base.__module__.startswith("app_framework.")]
     for member in {name: value for base in own for name, value in vars(base).items()}.values():

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from app_framework.boot.autowiring.forms import is_alias, is_collection, is_plain_value
 from app_framework.boot.autowiring.matching import Fit
 from app_framework.boot.autowiring.parameters import Parameter
-from app_framework.boot.definition import Definition, Definitions, type_name
+from app_framework.boot.definition import Definition, Definitions, ProviderDefinition, type_name
 from app_framework.boot.injection import Named
 
 
@@ -67,6 +67,9 @@ def select(
     if selection.is_ambiguous and parameter.has_default and all(map(selection.is_dispensable, selection.found)):
         reason = f"keeps its default, because several components fit: {_names(selection.found)}. Select one with Named"
         return ComponentChoice(selection.parameter, [], [*selection.warnings, reason])
+    if selection.is_ambiguous and not parameter.is_required and not _without_providers(selection.found):
+        reason = f"receives nothing, because several providers fit: {_names(selection.found)}. Select one with Named"
+        return ComponentChoice(selection.parameter, [], [*selection.warnings, reason])
     if parameter.has_default and selection.found and _is_accidental(selection):
         wanted = type_name(selection.parameter.type)
         selection.warnings.append(
@@ -80,13 +83,17 @@ def select(
 def _is_accidental(selection: ComponentChoice) -> bool:
     """Return whether a parameter for a value, such as a text or a path, receives a bean that it does not name."""
     parameter = selection.parameter
-    module = getattr(parameter.type, "__module__", "").partition(".")[0]
-    is_value = is_plain_value(parameter.type) or module in ("datetime", "decimal", "pathlib", "uuid")
-    return is_value and not any(
+    return is_value_type(parameter.type) and not any(
         each.is_called(parameter.qualifier or parameter.name)
         or any(isinstance(label, Named) or label in each.labels for label in parameter.labels)
         for each in selection.found
     )
+
+
+def is_value_type(hint: object) -> bool:
+    """Return whether a type is one of settings, such as a text, a duration or a path."""
+    module = getattr(hint, "__module__", "").partition(".")[0]
+    return is_plain_value(hint) or module in ("datetime", "decimal", "pathlib", "uuid")
 
 
 def best_fitting(candidates: Sequence[Definition], wanted: object) -> list[Definition]:
@@ -103,7 +110,17 @@ def _candidates(definitions: Definitions, parameter: Parameter, asker: Definitio
         found = [each for each in found if each is not asker and not _is_made_by(each, asker)]
     if parameter.qualifier is not None and not parameter.is_many:
         found = [each for each in found if each.is_called(parameter.qualifier)]
+    elif not parameter.is_required:
+        found = [each for each in found if not each._only_if_required]
+    if len(found) > 1 and 0 < len(others := _without_providers(found)) < len(found):
+        # Providers give way to other components, which often are beans that call them.
+        names = {each.selector for each in others}
+        return [each for each in found if each in others or (parameter.is_many and each.selector not in names)]
     return found
+
+
+def _without_providers(definitions: Sequence[Definition]) -> list[Definition]:
+    return [each for each in definitions if not isinstance(each, ProviderDefinition)]
 
 
 def _is_made_by(bean: Definition, component: Definition) -> bool:

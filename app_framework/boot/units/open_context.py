@@ -75,7 +75,7 @@ class OpenContext(ApplicationContext):
         finally:
             await self._close()
 
-    async def begin(self, wanted: Any) -> None:
+    async def _begin(self, wanted: Any) -> None:
         """Create the components of a type."""
         await self._require(each.name for each in self._assembly.definitions.providing(wanted))
 
@@ -223,7 +223,7 @@ class _OnDemandStore(ComponentStore):
         self._create = create
 
     def get(self, name: str) -> Any:
-        if not self.has(name):
+        if not self.has(name) and name not in self.providers:
             self._create(name)
         return super().get(name)
 

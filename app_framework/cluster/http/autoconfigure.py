@@ -104,11 +104,18 @@ def make_cluster_finder(context: ApplicationContext) -> Callable[[], ClusterServ
 
     @functools.cache
     def find() -> ClusterService:
-        from app_framework.cluster.http.verdict import NoCluster
         from app_framework.cluster.service import ClusterService
 
         role: type[Any] = ClusterService
         found: list[ClusterService] = context.all(role)
-        return found[0] if found else NoCluster(context.node_name)
+        return found[0] if found else no_cluster(context)
 
     return find
+
+
+@bean
+def no_cluster(context: ApplicationContext) -> ClusterService:
+    """The membership service of a node without a cluster."""
+    from app_framework.cluster.http.verdict import NoCluster
+
+    return NoCluster(context.node_name)

@@ -1,0 +1,1 @@
+"""Containers of the library dependency-injector as sources. The library is loaded only if an application has one."""
