@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import inspect
 import weakref
@@ -15,7 +16,8 @@ from app_framework.boot.assembly import is_model
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_hints, read_signature
 from app_framework.boot.autowiring.forms import is_union
 from app_framework.boot.autowiring.parameters import Parameter, read_parameter
-from app_framework.boot.definition import describe
+from app_framework.boot.autowiring.selection import is_value_type
+from app_framework.boot.definition import describe, locate, type_name
 from app_framework.boot.injection import is_autowired
 from app_framework.boot.wiring import Binding
 
@@ -84,7 +86,7 @@ class UnitFunction:
     ) -> Any:
         """Call it in a new unit, and return its result after the commit. Keywords can replace components."""
         values = {name: value for name, value in kwargs.items() if name in self._names}
-        values |= self.signature.bind(*args, **{name: kwargs[name] for name in kwargs if name not in values}).arguments
+        values |= self._bind(context, args, {name: kwargs[name] for name in kwargs if name not in values})
         bindings = []
         for parameter in [each for each in self.injected if each.name not in values]:
             if is_model(parameter.type) and not context._assembly.definitions.providing(parameter.type):
@@ -108,6 +110,30 @@ class UnitFunction:
                     raise
                 leaving = error
         raise leaving
+
+    def _bind(
+        self, context: ApplicationContext, args: Sequence[object], kwargs: Mapping[str, object]
+    ) -> dict[str, Any]:
+        """Return the caller's arguments by name. A missing one may be a component that lacks `Autowired`."""
+        try:
+            return self.signature.bind(*args, **kwargs).arguments
+        except TypeError as error:
+            mistake = f"{describe(self._target)} ({locate(self._target)}) cannot be called: {error}"
+        with contextlib.suppress(TypeError):  # there are too many arguments
+            given = self.signature.bind_partial(*args, **kwargs)
+            given.apply_defaults()
+            missing = (each for each in self.signature.parameters.values() if each.name not in given.arguments)
+            if cures := [cure for each in missing if (cure := self._suggest_autowired(context, each))]:
+                mistake += f". To receive a component, write {' and '.join(cures)}"
+        raise TypeError(mistake)
+
+    def _suggest_autowired(self, context: ApplicationContext, parameter: inspect.Parameter) -> str:
+        if parameter.annotation is parameter.empty:
+            return f"`{parameter.name}: Autowired[ItsClass]`"
+        hint = self._read_hint(parameter)
+        wanted = read_parameter(parameter.name, hint).type
+        is_argument = is_value_type(wanted) and not context._assembly.definitions.providing(wanted)
+        return "" if is_argument else f"`{parameter.name}: Autowired[{type_name(hint)}]`"
 
     def _read_hint(self, parameter: inspect.Parameter) -> Any:
         try:
