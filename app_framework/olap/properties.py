@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Annotated
+from typing import Annotated, Any
 
 from pydantic import WithJsonSchema
 
@@ -11,6 +11,7 @@ from app_framework.boot import ConfigProperties, DataSize, Deprecated, Duration,
 from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.cube import ROWS_MAX
 from app_framework.olap.manager import BATCH_MAX
+from app_framework.olap.model import descriptions
 from app_framework.olap.model.aggregation import AGGREGATIONS, FORMULA
 from app_framework.olap.model.calendar import PARTS
 from app_framework.olap.model.language import FORMS, SIGNS
@@ -22,7 +23,9 @@ _TEXT = {"type": "string"}
 _ABOUT = {"caption": _TEXT, "description": _TEXT}
 
 
-def _object(properties: dict[str, object], **more: object) -> dict[str, object]:
+def _object(texts: Mapping[str, str], keys: Mapping[str, Any], **more: object) -> dict[str, object]:
+    texts = {**descriptions.COMMON, **texts}
+    properties = {key: {**schema, "description": texts.get(key, "")} for key, schema in keys.items()}
     return {"type": "object", "properties": properties, "additionalProperties": False, **more}
 
 
@@ -31,29 +34,37 @@ def _mapping(values: object) -> dict[str, object]:
 
 
 _VISIBLE = {"type": "boolean"}
-_ORDER = {"anyOf": [{"type": "array"}, _object({"by": _TEXT, "descending": {"type": "boolean"}})]}
+_ORDER = {"anyOf": [{"type": "array"}, _object(descriptions.ORDER, {"by": _TEXT, "descending": {"type": "boolean"}})]}
 _SEEN = {"order": _ORDER, "format": _TEXT, "visible": _VISIBLE, **_ABOUT}
 _MEASURED = _object(
-    {"of": _TEXT, "per": {"type": ["string", "array"], "items": _TEXT}, **_SEEN}, required=["of", "per"]
+    descriptions.LEVEL,
+    {"of": _TEXT, "per": {"type": ["string", "array"], "items": _TEXT}, **_SEEN},
+    required=["of", "per"],
 )
 _LEVEL = {
-    "anyOf": [_TEXT, _object({"column": _TEXT, "expression": _TEXT, "part": {"enum": [*PARTS]}, **_SEEN}), _MEASURED]
+    "anyOf": [
+        _TEXT,
+        _object(descriptions.LEVEL, {"column": _TEXT, "expression": _TEXT, "part": {"enum": [*PARTS]}, **_SEEN}),
+        _MEASURED,
+    ]
 }
 _LEVELS = {"anyOf": [_TEXT, {"type": "array", "items": {"anyOf": [_TEXT, _mapping(_LEVEL)]}}, _mapping(_LEVEL)]}
 _HIERARCHY = {
     "anyOf": [
         _LEVELS["anyOf"][1],
-        _object({
+        _object(descriptions.HIERARCHY, {
             "levels": _LEVELS, "date": _TEXT, "slicing": {"type": "boolean"}, "default": {}, "folder": _TEXT,
             "visible": _VISIBLE, **_ABOUT,
         }),
-        _object({
+        _object(descriptions.TREE, {
             "tree": _TEXT, "parent": _TEXT, "levels": {"type": ["integer", "array"], "items": _TEXT}, "name": _TEXT,
             "key": _TEXT, "sign": _TEXT, "order": _ORDER["anyOf"][1], "folder": _TEXT, "visible": _VISIBLE, **_ABOUT,
         }, required=["tree", "parent", "levels"]),
     ]
 }  # fmt: skip
-_DIMENSION = {"anyOf": [*_HIERARCHY["anyOf"], _object({"hierarchies": _mapping(_HIERARCHY), **_ABOUT})]}
+_DIMENSION = {
+    "anyOf": [*_HIERARCHY["anyOf"], _object(descriptions.DIMENSION, {"hierarchies": _mapping(_HIERARCHY), **_ABOUT})]
+}
 DIMENSIONS = _mapping(_DIMENSION)
 """The JSON schema of dimensions by name."""
 _SHOWN = {"format": _TEXT, "folder": _TEXT, "visible": _VISIBLE, **_ABOUT}
@@ -83,7 +94,7 @@ def _options() -> dict[str, object]:
 
 
 _OPTIONS = _options()
-_MEASURE = _object({**_KINDS, **_OPTIONS, SIGNS: _TEXT, **_SHOWN}, minProperties=1)
+_MEASURE = _object(descriptions.MEASURE, {**_KINDS, **_OPTIONS, SIGNS: _TEXT, **_SHOWN}, minProperties=1)
 
 
 def measure_schema(*, over_rows: bool = True) -> dict[str, object]:
@@ -91,7 +102,7 @@ def measure_schema(*, over_rows: bool = True) -> dict[str, object]:
     if over_rows:
         return _mapping(_MEASURE)
     kinds = {name: schema for name, schema in _KINDS.items() if name not in AGGREGATIONS}
-    return _mapping(_object({**kinds, **_OPTIONS, **_SHOWN}, minProperties=1))
+    return _mapping(_object(descriptions.MEASURE, {**kinds, **_OPTIONS, **_SHOWN}, minProperties=1))
 
 
 _AGGREGATES = {
@@ -100,14 +111,14 @@ _AGGREGATES = {
 _CUBE = {
     "anyOf": [
         {"const": "auto"},
-        _object({
+        _object(descriptions.CUBE, {
             "auto": {"type": "boolean"}, "dimensions": DIMENSIONS, "measures": measure_schema(),
             "aggregates": _AGGREGATES, "facts": {"enum": ["rows", "flat"]}, **_ABOUT,
         }),
     ]
 }  # fmt: skip
-_SCHEMA = _object({"base": _TEXT, "cubes": _mapping(_CUBE), **_ABOUT}, required=["base"])
-_CATALOG = _object({"cubes": {"anyOf": [{"const": "all"}, {"type": "array", "items": _TEXT}]}})
+_SCHEMA = _object(descriptions.SCHEMA, {"base": _TEXT, "cubes": _mapping(_CUBE), **_ABOUT}, required=["base"])
+_CATALOG = _object(descriptions.CATALOG, {"cubes": {"anyOf": [{"const": "all"}, {"type": "array", "items": _TEXT}]}})
 
 
 class ManagerProperties(ConfigProperties):

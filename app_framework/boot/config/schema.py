@@ -11,8 +11,7 @@ from app_framework._internal.installation import install_command
 from app_framework.boot.config.app_properties import OWN_MODELS
 from app_framework.boot.config.missing_starters import KNOWN_STARTERS
 from app_framework.boot.config.properties import ConfigProperties, prefix_of
-
-Schema = dict[str, Any]  # Any: the values of a JSON Schema are JSON
+from app_framework.boot.config.schema_spellings import Schema, add_spellings
 
 _DRAFT = "http://json-schema.org/draft-07/schema#"
 _PLACEHOLDER: Schema = {"type": "string", "pattern": r"^.*\$\{.*\}.*$"}
@@ -41,13 +40,15 @@ def json_schema(models: Iterable[type[ConfigProperties]], known_sections: Mappin
         root["properties"].setdefault(section, _not_installed(distribution))
     whole = {name: _relaxed(schema) for name, schema in definitions.items()}
     properties = {name: _relaxed(schema) for name, schema in sorted(root["properties"].items())}
-    return {
+    schema = {
         "$schema": _DRAFT,
         "title": "application.yml",
         **root,
         "properties": properties,
         "definitions": dict(sorted(whole.items())),
     }
+    add_spellings(schema)
+    return schema
 
 
 def _unfolded(schema: Schema, definitions: Mapping[str, Schema]) -> Schema:
@@ -92,6 +93,8 @@ def _relaxed(schema: Any) -> Any:
     for union in ("anyOf", "oneOf"):
         if union in rest:
             return {**about, "anyOf": _members(rest[union])}
+    if rest.get("type") == "object" and not rest.keys() & {"required", "minProperties"}:
+        rest["type"] = ["object", "null"]  # a section with all its keys commented out
     return {**about, **{key: _inner(key, value) for key, value in rest.items()}}
 
 

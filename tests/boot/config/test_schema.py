@@ -110,6 +110,8 @@ def test_every_reference_leads_somewhere() -> None:
     """And the whole is JSON."""
     schema = json_schema([*MODELS, EverythingProperties, RecursiveProperties, HealthProperties])
     text = json.dumps(schema)
-    for piece in text.split('"$ref": "#/definitions/')[1:]:
-        assert piece.partition('"')[0] in schema["definitions"]
+    for piece in text.split('"$ref": "#/')[1:]:
+        node = schema
+        for step in piece.partition('"')[0].split("/"):
+            node = node[int(step) if isinstance(node, list) else step]
     assert "$defs" not in text
