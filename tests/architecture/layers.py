@@ -119,7 +119,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "anyio": ("web", "sql.waiting", "testing.simulation.machine"),
     "click": ("cli", "boot.application"),
     "deltalake": ("database.lakes.delta",),
-    "dependency_injector": ("boot.container",),
+    "dependency_injector": ("boot.container", "boot.injector"),
     "duckdb": ("database.engine.duckdb", "sql_endpoint"),
     "fastapi": ("web", "*.http", "login", "mcp", "sql_endpoint", "studio"),
     "httpx": (

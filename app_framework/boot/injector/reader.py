@@ -148,7 +148,7 @@ def _check_arguments(provider: Any) -> None:
     """Refuse a factory whose callers have to pass further arguments."""
     if (
         isinstance(provider, providers.Factory | providers.BaseSingleton | providers.Callable)
-        and not provider.overridden
+        and provider.last_overriding is None
     ):
         factory: Any = provider.provides
         if hasattr(factory, "__signature__") or hasattr(factory, "__wrapped__"):
