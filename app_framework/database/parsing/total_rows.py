@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from itertools import islice
-from math import isclose, isfinite
+from math import isclose, isfinite, ulp
 from operator import add, sub
 from typing import Literal, NamedTuple
 
@@ -243,7 +243,7 @@ def _confirmed(scan: _Scan) -> set[_Suspect]:
         if sum(each in first for each in group) >= SHARE_MIN * len(group):
             possible.update(group)
     found = first if possible >= first.keys() else _adding_up(scan, possible)
-    clear = [each for each, is_clear in found.items() if is_clear]
+    clear = [each for each, is_clear in found.items() if is_clear and not _only_resembles_a_row(each, scan)]
     # One empty cell in the middle of a table is a missing value.
     has_totals = len(clear) > 1 or any(each.sign != "gap" or each.is_end for each in clear)
     certain = set(found) if has_totals else set[_Suspect]()
@@ -339,6 +339,17 @@ def _below_their_rows(
         is_whole = at == 0 and suspect.is_end and suspect.sign == "total"
         yield suspect, has_amount and (sums[0] > 1 or is_whole or len(starts) - at > 2)
         starts[at + 1 :] = [(both, before)]
+
+
+def _only_resembles_a_row(suspect: _Suspect, scan: _Scan) -> bool:
+    """Return whether a row without a label is near the sum only because it is near one large row, as in 1, 999, 999."""
+    if suspect.sign != "gap":
+        return False
+    values, total = suspect.values, scan.total
+    near = [at for at in range(1, 1 + len(total) // 2) if values[at] and isclose(values[at], total[at], rel_tol=1e-3)]
+    if any(abs(values[at] - total[at]) + ulp(total[at]) < 0.005 for at in near):  # it is the sum, to the cent
+        return False
+    return bool(near) and any(all(isclose(values[at], row[at], rel_tol=2e-3) for at in near) for _, row in scan.rows)
 
 
 def _adds_up(suspect: _Suspect, sums: Sums) -> bool:

@@ -181,6 +181,7 @@ def read(reader: FileReader, written: bytes, given: dict[str, object]) -> list[o
 @pytest.mark.slow
 @settings(max_examples=examples(25), deadline=timedelta(seconds=20))
 @given(rows=ROWS, dialect=dialects())
+@example(rows=[("xx", 999, None, FIRST[3], False, note) for note in ("xx", "")], dialect=Dialect())
 @example(rows=WITH_TOTAL, dialect=Dialect())
 def test_a_table_comes_back_from_every_dialect(reader: FileReader, rows: list[Row], dialect: Dialect) -> None:
     """Without settings it comes back as well, or is refused with the cause."""
