@@ -21,6 +21,12 @@ groups:
       - alert: LeaderChangesOften
         expr: increase(cluster_elections_total[1h]) > 5
         annotations: {summary: "the network or the disks of the voting nodes are slow"}
+      - alert: ClockDiffers
+        expr: abs(cluster_clock_offset_seconds) > 5
+        for: 1m
+        annotations:
+          summary: "the clock of {{ $labels.member }} is off by {{ $value | humanizeDuration }}"
+          command: af cluster status
       - alert: EventLoopBlocked
         expr: event_loop_lag_seconds > 1
         for: 1m
