@@ -31,6 +31,7 @@ from benchmarks.documents import documents, idle_databases, replication_lag
 from benchmarks.engines import engine_load, engine_memory, engine_queries
 from benchmarks.facts import Ground
 from benchmarks.ingest import ingestion
+from benchmarks.live.commits import compare_commits
 from benchmarks.loading import lake_tables, sample_data
 from benchmarks.memory import memory_after_a_small_start, memory_after_the_suite
 from benchmarks.messages import messenger_request
@@ -188,6 +189,16 @@ that it read.""",
             "ingest": Comparison(ingestion),
             "relational": Comparison(lambda _: relational_copy()),
             "readers": Experiment(readers_and_writer),
+        },
+    ),
+    Section(
+        "live",
+        "Live data",
+        """\
+The keys are UUIDs in a text column, and every second row replaces another. Both sides write to a file with one engine
+thread. The processor time of the node includes HTTP, and that of DuckDB does not.""",
+        {
+            "live-commits": Comparison(compare_commits, 30),
         },
     ),
     Section(

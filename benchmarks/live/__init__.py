@@ -1,0 +1,1 @@
+"""Live data: single rows with random keys, written all day, and dashboards over them."""
