@@ -128,7 +128,7 @@ class CubeWriter:
             if name not in by_node:
                 raise WriteRefusedError(f"Node {name!r} holds these members, but has no table {write.table!r}.")
             is_all = len(positions) == len(rows)
-            own_write = write if is_all else replace(write, format="arrow", body=write_ipc(rows.take(positions)))
+            own_write = write if is_all else replace(write, format="arrow", body=_write_rows(rows.take(positions)))
             parts.append(_Part(by_node[name], own_write, positions))
         return parts
 
@@ -204,6 +204,12 @@ class CubeWriter:
                 problems = tuple(replace(each, row=each.row and part.positions[each.row - 1] + 1) for each in problems)
             raise InvalidRowsError(part.write.table, problems)
         return reply
+
+
+def _write_rows(rows: Table) -> bytes:
+    """Return rows without their empty columns. The node that read them may have a column that others get later."""
+    filled = [name for name in rows.column_names if rows[name].null_count < len(rows)]
+    return write_ipc(rows.select(filled) if filled else rows)
 
 
 def _pick_by_node(targets: Sequence[Target]) -> dict[str, Target]:

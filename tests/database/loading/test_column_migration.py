@@ -176,3 +176,32 @@ def test_a_new_column_of_a_followed_source_has_the_values_of_old_rows(distributi
     distribution.start(node)
     distribution.advance(15)
     assert node.client.post("/cubes/sales/drillthrough", json={"columns": ["channel"]}).json()["rows"] == [["web"]]
+
+
+@pytest.mark.slow
+def test_a_cluster_is_read_and_written_while_it_is_migrated_node_by_node(distribution, configure):
+    world = {"applications": {"shop": {"distributing-levels": ["region"]}}}
+    cubes = {"data-cubes": {"sales": {"application": "shop"}}, "query-cubes": {"world": world}}
+    configure({"key": "id", "columns": {"id": "int", "region": "text", "amount": "int"}}, distribution=cubes)
+    nodes = distribution.cluster(Application("shop"), nodes=2)
+
+    def send(node, to="/cubes/world", **values):
+        rows = [{"id": i, "region": "ns"[i], **values} for i in (0, 1) if to != "/database" or node is nodes[i]]
+        return node.client.post(f"{to}/tables/sales/rows", json=rows).status_code
+
+    for node in nodes:
+        assert send(node, "/database", amount=1) == 200
+    columns = {"id": "bigint", "channel": "text", "region": "text", "amount": "decimal(12,2)"}
+    configure({"key": "id", "columns": columns}, distribution=cubes)
+    for migrated in nodes:
+        distribution.stop(migrated)
+        distribution.start(migrated)
+        distribution.advance(5)
+        for amount, node in enumerate(nodes, 2):
+            assert send(node, amount=amount) == 200
+            if migrated is nodes[0]:
+                assert send(node, amount=9, channel="web") == send(node, amount=0.5) == 400
+            answer = node.client.post("/cubes/world/query", json={"measures": ["total"], "levels": ["id"]}).json()
+            assert [Decimal(total) for _, total in answer["rows"]] == [amount, amount]
+            assert not answer["partial"]
+    assert send(nodes[0], amount=0.5, channel="web") == 200
