@@ -41,11 +41,12 @@ def list_rows(rows: Any) -> list[Any]:
 
     Other values stay, so that the table refuses them with the number of their row.
     """
-    single = _to_mapping(rows)
-    return [single] if isinstance(single, Mapping | str | bytes) else [_to_mapping(row) for row in rows]
+    single = to_mapping(rows)
+    return [single] if isinstance(single, Mapping | str | bytes) else [to_mapping(row) for row in rows]
 
 
-def _to_mapping(row: Any) -> Any:
+def to_mapping(row: Any) -> Any:
+    """Return the fields of a pydantic model, a dataclass or a named tuple. Any other value is returned as it is."""
     if isinstance(row, Mapping | type):
         return row
     if is_dataclass(row):

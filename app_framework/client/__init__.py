@@ -55,6 +55,12 @@ if TYPE_CHECKING:
         UnreachableError as UnreachableError,
     )
     from app_framework.client.following import AsyncFollowing as AsyncFollowing, Following as Following
+    from app_framework.client.tables import (
+        AsyncKeyedTable as AsyncKeyedTable,
+        AsyncTables as AsyncTables,
+        KeyedTable as KeyedTable,
+        Tables as Tables,
+    )
 
 
 if not TYPE_CHECKING:

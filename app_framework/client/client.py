@@ -18,6 +18,7 @@ import httpx
 
 from app_framework._internal.json_values import exact_number
 from app_framework.client.access.http_cubes import HttpCubeAccess
+from app_framework.client.access.http_tables import HttpTableAccess
 from app_framework.client.address import Address, authorization_of, header_of
 from app_framework.client.answer import Rows
 from app_framework.client.background_loop import BACKGROUND, in_thread, iterate
@@ -146,7 +147,7 @@ class Client:
         self._pid = 0
         self.cluster = Cluster(self)
         self.cubes = Cubes(HttpCubeAccess(self))
-        self.tables = Tables(self)
+        self.tables = Tables(HttpTableAccess(self))
         self.tasks = Tasks(self)
 
     @property

@@ -44,7 +44,7 @@ class MissingLibraryError(UserError):
 
 
 class AnswerWarning(UserWarning):
-    """Issued when a data frame does not show that its answer is partial, or that its numbers have lost digits."""
+    """Issued when a data frame or a list cannot show that it is incomplete, or that its numbers have lost digits."""
 
 
 class ProblemError(UserError):

@@ -5,67 +5,56 @@ with connect("http://localhost:8080") as client:
     entries.put("greeting", "hello")
     print(entries.get("greeting"))
 
-In a coroutine, `client.tables.asynchronous["entries"]` has the same methods, to be awaited.
+In a coroutine, `client.tables.asynchronous["entries"]` has the same methods, to be awaited. Inside a node, components
+receive `AsyncTables` or `Tables`.
 """
 
 from __future__ import annotations
 
-import asyncio
 import json
 import secrets
 import time
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from decimal import Decimal
-from functools import wraps
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
-from urllib.parse import quote, urlencode
-from zlib import crc32
+from enum import Enum
+from typing import Any
 
-from app_framework._internal.json_text import parse, write
-from app_framework.client.errors import ProblemError
+from app_framework._internal.json_text import write
+from app_framework._internal.row_json import to_mapping
+from app_framework.client.access.modes import blocking, complete
+from app_framework.client.access.tables import TableAccess
+from app_framework.client.errors import ProblemError, UnavailableProblemError
+from app_framework.client.frames import warn
 from app_framework.client.query_document import plain
 
-if TYPE_CHECKING:
-    from app_framework.client.client import Client
-
-P = ParamSpec("P")
-T = TypeVar("T")
 Seconds = float | timedelta
-OWNERS_AGE_S = 30.0
-"""The time after which the owners of partitions are read again."""
-MOVED_AGE_S = 1.0
-"""The same while an owner does not answer, because its partitions get another one."""
+KEYS_BY_DEFAULT = 1_000
 
 
-class Tables:
-    """The keyed tables of a cluster by name.
+class AsyncTables:
+    """The keyed tables by name, for coroutines: ``await tables["carts"].put("ada", cart, expires_in=60)``.
 
-    Args:
-        client: sends the requests.
+    A component receives them as a parameter, and a client has ``client.tables.asynchronous``.
     """
 
-    def __init__(self, client: Client) -> None:
-        self._client = client
+    __iter__ = None  # Python would try the names 0, 1, 2 … for ever
 
-    def __getitem__(self, name: str) -> KeyedTable:
-        """Return a table. No request is sent before the table is used."""
-        return KeyedTable(self._client, name)
+    def __init__(self, access: TableAccess) -> None:
+        self._access = access
 
-    @property
-    def asynchronous(self) -> AsyncTables:
-        """The same tables for coroutines."""
-        return AsyncTables(self)
+    def __getitem__(self, name: str) -> AsyncKeyedTable:
+        """Return a table. If it does not exist, its first use fails."""
+        return AsyncKeyedTable(self._access, name)
 
-    def list(self) -> list[dict[str, Any]]:
+    async def list(self) -> list[dict[str, Any]]:
         """Return every table with its settings."""
-        found: list[dict[str, Any]] = self._client.get_json("/tables")
-        return found
+        return await self._access.list_tables()
 
-    def create(
+    async def create(
         self, name: str, *, copies: int = 2, partitions: int = 64, storage: str = "disk", **settings: Any
-    ) -> KeyedTable:
+    ) -> AsyncKeyedTable:
         """Create a table, and return it.
 
         Args:
@@ -80,10 +69,10 @@ class Tables:
             UnavailableProblemError: if the cluster has no majority now.
         """
         body = {"name": name, "copies": copies, "partitions": partitions, "storage": storage, **settings}
-        self._client.post_json("/tables", body)
+        await self._access.create(body)
         return self[name]
 
-    def delete(self, name: str) -> None:
+    async def delete(self, name: str) -> None:
         """Delete a table with all its entries, on every node. This cannot be undone.
 
         Raises:
@@ -91,62 +80,53 @@ class Tables:
                 configuration declares it.
             UnavailableProblemError: if the cluster has no majority now.
         """
-        text = quote(name, safe="")
-        self._client.send("DELETE", f"/tables/{text}?confirm={text}")
+        await self._access.delete(name)
 
     def __repr__(self) -> str:
-        return f"<Tables through {self._client.url}>"
+        return f"<AsyncTables through {self._access.place}>"
 
 
-class KeyedTable:
-    """One keyed table.
+class AsyncKeyedTable:
+    """One keyed table for coroutines. A refusal is a `ProblemError` with a code.
 
-    Requests go straight to the node that owns the key. Each change has an idempotency key, so it is sent again when its
-    answer is lost, and still done once.
-
-    Args:
-        client: sends the requests.
-        name: the name of the table.
+    Each change has an idempotency key, so it is sent again when its answer is lost, and still done once.
     """
 
-    def __init__(self, client: Client, name: str) -> None:
+    def __init__(self, access: TableAccess, name: str) -> None:
         self.name = name
-        self._client = client
-        self._path = f"/tables/{quote(name, safe='')}"
-        self._owners: Sequence[str] = ()
-        """The URL of the owner of each partition."""
-        self._owners_read_s = float("-inf")
+        self._access = access
 
-    def get(self, key: str, default: Any = None) -> Any:
+    async def get(self, key: str, default: Any = None) -> Any:
         """Return the value of a key; the default if there is none."""
-        entry = self.entry(key)
+        entry = await self.entry(key)
         return default if entry is None else entry["value"]
 
-    def entry(self, key: str, *, exact: bool = False) -> dict[str, Any] | None:
+    async def entry(self, key: str, *, exact: bool = False) -> dict[str, Any] | None:
         """Return an entry with its value and version; None if there is none.
 
         Args:
             key: the key.
             exact: whether numbers with a point are decimals as they were written, such as 1.50.
         """
-        path = f"{self._path}/entries/{quote(key, safe='')}"
-        try:
-            found: dict[str, Any] = (
-                parse(self._client.send("GET", path)) if exact else self._client.get_json(path, first=self._owner(key))
-            )
-        except ProblemError as error:
-            if error.code != "NOT_FOUND":
-                raise
-            return None
-        return _decoded(found)
+        if not isinstance(key, str):
+            raise TypeError(f"a key is a text, and not {key!r}")
+        found = await self._access.read(self.name, key, exact)
+        return found and _decoded(found)
 
-    def put(
+    async def put(
         self, key: str, value: Any, *, expires_in: Seconds | None = None, tags: Sequence[str] | None = None
     ) -> None:
-        """Insert an entry, or replace its value. A value is anything that JSON has, or bytes."""
-        self._change("put", key, **_encoded(value), **_options(expires_in, tags))
+        """Insert an entry, or replace its value.
 
-    def insert(
+        Args:
+            key: the key.
+            value: anything that JSON has, or bytes. A pydantic model or a dataclass is stored as a dictionary.
+            expires_in: the time to live (TTL), in seconds or as a `timedelta`; None for an entry that lasts.
+            tags: the new tags; None keeps the present ones.
+        """
+        await self._change("put", key, value=value, **_options(expires_in, tags))
+
+    async def insert(
         self, key: str, value: Any, *, expires_in: Seconds | None = None, tags: Sequence[str] | None = None
     ) -> None:
         """Insert an entry that must not exist yet.
@@ -154,87 +134,109 @@ class KeyedTable:
         Raises:
             ProblemError: with the code ``ALREADY_EXISTS`` if it does.
         """
-        self._change("insert", key, **_encoded(value), **_options(expires_in, tags))
+        await self._change("insert", key, value=value, **_options(expires_in, tags))
 
-    def update(self, key: str, value: Any) -> Any:
-        """Replace the value of an existing entry, and return the one before.
+    async def update(
+        self, key: str, value: Any, *, expires_in: Seconds | None = None, tags: Sequence[str] | None = None
+    ) -> Any:
+        """Replace the value of an existing entry, and return the one before. See `put`.
 
         Raises:
             ProblemError: with the code ``NOT_FOUND`` if there is no such entry.
         """
-        return self._change("update", key, **_encoded(value))["before"]["value"]
+        return (await self._change("update", key, value=value, **_options(expires_in, tags)))["before"]["value"]
 
-    def remove(self, key: str) -> bool:
+    async def remove(self, key: str) -> bool:
         """Remove an entry. Returns whether there was one."""
-        return self._change("remove", key)["before"] is not None
+        return (await self._change("remove", key))["before"] is not None
 
-    def remove_if(self, key: str, expected: Any) -> None:
+    async def remove_if(self, key: str, expected: Any) -> None:
         """Remove an entry if it has the expected value.
 
         Raises:
             ProblemError: with the code ``CONCURRENCY`` if it has another one, or ``NOT_FOUND``.
         """
-        found = _encoded(expected)
-        self._change("remove", key, expected=found.pop("value"), **found)
+        await self._change("remove", key, expected=expected)
 
-    def swap(self, key: str, expected: Any, value: Any) -> Any:
-        """Replace a value if it is the expected one, and return the one before.
+    async def swap(
+        self,
+        key: str,
+        expected: Any,
+        value: Any,
+        *,
+        expires_in: Seconds | None = None,
+        tags: Sequence[str] | None = None,
+    ) -> Any:
+        """Replace a value if it is the expected one, and return the one before. See `put`.
 
         Raises:
             ProblemError: with the code ``CONCURRENCY`` if it is another one, or ``NOT_FOUND``.
         """
-        return self._change("cas", key, expected=_encoded(expected)["value"], **_encoded(value))["before"]["value"]
+        done = await self._change("cas", key, expected=expected, value=value, **_options(expires_in, tags))
+        return done["before"]["value"]
 
-    def add(self, key: str, number: int) -> int:
+    async def add(self, key: str, number: int) -> int:
         """Add an integer to an entry, and return the sum. A missing entry counts as 0."""
-        total: int = self._change("add", key, value=number)["entry"]["value"]
+        total: int = (await self._change("add", key, value=number))["entry"]["value"]
         return total
 
-    def expire(self, key: str, expires_in: Seconds | datetime | None) -> None:
+    async def expire(self, key: str, expires_in: Seconds | datetime | None) -> None:
         """Let an entry expire after some time, or at a time with its zone; None for never."""
         if isinstance(expires_in, datetime):
-            self._change("expire", key, expiresAt=expires_in.isoformat())
+            await self._change("expire", key, expiresAt=expires_in.isoformat())
         else:
-            self._change("expire", key, **_options(expires_in, None))
+            await self._change("expire", key, **_options(expires_in, None))
 
-    def tag(self, key: str, *tags: str) -> None:
+    async def tag(self, key: str, *tags: str) -> None:
         """Replace the tags of an entry."""
-        self._change("tag", key, tags=list(tags))
+        await self._change("tag", key, tags=list(tags))
 
-    def keys(self, prefix: str = "", *, tag: str = "", limit: int = 1_000, everywhere: bool = True) -> list[str]:
+    async def keys(
+        self, prefix: str = "", *, tag: str = "", limit: int | None = None, everywhere: bool = True
+    ) -> list[str]:
         """Return keys in their order.
 
         Args:
             prefix: the beginning of the keys.
             tag: a tag that the entries have; empty for all.
-            limit: the largest number of keys.
+            limit: the largest number of keys, up to 10,000. Without it, you get 1,000, and an `AnswerWarning` if there
+                are more.
             everywhere: whether to ask all nodes, and not only the connected one.
+
+        Raises:
+            UnavailableProblemError: if a node with some of the keys does not answer.
         """
-        wanted = {"prefix": prefix, "tag": tag, "limit": limit, "scope": "cluster" if everywhere else "local"}
-        return [entry["key"] for entry in self._client.get_json(f"{self._path}/entries?{urlencode(wanted)}")["entries"]]
+        most = KEYS_BY_DEFAULT + 1 if limit is None else limit
+        wanted = {"prefix": prefix, "tag": tag, "limit": most, "scope": "cluster" if everywhere else "local"}
+        found = await self._access.list_keys(self.name, wanted)
+        if missing := found.get("missing"):
+            detail = f"the keys of table {self.name!r} are incomplete without {', '.join(missing)}; try it again soon"
+            problem = {"code": "UNAVAILABLE", "detail": detail, "missing": [{"node": node} for node in missing]}
+            raise UnavailableProblemError(self._access.place, 503, problem)
+        keys = [entry["key"] for entry in found["entries"]]
+        if limit is None and len(keys) > KEYS_BY_DEFAULT:
+            warn(f"these are only the first {KEYS_BY_DEFAULT:,} keys of table {self.name!r}; pass `limit` or `prefix`")
+            keys.pop()
+        return keys
 
-    def partitions(self) -> dict[str, Any]:
+    async def partitions(self) -> dict[str, Any]:
         """Return which node has which partition."""
-        found: dict[str, Any] = self._client.get_json(f"{self._path}/partitions")
-        return found
+        return await self._access.describe_partitions(self.name)
 
-    def conflicts(self) -> list[dict[str, Any]]:
+    async def conflicts(self) -> list[dict[str, Any]]:
         """Return the entries that were changed on both sides of a split network, with all their values."""
-        found: list[dict[str, Any]] = self._client.get_json(f"{self._path}/conflicts")
-        return found
+        return await self._access.list_conflicts(self.name)
 
-    def restore(self, node: str = "", *, merge: object = None) -> dict[str, Any]:
+    async def restore(self, node: str = "", *, merge: object = None) -> dict[str, Any]:
         """Resolve conflicts, and return what was replaced.
 
         Args:
             node: the node whose values win.
             merge: how to merge the values instead: ``latest``, or ``{"union": "value"}`` for lists.
         """
-        body = {"from": node} if node else {"merge": merge}
-        found: dict[str, Any] = self._client.post_json(f"{self._path}/restore", body, replaces=True)
-        return found
+        return await self._access.restore(self.name, ({"from": node} if node else {}) | {"merge": merge})
 
-    def purge(self, *, timeout_s: float = 600.0) -> int:
+    async def purge(self, *, timeout_s: float = 600.0) -> int:
         """Remove all entries, and return their number.
 
         Args:
@@ -245,18 +247,13 @@ class KeyedTable:
             UnavailableProblemError: with the code ``UNSTABLE`` if a copy is missing. Nothing was removed. With the code
                 ``TIMEOUT``, some entries may still be there, and you can purge the table again.
         """
-        answer = self._client.post(f"{self._path}/purge", {}, replaces=True, timeout_s=timeout_s)
-        removed: int = json.loads(answer)["removed"]
-        return removed
+        return await self._access.purge(self.name, timeout_s)
 
-    def send(self, /, stream: str, **fields: Any) -> dict[str, Any]:
+    async def send(self, /, stream: str, **fields: Any) -> dict[str, Any]:
         """Send a tuple to ``UpdateStream``, ``ReadStream`` or ``DeleteStream``, and return the answer."""
-        found: dict[str, Any] = self._client.post_json(
-            f"{self._path}/streams/{stream}", _exact_json(fields), replaces=True
-        )
-        return found
+        return await self._access.send(self.name, stream, _exact_json(fields))
 
-    def execute(
+    async def execute(
         self, operations: Sequence[Mapping[str, Any]], *, idempotency_key: str | None = None
     ) -> list[dict[str, Any]]:
         """Run operations on keys of one partition in one transaction.
@@ -265,16 +262,15 @@ class KeyedTable:
             operations: objects such as ``{"do": "put", "key": "a", "value": 1}``; see the reference of endpoints.
             idempotency_key: identifies the request, if you send it again yourself. By default it gets a new one.
         """
-        headers = {"Idempotency-Key": idempotency_key or secrets.token_hex(12)}
-        body = _exact_json({"operations": operations})
-        end_s = time.monotonic() + self._client.timeout_s
-        first = self._owner(str(operations[0].get("key"))) if operations else ""
+        request_id = idempotency_key or secrets.token_hex(12)
+        sent = [_encode_bytes(each) if isinstance(each, Mapping) else each for each in operations]
+        body = _exact_json({"operations": sent})
+        end_s = time.monotonic() + self._access.timeout_s
+        first = str(sent[0].get("key")) if sent and isinstance(sent[0], Mapping) else ""
         unclear: ProblemError | None = None
         while True:
             try:
-                found: list[dict[str, Any]] = self._client.post_json(
-                    f"{self._path}/operations", body, replaces=True, headers=headers, first=first
-                )
+                found = await self._access.execute(self.name, body, request_id, first)
                 return [
                     each | {name: each[name] and _decoded(each[name]) for name in ("entry", "before")} for each in found
                 ]
@@ -286,93 +282,73 @@ class KeyedTable:
                     raise
                 unclear, first = error, ""
 
-    def _change(self, do: str, key: str, **more: Any) -> dict[str, Any]:
-        return self.execute([{"do": do, "key": key, **more}])[0]
-
-    def _owner(self, key: str) -> str:
-        """Return the URL of the node that should get a request for a key; empty for any node, which forwards it."""
-        age_s, owner = time.monotonic() - self._owners_read_s, self._known_owner(key)
-        if age_s > OWNERS_AGE_S or (age_s > MOVED_AGE_S and self._client.avoids(owner)):
-            self._read_owners()
-            owner = self._known_owner(key)
-        return "" if self._client.avoids(owner) else owner
-
-    def _known_owner(self, key: str) -> str:
-        return self._owners[crc32(key.encode(errors="replace")) % len(self._owners)] if self._owners else ""
-
-    def _read_owners(self) -> None:
-        self._owners_read_s = time.monotonic()
-        try:
-            urls = {node["_id"]: node["url"].rstrip("/") for node in self._client.get_federated_nodes()}
-            self._owners = [urls.get(each["owner"], "") for each in self.partitions()["partitions"]]
-        except ProblemError:
-            self._owners = ()  # the table does not exist yet, or the node is alone
+    async def _change(self, do: str, key: str, **more: Any) -> dict[str, Any]:
+        return (await self.execute([{"do": do, "key": key, **more}]))[0]
 
     def __repr__(self) -> str:
-        return f"<KeyedTable {self.name!r} through {self._client.url}>"
+        return f"<AsyncKeyedTable {self.name!r} through {self._access.place}>"
 
 
-class AsyncTables:
-    """The keyed tables of a cluster for coroutines. Requests run in threads.
+class Tables:
+    """The keyed tables by name, for ordinary functions: ``client.tables``, or a parameter of a component."""
 
-    Args:
-        tables: the tables.
-    """
+    __iter__ = None
 
-    def __init__(self, tables: Tables) -> None:
-        self._tables = tables
+    def __init__(self, access: TableAccess) -> None:
+        self._access = access.with_mode(is_blocking=True)
+        self._twin = AsyncTables(self._access)
 
-    def __getitem__(self, name: str) -> AsyncKeyedTable:
-        """Return a table. No request is sent before the table is used."""
-        return AsyncKeyedTable(self._tables[name])
+    def __getitem__(self, name: str) -> KeyedTable:
+        """Return a table. If it does not exist, its first use fails."""
+        return KeyedTable(self._twin[name])
 
-    def __repr__(self) -> str:
-        return f"<AsyncTables of {self._tables!r}>"
+    @property
+    def asynchronous(self) -> AsyncTables:
+        """The same tables for coroutines."""
+        return AsyncTables(self._access.with_mode(is_blocking=False))
 
+    def create(
+        self, name: str, *, copies: int = 2, partitions: int = 64, storage: str = "disk", **settings: Any
+    ) -> KeyedTable:
+        """Create a table, and return it. See `AsyncTables.create`."""
+        complete(self._twin.create(name, copies=copies, partitions=partitions, storage=storage, **settings))
+        return self[name]
 
-def _awaited(
-    method: Callable[Concatenate[KeyedTable, P], T],
-) -> Callable[Concatenate[AsyncKeyedTable, P], Coroutine[Any, Any, T]]:
-    """Return a method of `KeyedTable` for coroutines, with its parameters and its documentation."""
-
-    @wraps(method)
-    async def awaited(self: AsyncKeyedTable, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await asyncio.to_thread(method, self._table, *args, **kwargs)
-
-    return awaited
-
-
-class AsyncKeyedTable:
-    """One keyed table for coroutines, with the methods of `KeyedTable`.
-
-    Args:
-        table: the table.
-    """
-
-    def __init__(self, table: KeyedTable) -> None:
-        self._table = table
-
-    get = _awaited(KeyedTable.get)
-    entry = _awaited(KeyedTable.entry)
-    put = _awaited(KeyedTable.put)
-    insert = _awaited(KeyedTable.insert)
-    update = _awaited(KeyedTable.update)
-    remove = _awaited(KeyedTable.remove)
-    remove_if = _awaited(KeyedTable.remove_if)
-    swap = _awaited(KeyedTable.swap)
-    add = _awaited(KeyedTable.add)
-    expire = _awaited(KeyedTable.expire)
-    tag = _awaited(KeyedTable.tag)
-    keys = _awaited(KeyedTable.keys)
-    partitions = _awaited(KeyedTable.partitions)
-    conflicts = _awaited(KeyedTable.conflicts)
-    restore = _awaited(KeyedTable.restore)
-    purge = _awaited(KeyedTable.purge)
-    send = _awaited(KeyedTable.send)
-    execute = _awaited(KeyedTable.execute)
+    list = blocking(AsyncTables.list)
+    delete = blocking(AsyncTables.delete)
 
     def __repr__(self) -> str:
-        return f"<AsyncKeyedTable of {self._table!r}>"
+        return f"<Tables through {self._access.place}>"
+
+
+class KeyedTable:
+    """One keyed table for ordinary functions, with the methods of `AsyncKeyedTable`."""
+
+    def __init__(self, twin: AsyncKeyedTable) -> None:
+        self.name = twin.name
+        self._twin = twin
+
+    get = blocking(AsyncKeyedTable.get)
+    entry = blocking(AsyncKeyedTable.entry)
+    put = blocking(AsyncKeyedTable.put)
+    insert = blocking(AsyncKeyedTable.insert)
+    update = blocking(AsyncKeyedTable.update)
+    remove = blocking(AsyncKeyedTable.remove)
+    remove_if = blocking(AsyncKeyedTable.remove_if)
+    swap = blocking(AsyncKeyedTable.swap)
+    add = blocking(AsyncKeyedTable.add)
+    expire = blocking(AsyncKeyedTable.expire)
+    tag = blocking(AsyncKeyedTable.tag)
+    keys = blocking(AsyncKeyedTable.keys)
+    partitions = blocking(AsyncKeyedTable.partitions)
+    conflicts = blocking(AsyncKeyedTable.conflicts)
+    restore = blocking(AsyncKeyedTable.restore)
+    purge = blocking(AsyncKeyedTable.purge)
+    send = blocking(AsyncKeyedTable.send)
+    execute = blocking(AsyncKeyedTable.execute)
+
+    def __repr__(self) -> str:
+        return f"<KeyedTable {self.name!r} through {self._twin._access.place}>"
 
 
 def _exact_json(body: object) -> bytes:
@@ -386,14 +362,20 @@ def _prepared(value: object) -> object:
         return {name if isinstance(name, str) else json.dumps(name): _prepared(each) for name, each in value.items()}
     if isinstance(value, list | tuple):
         return [_prepared(each) for each in value]
-    return value if value is None or isinstance(value, str | bool | int | float | Decimal) else plain(value)
+    if value is None or isinstance(value, str | bool | int | float | Decimal):
+        return value
+    inner = value.value if isinstance(value, Enum) else to_mapping(value)
+    return plain(value) if inner is value else _prepared(inner)
 
 
-def _encoded(value: Any) -> dict[str, Any]:
-    """Return a value with its encoding, as a request has it."""
-    if isinstance(value, bytes | bytearray | memoryview):
-        return {"value": b64encode(value).decode(), "encoding": "base64"}
-    return {"value": value}
+def _encode_bytes(operation: Mapping[str, Any]) -> dict[str, Any]:
+    """Return an operation with its bytes as base64."""
+    texts = {
+        name: b64encode(value).decode()
+        for name in ("value", "expected")
+        if isinstance(value := operation.get(name), bytes | bytearray | memoryview)
+    }
+    return {**operation, **texts, **({"encoding": "base64"} if "value" in texts else {})}
 
 
 def _decoded(entry: Mapping[str, Any]) -> dict[str, Any]:
@@ -410,5 +392,5 @@ def _options(expires_in: Seconds | None, tags: Sequence[str] | None) -> dict[str
         seconds = expires_in.total_seconds() if isinstance(expires_in, timedelta) else expires_in
         options["expiresIn"] = seconds
     if tags is not None:
-        options["tags"] = list(tags)
+        options["tags"] = tags
     return options

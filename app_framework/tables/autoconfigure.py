@@ -18,6 +18,7 @@ from app_framework.boot import (
     on_component,
     on_condition,
     on_event,
+    on_missing_component,
 )
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.cluster.decision_store import DECISIONS, decision_store
@@ -29,6 +30,7 @@ from app_framework.messaging.messengers import Messengers
 from app_framework.tables.properties import KeyedTableProperties, TablesProperties
 
 if TYPE_CHECKING:
+    from app_framework.client.tables import AsyncTables, Tables
     from app_framework.cluster.node import ClusterNode
     from app_framework.database.database import Database
     from app_framework.database.feeding.table_feed import TableFeed
@@ -109,6 +111,22 @@ class TablesAutoConfiguration:
             links=node._links if node else lambda: NO_FAULTS,
             on_refusing=set_readiness,
         )
+
+    @bean(on_missing_component("app_framework.client.tables:AsyncTables"), late=UNUSED)
+    async def node_async_tables(self, tables: KeyedTables) -> AsyncTables:
+        """The keyed tables for coroutines."""
+        from app_framework.client.tables import AsyncTables
+        from app_framework.tables.access.node_tables import NodeTableAccess
+
+        return AsyncTables(NodeTableAccess(tables))
+
+    @bean(on_missing_component("app_framework.client.tables:Tables"), late=UNUSED)
+    async def node_tables(self, tables: KeyedTables) -> Tables:
+        """The keyed tables for ordinary functions."""
+        from app_framework.client.tables import Tables
+        from app_framework.tables.access.node_tables import NodeTableAccess
+
+        return Tables(NodeTableAccess(tables))
 
     @bean(late=UNUSED)
     def keyed_table_service(

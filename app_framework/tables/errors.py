@@ -44,8 +44,31 @@ class EntryValueError(UserError):
         super().__init__(f"entry {key[:100]!r} does not fit into table {table!r}: {mistake}")
 
 
+@dataclass(eq=False)
 class InvalidOperationError(UserError):
     """Raised when an operation on an entry has a mistake. Nothing was done."""
+
+    reason: str
+    field: str = ""  # the place in the request
+    near: Sequence[str] = ()  # the names that were probably meant
+    problems: Sequence[InvalidOperationError] = ()  # every mistake, if there are several
+
+    @classmethod
+    def of(cls, mistakes: Sequence[InvalidOperationError]) -> InvalidOperationError:
+        """Return one error for some mistakes."""
+        return cls("; ".join(map(str, mistakes)), problems=mistakes) if len(mistakes) > 1 else mistakes[0]
+
+    def __str__(self) -> str:
+        return self.reason
+
+
+class OperationRefusedError(UserError):
+    """Raised for a component when a request is refused, with the code that a remote client receives."""
+
+    def __init__(self, code: str, detail: str, field: str = "") -> None:
+        super().__init__(detail)
+        self.code = code
+        self.field = field
 
 
 class TableFullError(UserError):

@@ -12,6 +12,7 @@ import asyncio
 import itertools
 import json
 import logging
+import warnings
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Mapping, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import aclosing, suppress
@@ -23,6 +24,8 @@ from typing_extensions import override
 from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.json_text import parse
+from app_framework.client.errors import AnswerWarning
+from app_framework.client.tables import KEYS_BY_DEFAULT
 from app_framework.cluster.state.links import NO_FAULTS, Links
 from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import KnownEntries, wait_for_records
@@ -34,6 +37,7 @@ from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
 from app_framework.storage.waiting import WaitingStorage
+from app_framework.tables.access.checks import check_prepared, prepare_operation
 from app_framework.tables.available_table import AvailableTables
 from app_framework.tables.changes import Changes
 from app_framework.tables.clock import TableClock
@@ -50,7 +54,7 @@ from app_framework.tables.errors import (
 )
 from app_framework.tables.forwarding import ForwardingEngine
 from app_framework.tables.nodes import BEACON_S, BEACONS, IDLE_BEACON_S, Sizes, TableNodes
-from app_framework.tables.operations import OPERATIONS, PURGE, REQUEST_MARK, EntryRow, prepared, shown
+from app_framework.tables.operations import OPERATIONS, PURGE, REQUEST_MARK, EntryRow, shown
 from app_framework.tables.owned_tables import OwnedTables
 from app_framework.tables.partition import SILENCE_S, FeedPosition, PartitionChanges
 from app_framework.tables.record import PREFIX, TableRecord, TableSettings
@@ -368,7 +372,9 @@ class KeyedTables(WaitingStorage):
         request_id: str = "",
         timeout_s: float | None = None,
     ) -> list[dict[str, Any]] | dict[str, Any]:
-        """Run operations in one transaction, on the node that owns their keys; see `tables.operations`.
+        """Run operations in one transaction, on the node that owns their keys.
+
+        A refusal, such as ``ALREADY_EXISTS``, is returned as a dictionary with its ``code``. `AsyncTables` raises it.
 
         Args:
             table: the name of the table.
@@ -378,12 +384,14 @@ class KeyedTables(WaitingStorage):
                 ``policy: consensus`` waits 20 s by default, because its voters may have to choose a leader.
 
         Raises:
+            InvalidOperationError: an operation has a mistake, or a field that would have no effect.
             SeveralPartitionsError: the keys belong to several partitions.
             EntryTooLargeError, EntryValueError: a value does not fit.
             PartitionUnavailableError: the node with the keys cannot be reached. Nothing was done.
             UnclearOutcomeError: there was no answer in time. A change may have been made.
         """
-        found = await self.run(table, list(map(prepared, operations)), request_id=request_id, timeout_s=timeout_s)
+        prepared = [prepare_operation(each) for each in operations]
+        found = await self.run(table, prepared, request_id=request_id, timeout_s=timeout_s)
         return shown(found)  # type: ignore[no-any-return]
 
     async def get(self, table: str, key: str, default: Any = None) -> Any:
@@ -409,6 +417,7 @@ class KeyedTables(WaitingStorage):
         timeout_s: float | None = None,
     ) -> Any:
         """Run prepared operations like `execute`, and return entries as their stored texts."""
+        check_prepared(operations)
         record = self.records.get(table) or await self._look_up(table)
         number = record.partition_of(operations[0]["key"])
         if len(operations) > 1 and any(record.partition_of(each["key"]) != number for each in operations):
@@ -466,7 +475,7 @@ class KeyedTables(WaitingStorage):
         return await pack(self._messenger, json.dumps(await self._execute_here(request)).encode())
 
     async def keys(
-        self, table: str, *, prefix: str = "", tag: str = "", limit: int = 1_000, everywhere: bool = False
+        self, table: str, *, prefix: str = "", tag: str = "", limit: int | None = None, everywhere: bool | None = None
     ) -> tuple[Keys, list[str]]:
         """Return keys and versions by key, and the nodes that did not answer.
 
@@ -474,9 +483,12 @@ class KeyedTables(WaitingStorage):
             table: the name of the table.
             prefix: the beginning of the keys.
             tag: a tag that the entries have; empty for all.
-            limit: the largest number of keys.
-            everywhere: whether to ask every node, and not only this one.
+            limit: the largest number of keys. Without it, you get 1,000, and a warning if there are more.
+            everywhere: whether to ask every node. Without it, only this one is asked, with a warning on a cluster.
         """
+        if everywhere is None and self._nodes.is_in_cluster:
+            text = f"keys({table!r}) lists only the keys of this node; pass everywhere=True for all, or False for these"
+            warnings.warn(text, AnswerWarning, stacklevel=2)
         try:
             record = await self.find(table)
         except UnknownTableError:
@@ -484,8 +496,13 @@ class KeyedTables(WaitingStorage):
                 return [], []
             raise
         await self._clock.settled()
-        wanted = {"prefix": prefix, "tag": tag, "limit": limit}
-        return await self._engine_of(record).keys(record, wanted, everywhere=everywhere)
+        wanted = {"prefix": prefix, "tag": tag, "limit": KEYS_BY_DEFAULT + 1 if limit is None else limit}
+        keys, missing = await self._engine_of(record).keys(record, wanted, everywhere=bool(everywhere))
+        if limit is None and len(keys) > KEYS_BY_DEFAULT:
+            text = f"these are only the first {KEYS_BY_DEFAULT:,} keys of table {table!r}; pass `limit` or `prefix`"
+            warnings.warn(text, AnswerWarning, stacklevel=2)
+            return keys[:KEYS_BY_DEFAULT], missing
+        return keys, missing
 
     async def _answer_scan(self, call: Call) -> bytes:
         assert self._messenger is not None

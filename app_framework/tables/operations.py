@@ -28,7 +28,6 @@ REQUEST_MARK = "\x01"
 LAST_REQUEST = REQUEST_MARK + chr(sys.maxunicode)
 REQUESTS_KEPT_MS = 300_000
 """The time in which a request with an idempotency key can be sent again."""
-OPTIONS = ("expires-in", "expires-at", "tags", "encoding")
 _parse = json.JSONDecoder(parse_float=Decimal).decode
 """Parses stored texts. They were checked when they arrived."""
 _fast_text = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
@@ -205,32 +204,6 @@ def mistake_in_key(key: object) -> str:
     return ""
 
 
-def prepared(operation: Mapping[str, Any]) -> dict[str, Any]:
-    """Return an operation in the form in which nodes send it: its values are JSON texts.
-
-    >>> prepared({"do": "put", "key": "a", "value": [1, None]})
-    {'do': 'put', 'key': 'a', 'value': '[1,null]'}
-
-    Raises:
-        InvalidOperationError: the operation is unknown, or a value cannot be stored.
-    """
-    do, key, value = operation["do"], operation["key"], operation.get("value")
-    if do not in OPERATIONS:
-        raise InvalidOperationError(f"there is no operation {do!r}; there are {', '.join(OPERATIONS)}")
-    if do == "add" and (not isinstance(value, int) or isinstance(value, bool)):
-        raise InvalidOperationError(f"{value!r} cannot be added to entry {key!r}, because it is not an integer")
-    if not (isinstance(key, str) and key.isascii()):
-        text_of(key)
-    found = {"do": do, "key": key}
-    for name in ("value", "expected"):
-        if name in operation:
-            found[name] = text_of(operation[name])
-    for name in OPTIONS:
-        if name in operation and operation[name] is not None:
-            found[name] = operation[name]
-    return found
-
-
 def text_of(value: object) -> str:
     """Return a value as JSON text.
 
@@ -397,11 +370,12 @@ def matching(rows: Sequence[Row], prefix: str, tag: str, now_ms: int) -> list[tu
 def shown(result: Any) -> Any:
     """Return a result with parsed entries: ``{"value", "expires", "tags"}``, and ``encoding`` for bytes."""
     if isinstance(result, list):
-        return [{**each, "entry": _shown(each["entry"]), "before": _shown(each["before"])} for each in result]
-    return {**result, "entry": _shown(result["entry"])}
+        return [{**each, "entry": show_entry(each["entry"]), "before": show_entry(each["before"])} for each in result]
+    return {**result, "entry": show_entry(result["entry"])}
 
 
-def _shown(text: str | None) -> dict[str, Any] | None:
+def show_entry(text: str | None) -> dict[str, Any] | None:
+    """Return a stored entry as callers receive it."""
     if text is None:
         return None
     fields = _parse(text)

@@ -33,7 +33,9 @@ async def send(tables: KeyedTables, table: str, stream: str, given: object, requ
         InvalidTupleError: the tuple lacks a field, or has others.
     """
     fields = {"name", "value"} if stream == "UpdateStream" else {"name"}
-    if stream not in STREAMS or not isinstance(given, Mapping) or given.keys() != fields:
+    if stream not in STREAMS:
+        raise InvalidTupleError(stream, f"there is no stream {stream!r}; there are {', '.join(STREAMS)}")
+    if not isinstance(given, Mapping) or given.keys() != fields:
         raise InvalidTupleError(stream, f"a tuple for {stream} has the fields {', '.join(sorted(fields))}")
     name, do = given["name"], STREAMS[stream]
     if mistake := mistake_in_key(name):

@@ -9,7 +9,7 @@ import math
 import zipfile
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from typing import Any
 
@@ -19,7 +19,17 @@ import pytest
 from pydantic import BaseModel
 
 from app_framework import Application
-from app_framework.client import AsyncCube, AsyncCubes, AsyncFollowing, Cubes, ProblemError, connect
+from app_framework.client import (
+    AsyncCube,
+    AsyncCubes,
+    AsyncFollowing,
+    AsyncKeyedTable,
+    AsyncTables,
+    Cubes,
+    ProblemError,
+    Tables,
+    connect,
+)
 from app_framework.database import Database
 from app_framework.testing import ContextRunner, DistributionTestHelper
 
@@ -39,6 +49,7 @@ CUBE = {
 }
 ONE = {
     "app": {"name": "a"},
+    "tables": {"carts": {"partitions": 4, "purge": True}, "notes": {"partitions": 2, "on-split": "available"}},
     "database": {"tables": {"sales": {"columns": COLUMNS, "key": "id"}}},
     "schemas": {"Shop": {"base": "sales", "cubes": {"sales": CUBE}}},
 }
@@ -167,6 +178,53 @@ async def use_cubes(cubes: Any, log: Transcript, owners: str) -> None:
     assert (await call(sales.delete, "sales", {})).rows == 5
 
 
+async def use_tables(tables: Any, log: Transcript, owners: str) -> None:
+    carts, call, note, refuse = tables["carts"], log.call, log.note, log.refuse
+    sale = Sale(id=1, region="north", day=DAY, seen=NOON, amount=WIDE)
+    for value in (None, 1.5, 2.0, 1e22, 2**70, WIDE, b"\xff", {"a": [True, "ü"]}):
+        await call(carts.put, "..", value)
+        assert repr(await call(carts.get, "..", "absent")) == repr(value)
+        assert repr(await call(carts.swap, "..", value, value)) == repr(value)
+        await call(carts.remove_if, "..", value)
+    await call(carts.insert, "a/b", sale, expires_in=timedelta(hours=1), tags={"new"})
+    assert (await call(carts.entry, "a/b"))["expires"] > 0
+    assert Sale(**await call(carts.update, "a/b", Parcel(1, "x", 0.5))) == sale
+    await call(carts.expire, "a/b", datetime(2100, 1, 1, tzinfo=UTC))
+    await call(carts.tag, "a/b", "old", "big")
+    note(await call(carts.entry, "a/b", exact=True) | {"version": 0, "sourcenode": ""})
+    await call(carts.put, "gone", 1, expires_in=0)
+    assert await call(carts.get, "gone", "absent") == "absent"
+    assert [await call(carts.add, f"k{number % 8}", 2) for number in range(9)] == [2] * 8 + [4]
+    assert await call(carts.keys) == ["a/b", *(f"k{number}" for number in range(8))]
+    assert (await call(carts.keys, tag="big"), await call(carts.keys, "k", limit=1)) == (["a/b"], ["k0"])
+    assert [await call(carts.remove, "k7") for _ in range(2)] == [True, False]
+    results = await call(carts.execute, [{"do": "put", "key": "k1", "value": b"x"}, {"do": "get", "key": "k1"}])
+    note([each | {"version": 0} for each in results])
+    note(await call(carts.send, "UpdateStream", name="k2", value=0.25) | {"sourcenode": ""})
+    assert (await call(carts.partitions))["nodes"].keys() == {*owners}
+    note(await call(tables["notes"].conflicts), await call(tables["notes"].restore, merge="latest"))
+    await call((await call(tables.create, "more", copies=1, partitions=1)).put, "k", 1)
+    note(await call(tables.list))
+    await call(tables.delete, "more")
+
+    await refuse("ALREADY_EXISTS", carts.insert, "k0", 1)
+    await refuse("NOT_FOUND", carts.update, "gone", 1)
+    await refuse("CONCURRENCY", carts.swap, "k0", 5, 6)
+    await refuse("CONFLICT", carts.add, "a/b", 1)
+    await refuse("CONFLICT", carts.conflicts)
+    await refuse("TOO_LARGE", carts.put, "k", "x" * 2**20)
+    await refuse("UNKNOWN_TABLE", tables["cart"].get, "k")
+    await refuse("INVALID_REQUEST", carts.get, "")
+    await refuse("INVALID_REQUEST", carts.put, "k", 1, tags="new", expires_in=-1)
+    await refuse("INVALID_REQUEST", carts.expire, "k0", NOON.replace(tzinfo=None))
+    await refuse("INVALID_REQUEST", carts.execute, [])
+    await refuse("INVALID_REQUEST", carts.execute, [{"do": "put", "key": "k", "value": 1, "expected": 0}, 7])
+    await refuse("INVALID_REQUEST", carts.send, "ReadStream", nam="k")
+    await refuse("INVALID_REQUEST", tables.create, "more", copies=0, onsplit="available")
+    await refuse("INVALID_REQUEST", tables["notes"].restore, "a", merge="latest")
+    assert await call(carts.purge) == 8
+
+
 @dataclass
 class Contract:
     use: Callable[[Any, Transcript, str], Coroutine[Any, Any, None]]
@@ -187,7 +245,10 @@ class Contract:
         return end.value.value
 
 
-CONTRACTS = [Contract(use_cubes, "cubes", AsyncCubes, Cubes, (AsyncCubes, AsyncCube, AsyncFollowing))]
+CONTRACTS = [
+    Contract(use_cubes, "cubes", AsyncCubes, Cubes, (AsyncCubes, AsyncCube, AsyncFollowing)),
+    Contract(use_tables, "tables", AsyncTables, Tables, (AsyncTables, AsyncKeyedTable)),
+]
 
 
 @pytest.mark.parametrize("contract", CONTRACTS, ids=lambda each: each.attribute)

@@ -65,7 +65,7 @@ def test_a_key_may_end_with_a_slash(tmp_path: Path) -> None:
             await do(a, "put", "folder/", value=1)
             assert await value(a, "folder/") == 1
             await do(a, "remove", "folder/")
-            assert await a.keys("entries") == ([], [])
+            assert await a.keys("entries", everywhere=False) == ([], [])
 
     run_virtually(main)
 

@@ -59,7 +59,7 @@ def test_each_node_lists_its_own_entries_and_the_cluster_all(tmp_path: Path) -> 
             for number in range(10):
                 await do(a, "put", f"t{number}", value=number)
             await nodes.until(nodes.is_stable)
-            local = [{key for key, _ in (await node.keys("entries"))[0]} for node in (a, b)]
+            local = [{key for key, _ in (await node.keys("entries", everywhere=False))[0]} for node in (a, b)]
             assert (local[0] | local[1], local[0] & local[1]) == ({f"t{number}" for number in range(10)}, set())
             for node in (a, b):
                 assert len((await node.keys("entries", everywhere=True))[0]) == 10

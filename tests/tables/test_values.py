@@ -181,7 +181,7 @@ def test_a_small_table_lives_in_the_consensus_store(tmp_path: Path) -> None:
             await do(a, "put", "short", value=1, **{"expires-in": 1})
             await asyncio.sleep(1)
             assert await value(c, "short") is None
-            assert (await b.keys("entries"))[0][0][0] == "visits"
+            assert (await b.keys("entries", everywhere=False))[0][0][0] == "visits"
             with pytest.raises(TableFullError, match="a partition has at most 786,432 bytes"):
                 await do(a, "put", "large", value="x" * 800_000)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from collections.abc import AsyncGenerator, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -19,7 +19,7 @@ ARROW = "application/vnd.apache.arrow.stream"
 XLSX = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
 
 
-class CubeAccess(Access, ABC):
+class CubeAccess(Access):
     """Reads and writes cubes. Queries are the documents of the HTTP API, and refusals are a `ProblemError`."""
 
     @abstractmethod

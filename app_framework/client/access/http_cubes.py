@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 from collections.abc import AsyncGenerator, Sequence
 from decimal import Decimal
@@ -14,7 +13,6 @@ from app_framework.client.access.cubes import ARROW, CubeAccess
 from app_framework.client.access.http_stream import AnswerStream
 from app_framework.client.access.modes import over_http
 from app_framework.client.answer import Answer, CellRows
-from app_framework.client.background_loop import BACKGROUND
 from app_framework.client.cube_writes import CubeCommit, CubeWrite, WrittenVersions
 from app_framework.client.description import Document
 from app_framework.client.distribution import CubeDistribution
@@ -41,11 +39,6 @@ class HttpCubeAccess(CubeAccess):
     def place(self) -> str:
         """The URL of the node that gets the next request."""
         return self._client.url
-
-    @property
-    def loop(self) -> asyncio.AbstractEventLoop:
-        """The event loop of all clients."""
-        return BACKGROUND.loop
 
     @over_http
     def describe(self, cube: str | None, /, *, for_display: bool = False) -> dict[str, Any]:

@@ -7,6 +7,7 @@ caller's thread and never suspends, so `blocking` runs the same coroutines witho
 from __future__ import annotations
 
 import asyncio
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine
 from copy import copy
 from functools import wraps
@@ -14,7 +15,7 @@ from typing import Any, Concatenate, ParamSpec, Self, TypeAlias, TypeVar
 
 from app_framework._internal.json_values import to_json_value
 from app_framework._internal.problems import describe_error
-from app_framework.client.background_loop import run_in
+from app_framework.client.background_loop import BACKGROUND, run_in
 from app_framework.client.errors import ProblemError, problem_error
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 
@@ -34,20 +35,20 @@ class BlockedLoopError(RuntimeError):
         )
 
 
-class Access:
+class Access(ABC):
     """Base of the ways to reach cubes or keyed tables."""
 
     is_blocking = False
 
     @property
+    @abstractmethod
     def place(self) -> str:
         """The node that answers, for displays and errors."""
-        raise NotImplementedError
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop:
-        """The event loop that has the connections or the data."""
-        raise NotImplementedError
+        """The event loop that has the connections or the data. Remote clients share one."""
+        return BACKGROUND.loop
 
     def with_mode(self, *, is_blocking: bool) -> Self:
         """Return the same access for ordinary functions, or for coroutines."""

@@ -10,6 +10,7 @@ from functools import lru_cache
 from itertools import islice
 from typing import TYPE_CHECKING, cast
 
+from app_framework._internal.row_json import include_index
 from app_framework.database.errors import DatabaseError, EngineError, InvalidRowsError, RowProblem, TooManyRejectedError
 from app_framework.database.model.changes import BadRow, IncomingRow, Insert
 from app_framework.database.model.columns import PROBLEMS_MAX, ColumnMatch, is_arrow
@@ -89,7 +90,7 @@ class Staging:
         if isinstance(insert.rows, FileRows):
             count = self._fill_from_file(insert.rows)
         elif is_arrow(insert.rows):
-            count = self._fill_columns(insert.rows)
+            count = self._fill_columns(include_index(insert.rows, self._table.columns))
         else:
             count = self._fill_rows(cast("Iterable[IncomingRow]", insert.rows), texts=insert.texts)
         self._refuse()
