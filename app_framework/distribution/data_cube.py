@@ -438,6 +438,7 @@ class DataCube:
             stamp.version,
             stamp.state,
             self.trouble,
+            unchanged_since=published.contribution.unchanged_since if published else 0,
         )
         await self._beacon.send(SubjectNames(self.cluster).announcements, announcement.to_bytes())
 

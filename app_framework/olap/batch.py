@@ -241,5 +241,5 @@ class _QueryGroup:
                 rows = cursor.rows(statement.text, statement.parameters, cube.rows_max)
                 reading = Reading(view.version, plan, statement, rows, (groups.statement,))
                 answers[id(query)] = _SharedAnswer(cube, reading, cube._answer(plan, reading, started))
-                with cube._seen(need.plan, view, query.branch):
+                with cube._seen(need.plan, view, query.branch, cursor.rows):
                     pass  # the advisor of aggregates learns that the query had to read rows

@@ -195,7 +195,7 @@ class Cube:
     @property
     def _condition(self) -> str:
         """The state that decides the marks of answers; see `freshness.read_state`."""
-        return str(self.database.behind or "")
+        return f"{self.database.behind or ''}{self.database.left_out or ''}"
 
     @property
     def name(self) -> str:
@@ -333,6 +333,13 @@ class Cube:
             return {self.node: branch.version if branch else self.database.version}
         return {self.node: query.version} if isinstance(query.version, int) else dict(query.version)
 
+    def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
+        """Return whether the tables of a query are the same in two versions; see `freshness.has_same_rows`."""
+        changes, since = self.database.changes, old[self.node]
+        if self.outside is not None or changes(self.model.joins.base.name).last > since:
+            return False
+        return all(changes(table).last <= since for table in self.tables(query))
+
     async def query(self, query: CubeQuery) -> CellSet:
         """Answer a query. Cancelling the task interrupts the database.
 
@@ -376,6 +383,7 @@ class Cube:
 
     async def query_stream(self, query: CubeQuery) -> CellStream:
         """Answer a query in batches of Arrow, the first as soon as it is available. The caller closes the stream."""
+        from app_framework.olap.aggregates.correction import is_uncorrectable
         from app_framework.olap.execution.cellstream import CellStream, read_batches
         from app_framework.olap.execution.drillthrough import delivered
         from app_framework.olap.planner.bitmaps import hindered_by
@@ -390,12 +398,17 @@ class Cube:
 
         is_plain, is_tuned = self.outside is not None, False
 
-        def opened(stream: RowStream, view: DataView) -> CellStream:
-            nonlocal is_tuned
+        def opened(among: Sequence[Aggregate] | None, stream: RowStream, view: DataView) -> CellStream:
             stream.use_time_zone(plan.time_zone)
-            reading = ExitStack()
-            stream.when_closed(reading.close)
-            seen = reading.enter_context(self._seen(self._with_nodes(plan, view, stream.query), view, query.branch))
+            known = self._with_nodes(plan, view, stream.query)
+            with ExitStack() as reading:
+                seen = reading.enter_context(self._seen(known, view, query.branch, stream.query, among))
+                cells = start(seen, stream, view)
+                stream.when_closed(reading.pop_all().close)
+            return cells
+
+        def start(seen: QueryPlan, stream: RowStream, view: DataView) -> CellStream:
+            nonlocal is_tuned
             is_tuned = not is_plain  # its own statements may fail, too
             final = seen if is_plain else self._optimizer.rewrite_plan(seen, stream.query, view)
             is_tuned = final is not seen
@@ -410,9 +423,15 @@ class Cube:
                 elapsed_ms=milliseconds_since(started),
             )
 
-        async def open_stream() -> CellStream:
-            opening = self.database.submit_stream(opened, query.timeout_s, self._version_of(query), query.branch)
-            return self._annotated(await delivered(opening), query)
+        async def open_stream(among: Sequence[Aggregate] | None = None) -> CellStream:
+            version = self._version_of(query)
+            opening = self.database.submit_stream(partial(opened, among), query.timeout_s, version, query.branch)
+            try:
+                return self._annotated(await delivered(opening), query)
+            except EngineError as error:
+                if among is not None or not is_uncorrectable(error):
+                    raise
+            return await open_stream(among=())
 
         try:
             try:
@@ -479,15 +498,20 @@ class Cube:
         query = CubeQuery(measures=("-",), branch=branch, version=version)
         plan = plan_members(self.model, level, prefix, self._state_problems(query))
 
-        def read(cursor: Cursor, view: DataView) -> tuple[list[Row], KeyReader | None]:
-            with self._seen(plan, view, branch) as seen, self._aggregating(query, cursor) as aggregate:
+        def read(
+            cursor: Cursor, among: Sequence[Aggregate] | None, view: DataView
+        ) -> tuple[list[Row], KeyReader | None]:
+            with (
+                self._seen(plan, view, branch, cursor.rows, among) as seen,
+                self._aggregating(query, cursor) as aggregate,
+            ):
                 keys = self._read_keys(cursor, seen, view, branch)
                 with keys.prepare(seen) if keys else nullcontext(seen) as final:
                     statement = write_sql(replace(final, limit=limit), aggregate=aggregate)
                     return cursor.rows(statement.text, statement.parameters), keys
 
         rows, keys = await self.database.submit_job(
-            lambda cursor: self.database.read(cursor, partial(read, cursor), version, branch)
+            lambda cursor: self._read_version(cursor, partial(read, cursor), query)
         ).wait()
         if keys is not None:  # those of a first attempt may have rows of two versions
             keys.keep()
@@ -690,13 +714,15 @@ class Cube:
         keys: KeyReader | None = None
         trees: TreeReader | None = None
 
-        def read(view: DataView) -> Reading[T]:
+        def read(among: Sequence[Aggregate] | None, view: DataView) -> Reading[T]:
             nonlocal of_rows, is_tuned, calendars, keys, trees
             known = self._find_nodes(plan, view, cursor, query)
             of_rows = known.at(view.sources)
-            calendars = self._read_calendars(cursor, plan, view, query.branch)
+            calendars = self._read_calendars(cursor, plan, view, query.branch, among)
             with (
-                calendars.prepare(of_rows) if calendars else self._seen(known, view, query.branch) as seen,
+                calendars.prepare(of_rows)
+                if calendars
+                else self._seen(known, view, query.branch, cursor.rows, among) as seen,
                 running_functions(cursor, seen, self.rows_max) as run,
                 self._aggregating(query, cursor, query.timeout_s) as aggregate,
                 ExitStack() as reading,
@@ -719,7 +745,7 @@ class Cube:
             return Reading(version, final, statement, rows, tuple(run.statements) if run else ())
 
         def read_version() -> Reading[T]:
-            reading = self.database.read(cursor, read, self._version_of(query), query.branch)
+            reading = self._read_version(cursor, read, query)
             for reader in (calendars, keys, trees):  # those of a first attempt may have rows of two versions
                 if reader is not None:
                     reader.keep()
@@ -738,19 +764,31 @@ class Cube:
             except EngineError as error:
                 raise diagnose(cursor, of_rows, error, partial(self._aggregating, query)) from error
 
+    def _read_version(
+        self, cursor: Cursor, read: Callable[[Sequence[Aggregate] | None, DataView], T], query: CubeQuery
+    ) -> T:
+        """Run statements in the version of a query, and again without aggregates if these cannot be corrected."""
+        from app_framework.olap.aggregates.correction import read_with_fallback
+
+        version = self._version_of(query)
+        return read_with_fallback(lambda among: self.database.read(cursor, partial(read, among), version, query.branch))
+
     def _tune(self, plan: QueryPlan, cursor: Cursor, view: DataView) -> QueryPlan:
         """Return a faster plan for the same answer, or the plan itself."""
         if not view.sources and plan.of_rows and any(each.aggregation.counts_distinct for each in plan.aggregates):
             plan = self._bitmaps.chosen(plan, cursor, view.version)
         return plan if self.outside is not None else self._optimizer.rewrite_plan(plan, cursor.rows, view)
 
-    def _read_calendars(self, cursor: Cursor, plan: QueryPlan, view: DataView, branch: str) -> CalendarReader | None:
+    def _read_calendars(
+        self, cursor: Cursor, plan: QueryPlan, view: DataView, branch: str, among: Sequence[Aggregate] | None
+    ) -> CalendarReader | None:
         """Return the reader of the calendars of a plan, None if it has none or its statement has to compute them."""
         if plan.calculations is None or not plan.calculations.calendars or self.outside is not None or plan.measured:
             return None
         from app_framework.olap.execution.kept_calendars import CalendarReader
 
-        choose = partial(self._seen, view=view, branch=branch, among=[*(self._answering or ())])
+        among = [*(self._answering or ())] if among is None else among
+        choose = partial(self._seen, view=view, branch=branch, run=cursor.rows, among=among)
         return CalendarReader(self._calendars, cursor, (branch, view.version), choose)
 
     def _read_keys(self, cursor: Cursor, plan: QueryPlan, view: DataView, branch: str) -> KeyReader | None:
@@ -781,13 +819,13 @@ class Cube:
 
     @contextmanager
     def _seen(
-        self, plan: QueryPlan, view: DataView, branch: str, among: Sequence[Aggregate] | None = None
+        self, plan: QueryPlan, view: DataView, branch: str, run: Run, among: Sequence[Aggregate] | None = None
     ) -> Iterator[QueryPlan]:
         """Yield the plan over the rows of a view, or over aggregates that cover it, during the read."""
         seen = plan.at(view.sources)
         # Aggregates group by the calendar of UTC.
         if branch == MASTER and not plan.time_zone and (aggregates := self._answering) is not None:
-            with aggregates.routed(seen, view, among) as routed:
+            with aggregates.routed(seen, view, run, among) as routed:
                 yield routed
         else:
             yield seen

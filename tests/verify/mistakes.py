@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from app_framework.olap.aggregates import aggregate
+from app_framework.olap.aggregates import correction
 from app_framework.olap.calendars import day_sets, levels, membership, spans
 from app_framework.olap.calendars.membership import CalendarFinder
 from app_framework.olap.model.calendar import Period
@@ -46,7 +46,9 @@ MISTAKES = {
     "a lost null": Mistake(ConditionWriter._not_in, "({listed} OR {sql} IS NULL)", "({listed})", seed=702),
     "a dropped filter": Mistake(Cuboid.held, "return tuple(found)", "return tuple(found[:2])", seed=85),
     "a range without its end": Mistake(ConditionWriter._between, '"<="', '"<"', seed=33),
-    "a stale aggregate": Mistake(aggregate.step_to, "return Step.MERGE", "return Step.NONE", seed=131),
+    "a stale aggregate": Mistake(
+        correction.write_with_added, " UNION ALL {groups_of_rows(shape, added)}", "", seed=131
+    ),
     "a rank without gaps": Mistake(windows.rank, "rank() OVER", "dense_rank() OVER", seed=5309),
     "a sibling too many": Mistake(windows.siblings, "exclude if calculation.exclude_self", "'' if True", seed=396),
     "an order without the level above": Mistake(windows.in_order, "in path", "in list(path)[-1:]", seed=2102),

@@ -16,7 +16,6 @@ A request is a cuboid whose first restriction names one of these kinds:
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -24,11 +23,13 @@ from app_framework._internal.recent import RecentValues
 from app_framework.database.errors import NoSuchBranchError, VersionGoneError
 from app_framework.database.model.quoting import quote
 from app_framework.database.versions.branches import MASTER
+from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.distribution.protocol.contribution import JoinedTable
+from app_framework.olap.aggregates.joined_changes import JoinedChanges
 from app_framework.olap.errors import UNKNOWN_VERSION, QueryError, QueryProblem
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
 from app_framework.olap.model.dimension import Join, Path, levels_of
-from app_framework.olap.partial.executor import bind, has_only_new_facts
+from app_framework.olap.partial.executor import bind
 from app_framework.olap.partial.query import (
     PartialAnswer,
     PartialCuboid,
@@ -100,6 +101,7 @@ class NodeDigests:
         self._model = model
         self._rows_max = rows_max
         self._tables: dict[str, _ComparedTable] = {}
+        self._joined: JoinedChanges | None = None
         self._used = RecentValues[PartialCuboid, tuple[int, Table]](KEPT_BYTES, lambda kept: weigh(kept[1]))
         for path, readers in _list_readers(model).items() if model else ():
             join = self._cube.joins.joins[path]
@@ -220,28 +222,38 @@ class NodeDigests:
     def _read_used(
         self, cursor: Cursor, query: PartialQuery, table: _ComparedTable, cuboid: PartialCuboid, kind: object
     ) -> PartialAnswer:
-        """Return the keys that facts join. While facts are only added, only the new ones are read."""
+        """Return the keys that facts join. Only new facts are read, unless other changes may have removed a key."""
         tree, database, limit = self._cube.joins, self._database, f"LIMIT {query.rows_max + 1}"
+        joined = self._joined = self._joined or JoinedChanges(tree, tree.joins)
 
         def read_all(view: DataView) -> tuple[int, Table]:
             sql, parameters = self._write_used(view.sources, table, cuboid, kind)
             return view.version, cursor.arrow(f"{sql} {limit}", parameters, query.rows_max)
 
-        def read_new(view: DataView, known: Table) -> tuple[int, Table]:
-            if tree.base.name not in view.sources:
+        def read_new(view: DataView, since: int, known: Table) -> tuple[int, Table]:
+            changed, base = ChangedRows(database, since, view), tree.base.name
+            has_lost_keys = known.num_rows and changed.may_have_removals(base)
+            others = (join.table.name for join in tree.joins.values() if join.path)
+            has_other_rows = any(map(changed.may_differ, others))
+            if (
+                since > view.version
+                or has_lost_keys
+                or (has_other_rows and not joined.allow_correction(changed, cursor.rows))
+            ):
+                return read_all(view)
+            if not changed.may_differ(base):
                 return view.version, known
-            sql, parameters = self._write_used({tree.base.name: view.sources[tree.base.name]}, table, cuboid, kind)
+            sql, parameters = self._write_used({**view.sources, base: changed.write_added(base)}, table, cuboid, kind)
             both = f'SELECT key, since, max(until) AS until FROM (FROM "#known" UNION ALL ({sql})) GROUP BY ALL {limit}'
             with cursor.registered("#known", known):
                 return view.version, cursor.arrow(both, parameters, query.rows_max)
 
-        found, kept = None, self._used.get(query.cuboids[0]) if query.branch == MASTER else None
-        if kept is not None and has_only_new_facts(database, tree, kept[0]):
-            with suppress(VersionGoneError):
-                found = database.read_changes(cursor, lambda view: read_new(view, kept[1]), kept[0])
-        if not (kept and found and found[0] == query.version and has_only_new_facts(database, tree, kept[0])):
-            found = database.read(cursor, read_all, query.version, query.branch)
-        if query.branch == MASTER:
+        kept = self._used.get(query.cuboids[0]) if query.branch == MASTER else None
+        found = database.read(
+            cursor, lambda view: read_new(view, *kept) if kept else read_all(view), query.version, query.branch
+        )
+        # Changes from before the start are not known, so such a version cannot be corrected.
+        if query.branch == MASTER and database._snapshots.holds.has_rows(tree.base.name, found[0]):
             self._used.keep(query.cuboids[0], found)
         return PartialAnswer(found[0], (found[1],))
 

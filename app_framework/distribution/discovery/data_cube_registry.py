@@ -425,8 +425,10 @@ class DataCubeRegistry:
                 fetch.stamp.state,
             ):
                 # Only rows have changed, so the members need not be fetched.
-                whole = known.contribution
-                published = replace(known, contribution=whole.having(whole.members, fetch.stamp.version))
+                announced = self.announced.get(id_)
+                since = announced.unchanged_since if announced and announced.stamp == fetch.stamp else 0
+                later = replace(known.contribution, version=fetch.stamp.version, unchanged_since=since)
+                published = replace(known, contribution=later)
             else:
                 published = await self.newest(id_)
             await self._accept(id_, published)

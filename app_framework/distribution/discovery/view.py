@@ -117,11 +117,13 @@ class View:
         # Default members, and those along which values repeat, come from all nodes.
         has_default = any(one.slicing and one.default is None for each in outlines for one in each.hierarchies)
         watched = [*self.refused.values(), *cubes] if self.refused or has_default or len(outlines) > 1 else []
-        parts: list[object] = [sorted((str(each.id), each.version, *each.branches.values()) for each in watched)]
+        parts: list[object] = [
+            sorted((str(each.id), each.unchanged_since or each.version, *each.branches.values()) for each in watched)
+        ]
         parts += [sorted(self.unread.items()), [sorted(map(len, each.masks.values())) for each in watched]]
         for each in cubes:
             tables = [(table.at_start, table.changed) for table in (each.joined or {}).values()]
-            parts.append((each.behind, tables, tables and each.branches))
+            parts.append((each.incarnation, each.behind, tables, tables and each.branches))
         return blake2b(repr(parts).encode(), digest_size=8).hexdigest()
 
     def table_for(

@@ -18,7 +18,7 @@ from app_framework.distribution.discovery.liveness import ContributionVersion
 from app_framework.distribution.errors import InvalidContributionError
 from app_framework.distribution.model.common_types import in_common_types
 from app_framework.distribution.model.published_model import PublishedHierarchy, PublishedModel, check_model
-from app_framework.distribution.protocol.json_documents import Text, Whole, read_json, write_json
+from app_framework.distribution.protocol.json_documents import Text, Whole, fields_of, read_json, write_json
 from app_framework.errors import did_you_mean, near_matches
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.query import MemberError, member_json, parse_member
@@ -80,6 +80,8 @@ class Contribution:
     behind: Mapping[str, str] = field(default_factory=dict)  # see `Database.behind`
     # the columns of the base table that the published model does not use; None from releases before 0.5
     unused_columns: tuple[str, ...] | None = None
+    # a version in which its tables had the same rows as in `version`; 0 from releases before 0.5
+    unchanged_since: int = field(default=0, compare=False)
 
     def having(self, members: Mapping[str, Paths], version: int) -> Contribution:
         """Return the same contribution with the members of another version."""
@@ -126,6 +128,7 @@ class Contribution:
             "sources": list(self.sources),
             **({} if self.joined is None else {"joined": {path: asdict(each) for path, each in self.joined.items()}}),
             **({"tables": dict(self.tables)} if self.tables else {}),
+            **({"unchanged_since": self.unchanged_since} if self.unchanged_since else {}),
             **({"behind": dict(self.behind)} if self.behind else {}),
             **({} if self.unused_columns is None else {"unused_columns": list(self.unused_columns)}),
         }
@@ -184,6 +187,7 @@ class ContributionDocument:
     tables: Mapping[str, TableRole] = field(default_factory=dict)
     behind: Mapping[str, str] = field(default_factory=dict)
     unused_columns: tuple[str, ...] | None = None
+    unchanged_since: Whole = 0
 
     def contribution(self, aggregations: Aggregations) -> Contribution:
         """Return the contribution. Its measures may use only these aggregations.
@@ -205,6 +209,7 @@ class ContributionDocument:
             joined=self.joined,
             tables=self.tables,
             behind=self.behind,
+            unchanged_since=self.unchanged_since,
             unused_columns=self.unused_columns,
         )
 
@@ -467,6 +472,7 @@ class Announcement:
     # able to read its members.
     state: str
     trouble: str = ""  # the reason why it could not read its members since its last commits. Empty if it could.
+    unchanged_since: Whole = 0  # see `Contribution`
 
     @property
     def id(self) -> DataCubeId:
@@ -480,7 +486,7 @@ class Announcement:
 
     def to_bytes(self) -> bytes:
         """Return the announcement as it is sent."""
-        return write_json(self)
+        return write_json({name: each for name, each in fields_of(self).items() if each or name != "unchanged_since"})
 
     @staticmethod
     def parse(data: bytes) -> Announcement:

@@ -21,9 +21,9 @@ from app_framework.distribution.protocol.contribution import Contribution, Contr
 from app_framework.distribution.protocol.json_documents import Text, Whole, read_json, write_json
 from app_framework.olap.errors import TooLargeError
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
-from app_framework.olap.partial.executor import PartialExecutor
+from app_framework.olap.partial.member_counts import MemberCounts
 from app_framework.olap.partial.paths import Paths, PathsDelta, WrongPathsError
-from app_framework.olap.partial.query import PartialAnswer, PartialCuboid, PartialQuery, Table
+from app_framework.olap.partial.query import PartialAnswer, Table
 
 if TYPE_CHECKING:
     from app_framework.database import Database
@@ -98,8 +98,10 @@ class Publisher:
         self.current: Published | None = None
         self._database = database
         self._model = model
-        self._executor = PartialExecutor(model, database, rows_max=limits.members_max)
         self._levels = {each.full_name: path_levels(each) for each in contribution.outline.hierarchies}
+        self._counts = MemberCounts(model, database, self._levels, limits.members_max)
+        self._tables = {*contribution.tables, *(join.table.name for join in model.joins.joins.values())}
+        self._left_out: dict[str, Mapping[str, int]] = {}
         self._hidden = hidden
         local = [name for name, role in contribution.tables.items() if role == "local"]
         self.digests = NodeDigests(database, model, limits.compared_rows_max, local)
@@ -118,17 +120,22 @@ class Publisher:
         before = self.current.contribution if self.current else None
         # First, because a table that catches up meanwhile has its rows only in a later version.
         behind = {name: since for name, since in self._database.behind.items() if name in self.contribution.tables}
-        version, members = await self._members(before)
+        version, members = await self._members()
         joined = await self.digests.describe(version)
         if before is None:
             self._changes_since = self._members_version = version
         elif members != before.members:
-            deltas = {name: before.members[name].delta(paths) for name, paths in members.items()}
+            deltas = {
+                name: before.members[name].delta(paths)
+                for name, paths in members.items()
+                if paths is not before.members[name]
+            }
             self._note(_Change(version, {name: delta for name, delta in deltas.items() if len(delta)}))
         branches = {name: b.version for name, b in self._database.branches.items() if name not in self._hidden}
         contribution = replace(self.contribution.having(members, version), branches=branches, masks=dict(masks))
         parts = [turn, masks_version, self._members_version, sorted(branches.items()), contribution.priority]
-        contribution = replace(contribution, joined=joined, behind=behind)
+        since = self._find_last_change(before, version)
+        contribution = replace(contribution, joined=joined, behind=behind, unchanged_since=since)
         parts += [behind, [each.changed for each in joined.values()]]
         text = json.dumps([*parts, contribution.outline.digest, contribution.application])
         state = blake2b(text.encode(), digest_size=12).hexdigest()
@@ -162,45 +169,27 @@ class Publisher:
         yield _LENGTH.pack(len(text)) + text
         yield from PartialAnswer(contribution.version, tuple(table for _, _, table in tables)).chunks()
 
-    async def _members(self, before: Contribution | None) -> tuple[int, dict[str, Paths]]:
-        """Return a version and the paths of all hierarchies in it. Unchanged paths are the same objects as before."""
-        cuboids = tuple(PartialCuboid(tuple(level.name for level in levels)) for levels in self._levels.values())
-        if before is not None:
-            came = await self._executor.added(cuboids, before.version)
-            if came is not None:
-                return came.version, self._with_new_rows(before, came)
+    def _find_last_change(self, before: Contribution | None, version: int) -> int:
+        """Return a version since which the answers of the cube have been the same."""
+        database, known = self._database, self._left_out
+        left_out = {name: each for name, each in database.left_out.items() if name in self._tables}
+        if before is None or version > before.version:  # another number of conflicts comes before its version
+            self._left_out = left_out
+        if before is None or left_out != known:
+            return version
+        return min(version, max(before.unchanged_since, *(database.changes(name).last for name in self._tables)))
+
+    async def _members(self) -> tuple[int, dict[str, Paths]]:
         try:
-            answer = await self._executor.answer(PartialQuery(cuboids, rows_max=self._members_max))
+            return await self._counts.read()
         except TooLargeError as error:
             raise TooManyMembersError(await self._largest(), str(self.contribution.id), self._members_max) from error
-        members = {}
-        for (name, levels), table in zip(self._levels.items(), answer.tables, strict=True):
-            paths = Paths.read(levels, [table])
-            known = before.members[name] if before else None
-            members[name] = known if known is not None and not len(known.delta(paths)) else paths
-        return answer.version, members
-
-    def _with_new_rows(self, before: Contribution, came: PartialAnswer) -> dict[str, Paths]:
-        """Return the known paths together with those of new rows.
-
-        Raises:
-            TooManyMembersError: together they are more than may be published.
-        """
-        members = dict(before.members)
-        for (name, levels), table in zip(self._levels.items(), came.tables, strict=False):
-            together = Paths.read(levels, [members[name].table, table])
-            if len(together) > self._members_max:
-                raise TooManyMembersError(name, str(self.contribution.id), self._members_max)
-            if len(together) > len(members[name]):
-                members[name] = together
-        return members
 
     async def _largest(self) -> str:
         """Return the name of the hierarchy that has too many members."""
-        for name, levels in self._levels.items():
-            cuboid = PartialCuboid(tuple(level.name for level in levels))
+        for name in self._levels:
             try:
-                await self._executor.answer(PartialQuery((cuboid,), rows_max=self._members_max))
+                await self._counts.count([name])
             except TooLargeError:
                 return name
         return "?"

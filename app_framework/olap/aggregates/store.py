@@ -7,14 +7,16 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from app_framework._internal.recent import RecentValues
 from app_framework.database import Database, OverloadedError
 from app_framework.database.errors import EngineError, ResultTooLargeError
+from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.database.versions.history import DataView
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.aggregates.advisor import Advice, Adviser
@@ -23,30 +25,34 @@ from app_framework.olap.aggregates.aggregate import (
     AggregateRequirement,
     AggregateRows,
     AggregateShape,
-    Step,
     covers,
-    groups_later,
-    groups_now,
     groups_of_groups,
     groups_of_rows,
     requirements_of,
-    step_to,
-    write_step,
 )
+from app_framework.olap.aggregates.correction import add_witnesses, correct_groups, is_uncorrectable, write_with_added
+from app_framework.olap.aggregates.joined_changes import JoinedChanges
 from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.errors import TooLargeError
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
 from app_framework.olap.model.dimension import Condition
-from app_framework.olap.planner.cuboids import Cuboid
 from app_framework.olap.planner.plan import QueryPlan, plan_members
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.engine.query_pool import PendingResult
-    from app_framework.database.engine.scratch import ScratchTable
+    from app_framework.database.versions.holds import Hold
+    from app_framework.olap.optimizer.statistics import Run
 
 REST = 4
 """After an update of aggregates, the next one waits for this many times as long as the update took."""
+CHANGED_ROWS_MAX = 5_000
+"""The number of added and removed rows after which an aggregate is updated."""
+STILL_READS_MAX = 50
+"""The number of queries that make the same correction before an aggregate is updated, because commits have paused."""
+FALLBACKS_MAX = 32
+"""The most times that a query reads the rows before another update is tried, if earlier ones have not helped it."""
+QUERIES_MAX = 256
 
 _log = logging.getLogger(__name__)
 
@@ -56,25 +62,35 @@ class _Kept:
     """An aggregate with the number of its readers. After it is retired, its table is dropped when nothing reads it."""
 
     aggregate: Aggregate
-    later: str
-    renewed: str
+    joined: JoinedChanges
+    hold: Hold | None
+    changes_before: int  # the changed rows of its tables when it was made
+    next_shape: AggregateShape  # the shape after the next update
+    failed: set[Hashable] = field(default_factory=set)  # the queries for which the correction has failed
+    changes_seen: int = 0  # the changed rows of its tables at the last correction
+    still_reads: int = 0  # the corrections since they last changed
+    is_due: bool = False
     chosen: bool = False
     hits: int = 0
     readers: int = 0
     retired: bool = False
 
 
-class _CommitUnderwayError(Exception):
-    """Raised when a running commit hides the changes since an aggregate was made. A later query tries again."""
+@dataclass(frozen=True, slots=True)
+class _Route:
+    """The aggregate that one cuboid of a query reads."""
+
+    need: AggregateRequirement
+    kept: _Kept
+    rows: AggregateRows
 
 
 class AggregateStore:
     """The aggregates of one cube.
 
-    A query of the newest version is answered from the smallest aggregate that covers it. The aggregate may be older if
-    since then only rows of the base table were added or removed. Added rows are grouped and merged with it, and removed
-    rows are subtracted from exact numbers. A query of an outdated aggregate also starts its update in the background.
-    Neither commits nor queries wait for updates.
+    A query is answered from the smallest aggregate that covers it. If rows have changed since that was made, the query
+    corrects it while reading, see `correction.py`. Queries also start updates in the background, but rarely, because
+    these may read all rows. Neither commits nor queries wait for updates.
 
     For a large cube, the store records the levels that queries need together. After a number of queries that had to
     read rows, it chooses the aggregates again, unless the model declares them.
@@ -100,6 +116,7 @@ class AggregateStore:
         self._measures = tuple(m for m in model.measures.values() if isinstance(m, AggregateMeasure))
         self._adviser = Adviser(model, self.limits)
         self._misses = 0
+        self._fallbacks = RecentValues[Hashable, int](QUERIES_MAX)  # how often in a row a covered query has read rows
         self._kept: list[_Kept] = []
         self._retired: list[_Kept] = []
         self._lock = threading.Lock()
@@ -175,63 +192,112 @@ class AggregateStore:
 
     @contextmanager
     def routed(
-        self, plan: QueryPlan, view: DataView, among: Collection[Aggregate] | None = None
+        self, plan: QueryPlan, view: DataView, run: Run, among: Collection[Aggregate] | None = None
     ) -> Iterator[QueryPlan]:
         """Yield the plan with aggregates as row sources of the cuboids that they cover. They exist during the block.
 
         A read with several statements passes the aggregates from before its first one as `among`, because its
-        transaction does not see later tables.
+        transaction does not see later tables. The statement over the plan may fail, see `read_with_fallback`.
         """
         with ExitStack() as within:
             if plan.measured:
                 members = (
-                    (level, within.enter_context(self.routed(each, view, among))) for level, each in plan.measured
+                    (level, within.enter_context(self.routed(each, view, run, among))) for level, each in plan.measured
                 )
                 plan = replace(plan, measured=tuple(members))
-            chosen = self._choose(plan, view, among)
-            try:
-                yield replace(plan, facts={cuboid: rows for cuboid, (_, rows) in chosen.items()}) if chosen else plan
-            finally:
-                self._release([kept for kept, _ in chosen.values()])
-
-    def _choose(
-        self, plan: QueryPlan, view: DataView, among: Collection[Aggregate] | None
-    ) -> dict[Cuboid, tuple[_Kept, AggregateRows]]:
-        chosen: dict[Cuboid, tuple[_Kept, AggregateRows]] = {}
-        due = False
-        with self._lock:
+            routes = {}
             for cuboid, need in requirements_of(plan):
-                covering = [kept for kept in self._kept if covers(kept.aggregate.shape, need)]
-                self._note(need, missed=not covering)
-                for kept in (each for each in covering if among is None or any(each.aggregate is one for one in among)):
-                    step = self._step(kept.aggregate, view)
-                    due |= step.is_due
-                    if (rows := _readable(kept, step, need, plan.tree.rule)) is not None:
-                        chosen[cuboid] = kept, rows
-                        kept.hits += 1
-                        kept.readers += 1
-                        break
-            reconsider = self._model.keeping.automatic and self._misses >= self.limits.questions
+                covering = self._acquire(need, among)
+                within.callback(self._release, covering)
+                if route := self._route(need, covering, view, run, plan.tree.rule):
+                    routes[cuboid] = route
+            self._start_jobs()
+            try:
+                yield replace(plan, facts={cuboid: route.rows for cuboid, route in routes.items()}) if routes else plan
+            except EngineError as error:
+                if is_uncorrectable(error):
+                    self._note_failure(routes.values())
+                raise
+            for route in routes.values():
+                self._fallbacks.keep(route.need.key, 0)
+
+    def _acquire(self, need: AggregateRequirement, among: Collection[Aggregate] | None) -> list[_Kept]:
+        """Record a query, and return the aggregates that cover it. They exist until they are released."""
+        with self._lock:
+            covering = [kept for kept in self._kept if covers(kept.aggregate.shape, need)]
+            self._misses += self._adviser.note(need) and not covering
+            covering = [kept for kept in covering if among is None or any(kept.aggregate is one for one in among)]
+            for kept in covering:
+                kept.readers += 1
+        return covering
+
+    def _route(
+        self, need: AggregateRequirement, covering: Sequence[_Kept], view: DataView, run: Run, rule: Condition | None
+    ) -> _Route | None:
+        """Return the smallest aggregate that can answer in a version, None if the query must read the rows."""
+        covering = [kept for kept in covering if kept.aggregate.version <= view.version]
+        route = None
+        for kept in covering:
+            if need.key in kept.failed:  # it would fail for larger ones, too
+                break
+            changed, corrected = ChangedRows(self._database, kept.aggregate.version, view), None
+            if any(map(changed.may_differ, kept.joined.tables)):
+                self._note_changes(kept)
+                if not kept.joined.allow_correction(changed, run):
+                    continue
+            if changed.may_differ(self._base):
+                corrected = correct_groups(kept.aggregate, need, self._model.joins, changed)
+                if corrected is None:
+                    continue
+            route = _Route(need, kept, AggregateRows(kept.aggregate, corrected, rule))
+            break
+        with self._lock:
+            if route:
+                route.kept.hits += 1
+            if covering and (route is None or route.kept is not covering[0]):
+                self._note_fallback(need, covering[0])
+        return route
+
+    def _note_changes(self, kept: _Kept) -> None:
+        """Decide whether updating an outdated aggregate is cheaper than going on to correct it."""
+        changes, hold = self._count_changes(kept.joined), kept.hold
+        with self._lock:
+            kept.still_reads = kept.still_reads + 1 if changes == kept.changes_seen else 0
+            kept.changes_seen = changes
+            has_many = changes - kept.changes_before >= CHANGED_ROWS_MAX
+            is_still = kept.still_reads >= STILL_READS_MAX and self._database._snapshots.is_quiet
+            is_corrected = self._database.changes(self._base).last > kept.aggregate.version
+            expires = hold is not None and self._database._snapshots.holds.expires_soon(hold)
+            kept.is_due |= has_many or (is_still and is_corrected) or expires
+
+    def _count_changes(self, joined: JoinedChanges) -> int:
+        return sum(each.rows_added + each.rows_removed for each in map(self._database.changes, joined.tables))
+
+    def _note_failure(self, routes: Iterable[_Route]) -> None:
+        """Let queries read the rows until the next update, because their correction has failed."""
+        with self._lock:
+            for route in routes:
+                kept, corrected = route.kept, route.rows.corrected
+                if corrected and corrected.may_fail:
+                    kept.hits -= 1
+                    kept.next_shape = add_witnesses(kept.next_shape, corrected.parts, self._model.joins)
+                    if len(kept.failed) < QUERIES_MAX:
+                        kept.failed.add(route.need.key)
+                    self._note_fallback(route.need, kept)
+        self._start_jobs()
+
+    def _note_fallback(self, need: AggregateRequirement, kept: _Kept) -> None:
+        """Request an update, but ever more rarely if each one is outdated before the query comes again."""
+        count = self._fallbacks.keep(need.key, (self._fallbacks.get(need.key) or 0) + 1)
+        kept.is_due |= count.bit_count() == 1 or count % FALLBACKS_MAX == 0
+
+    def _start_jobs(self) -> None:
         if self._declared_wait and not self._closed:
             self.keep_declared()
-        if due:
+        if any(kept.is_due for kept in self._kept):
             self._advance_soon()
-        if reconsider:
+        if self._model.keeping.automatic and self._misses >= self.limits.questions:
             self._choose_soon()
-        return chosen
-
-    def _note(self, need: AggregateRequirement, *, missed: bool) -> None:
-        """Record a query, unless no aggregate can answer it."""
-        self._misses += self._adviser.note(need) and missed
-
-    def _step(self, aggregate: Aggregate, view: DataView) -> Step:
-        # The tables are replaced by those of another version or branch.
-        if view.sources:
-            return Step.BACK
-        versions = self._database.versions
-        # A version that is not published yet may not be able to read removed rows of older versions.
-        oldest = versions[0] if view.version <= versions[-1] else view.version
-        return step_to(view.version, aggregate, self._base, self._database.changes, oldest)
 
     def _release(self, read: Sequence[_Kept]) -> None:
         with self._lock:
@@ -247,7 +313,7 @@ class AggregateStore:
             if self._advancing or time.monotonic() < self._rests_until_s:
                 return
             self._advancing = True
-        if not self._submit(self._advance):
+        if not self._submit(partial(self._advance, only_due=True)):
             self._advancing = False
 
     def _choose_soon(self) -> None:
@@ -314,40 +380,31 @@ class AggregateStore:
                 # Once it is requested by name, a later choice must not drop it.
                 covering[0].chosen &= chosen
                 continue
-            made = self._make(cursor, shape, partial(self._of_rows, shape))
+            made = self._make(cursor, shape)
             made.chosen = chosen
             with self._lock:
                 self.refused.pop(shape.names, None)
                 self._replace(same, [made])
         self._drop_retired(cursor)
 
-    def _of_rows(self, shape: AggregateShape, _: ScratchTable) -> str:
-        return groups_of_rows(shape, self._model.joins)
-
-    def _advance(self, cursor: Cursor) -> None:
+    def _advance(self, cursor: Cursor, *, only_due: bool = False) -> None:
         """Update the aggregates to the newest version, the finest first, because others can be computed from them."""
         begun_s = time.monotonic()
         try:
             for kept in sorted(self._kept, key=lambda kept: -len(kept.aggregate.shape.levels)):
-                with self._refusing(kept.aggregate.shape), suppress(_CommitUnderwayError):
-                    self._advance_one(cursor, kept)
+                if kept.is_due or not only_due:
+                    with self._refusing(kept.aggregate.shape):
+                        self._advance_one(cursor, kept)
             self._drop_retired(cursor)
         finally:
             self._rests_until_s = time.monotonic() + REST * (time.monotonic() - begun_s)
             self._advancing = False
 
     def _advance_one(self, cursor: Cursor, kept: _Kept) -> None:
-        old, changes = kept.aggregate, self._database.changes
-        if not step_to(self._database.version, old, self._base, changes).is_due:
+        if self._is_current(kept, self._database.version):
+            kept.is_due = False
             return
-
-        def source(table: ScratchTable) -> str:
-            step = step_to(table.version, old, self._base, changes, table.oldest)
-            if step is Step.BACK:
-                raise _CommitUnderwayError
-            return write_step(step, old, self._model.joins)
-
-        made = self._make(cursor, old.shape, source)
+        made = self._make(cursor, kept.next_shape, kept)
         made.hits, made.chosen = kept.hits, kept.chosen
         with self._lock:
             if kept.retired:
@@ -355,40 +412,47 @@ class AggregateStore:
             else:
                 self._replace([kept], [made])
 
-    def _make(self, cursor: Cursor, shape: AggregateShape, source: Callable[[ScratchTable], str]) -> _Kept:
-        """Make an aggregate from the smallest other one that covers it and is up to date, else from `source`."""
+    def _make(self, cursor: Cursor, shape: AggregateShape, old: _Kept | None = None) -> _Kept:
+        """Make an aggregate of the newest version."""
         rows_max = self.limits.rows_max
+        joined = old.joined if old else JoinedChanges(self._model.joins, shape.joins)
+        hold = self._database._snapshots.holds.add(joined.tables, self._database.version)
+        changes = self._count_changes(joined)
         with self._database.scratch(cursor) as table:
-            finer = self._finer(shape, table.version)
-            sql = groups_of_groups(shape, finer.table, finer.shape) if finer else source(table)
+            sql = self._write_groups(cursor, shape, table.version, old)
             cursor.execute(f"CREATE TABLE {table.name} AS FROM ({sql}) LIMIT {rows_max + 1}")
             rows = int(str(cursor.rows(f"SELECT count(*) FROM {table.name}")[0][0]))
             if rows > rows_max:
                 raise TooLargeError(rows_max)
-        tables = frozenset(join.table.name for join in self._model.joins.needed(shape.joins))
-        made = Aggregate(self._model.name, shape, table.name, table.version, rows, tables)
-        return _Kept(made, groups_later(made, self._model.joins), groups_now(made, self._model.joins))
+        made = Aggregate(self._model.name, shape, table.name, table.version, rows, joined.tables - {self._base})
+        return _Kept(made, joined, hold, changes, shape)
 
-    def _finer(self, shape: AggregateShape, version: int) -> Aggregate | None:
-        """Return the smallest other aggregate of a version from which a shape can be computed."""
-        view = DataView(version)
-        return next(
-            (
-                other
-                for other in self
-                if other.shape.names > shape.names
-                and other.shape.covers(shape)
-                and self._step(other, view) is Step.NONE
-            ),
-            None,
-        )
+    def _write_groups(self, cursor: Cursor, shape: AggregateShape, version: int, old: _Kept | None) -> str:
+        """Return the cheapest SQL for an aggregate. It never subtracts, so that rounding errors do not accumulate."""
+        tree = self._model.joins
+        for kept in self._kept:
+            other = kept.aggregate
+            if other.shape.names > shape.names and other.shape.covers(shape) and self._is_current(kept, version):
+                return groups_of_groups(shape, other.table, other.shape)
+        if old is not None and old.aggregate.shape.covers(shape):
+            changed = ChangedRows(self._database, old.aggregate.version, DataView(version))
+            if not changed.may_have_removals(self._base) and old.joined.allow_correction(changed, cursor.rows):
+                if not changed.may_differ(self._base):
+                    return f"FROM {old.aggregate.table}"
+                added = tree.at({self._base: changed.write_added(self._base)})
+                return groups_of_groups(shape, f"({write_with_added(old.aggregate, shape, added)})")
+        return groups_of_rows(shape, tree)
+
+    def _is_current(self, kept: _Kept, version: int) -> bool:
+        changed = ChangedRows(self._database, kept.aggregate.version, DataView(version))
+        return not any(map(changed.may_differ, kept.joined.tables))
 
     def _replace(self, old: Sequence[_Kept], new: Sequence[_Kept]) -> None:
         """Replace aggregates, and sort them from small to large. The caller has the lock."""
         old = tuple(old)
         gone = [*old, *new] if self._closed else [*old]
         for kept in gone:
-            kept.retired = True
+            kept.retired, kept.hold = True, None
         self._retired += gone
         self._kept = sorted(
             [*(kept for kept in (*self._kept, *new) if not kept.retired)], key=lambda k: k.aggregate.rows
@@ -422,15 +486,6 @@ class AggregateStore:
 
     def __repr__(self) -> str:
         return f"<AggregateStore {self._model.name!r} {len(self)} aggregates>"
-
-
-def _readable(kept: _Kept, step: Step, need: AggregateRequirement, rule: Condition | None) -> AggregateRows | None:
-    """Return the row source for a query's needs, None if the query must read the rows."""
-    if step.is_readable:
-        return AggregateRows(kept.aggregate, kept.later if step is Step.MERGE else "", rule=rule)
-    if step is Step.RENEW and all(measure.name in kept.aggregate.shape.exact for measure in need.measures):
-        return AggregateRows(kept.aggregate, renewed=kept.renewed, rule=rule)
-    return None
 
 
 def _finest_first(shapes: Iterable[AggregateShape]) -> list[AggregateShape]:

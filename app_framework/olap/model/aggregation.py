@@ -94,6 +94,27 @@ class StatePart:
         return merge.format(*own, where=f"{where} OVER ({window})" if window else where)
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FloatSumPart(StatePart):
+    """A sum of doubles. Removed rows can be subtracted from it, unless it would lose digits."""
+
+    term: str  # the SQL of the summed value over a row
+
+    @property
+    def count(self) -> StatePart:
+        """The part with the number of summed values."""
+        return _count_of(self.term)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ExtremePart(StatePart):
+    """The value of the row that ranks first or last. It stays while other rows are removed."""
+
+    function: str  # min or max
+    rank: str  # the SQL by which rows are ranked: the value, after that of `beside` if there is one
+    known: str  # the SQL that tests whether a row is ranked
+
+
 @dataclass(frozen=True, slots=True)
 class PartialState:
     """The partial state of a measure, and its answer.
@@ -368,8 +389,9 @@ def _count_of(term: str) -> StatePart:
 
 
 def _total(term: str, kind: DataType) -> StatePart:
-    exact = kind.family != "float"
-    return StatePart("sum", f"sum({term})", "sum({0}){where}", _summed(kind), counted=f"count({term})" if exact else "")
+    if kind.family == "float":
+        return FloatSumPart("sum", f"sum({term})", "sum({0}){where}", term=term)
+    return StatePart("sum", f"sum({term})", "sum({0}){where}", _summed(kind), counted=f"count({term})")
 
 
 def _summed(kind: DataType) -> str:
@@ -379,10 +401,19 @@ def _summed(kind: DataType) -> str:
     return f"DECIMAL(38,{kind.scale})" if kind.family == "decimal" else "DECIMAL(38,0)"
 
 
-def _values(function: str, value: Argument, term: str = "") -> StatePart:
-    """Return a part with one of the values, in their type."""
-    sql = f"{function}({term or _comparable(value)})"
-    return StatePart(function, sql, f"{function}({{0}}){{where}}", sent_type(value.type), received(value.type, "{0}"))
+def _values(function: str, value: Argument) -> StatePart:
+    """Return a part with the smallest or the largest of the values, in their type."""
+    term = _comparable(value)
+    return ExtremePart(
+        function,
+        f"{function}({term})",
+        f"{function}({{0}}){{where}}",
+        sent_type(value.type),
+        received(value.type, "{0}"),
+        function=function,
+        rank=term,
+        known=f"({term}) IS NOT NULL",
+    )
 
 
 def _sum_state(term: Callable[[Argument], str]) -> State:
@@ -442,23 +473,30 @@ def _product_state(arguments: Sequence[Argument], _: Sequence[float]) -> Partial
 def _at_extreme_state(extreme: str) -> State:
     def state(arguments: Sequence[Argument], _: Sequence[float]) -> PartialState:
         value, by = (_comparable(argument) for argument in arguments)
-        known = f"FILTER (WHERE {value} IS NOT NULL AND {by} IS NOT NULL)"
+        is_known = f"{value} IS NOT NULL AND {by} IS NOT NULL"
+        known = f"FILTER (WHERE {is_known})"
         kind, key_kind = (argument.type for argument in arguments)
-        key = StatePart(
+        key = ExtremePart(
             "by",
             f"{extreme}({by}) {known}",
             f"{extreme}({{0}}){{where}}",
             sent_type(key_kind),
             received(key_kind, "{0}"),
+            function=extreme,
+            rank=by,
+            known=is_known,
         )
         # If several rows or groups have the same key, the extreme value is used, so that the answer is deterministic.
-        first = StatePart(
+        first = ExtremePart(
             "value",
             f"arg_{extreme}({value}, row({by}, {value})) {known}",
             f"arg_{extreme}({{0}}, row({{1}}, {{0}})){{where}}",
             sent_type(kind),
             received(kind, "{0}"),
             beside=key.sql,
+            function=extreme,
+            rank=f"{{'key': {by}, 'value': {value}}}",
+            known=is_known,
         )
         return PartialState((first, key))
 

@@ -168,6 +168,42 @@ class Paths:
         return f"<Paths {len(self):,} of {' > '.join(level.name for level in self.levels)}>"
 
 
+@dataclass(frozen=True, slots=True, eq=False)
+class CountedPaths:
+    """The paths of a hierarchy with their numbers of rows."""
+
+    paths: Paths
+    counts: pa.Table  # the same paths in any order, with the column `#n`
+
+    @staticmethod
+    def read(levels: Sequence[PathLevel], table: pa.Table) -> CountedPaths:
+        """Return the paths in a table whose last column has their numbers of rows."""
+        counts = _sum_counts([_fit_counts(table, levels)])
+        return CountedPaths(Paths(tuple(levels), counts.drop_columns("#n")), counts)
+
+    def add_rows(self, table: pa.Table) -> CountedPaths:
+        """Return the paths after adding the numbers of such a table, which are negative for removed rows.
+
+        Raises:
+            WrongPathsError: more rows were removed than a path has.
+        """
+        if not table.num_rows:
+            return self
+        levels = self.paths.levels
+        changes, finest = _fit_counts(table, levels), levels[-1].name
+        # Grouping all paths of a large hierarchy again would take much longer than finding the changed ones.
+        is_touched = pc.is_in(self.counts[finest], changes[finest].combine_chunks())
+        before = self.counts.filter(is_touched)
+        after = _sum_counts([before, changes])
+        least = pc.min(after["#n"]).as_py()
+        if least < 0:
+            raise WrongPathsError("a removed row has an unknown path")
+        left = after if least else after.filter(after["#n"].cast(pa.bool_()))
+        counts = pa.concat_tables([self.counts.filter(pc.invert(is_touched)), left]).combine_chunks()
+        is_same = least > 0 and after.num_rows == before.num_rows
+        return CountedPaths(self.paths if is_same else Paths(levels, counts.drop_columns("#n")), counts)
+
+
 def members_of(
     paths: Sequence[Paths], level: str, prefix: str | None = None, limit: int | None = None
 ) -> tuple[object, ...]:
@@ -281,7 +317,15 @@ def _counted(tables: Sequence[tuple[pa.Table, int]]) -> pa.Table:
     marked = [
         table.append_column("#n", pa.repeat(pa.scalar(number, pa.int8()), table.num_rows)) for table, number in tables
     ]
-    whole = pa.concat_tables(marked)
+    return _sum_counts(marked)
+
+
+def _fit_counts(table: pa.Table, levels: Sequence[PathLevel]) -> pa.Table:
+    return _fitting(table, _schema(levels)).append_column("#n", table.columns[-1].cast(pa.int64()))
+
+
+def _sum_counts(tables: Sequence[pa.Table]) -> pa.Table:
+    whole = pa.concat_tables(tables)
     names = [name for name in whole.column_names if name != "#n"]
     return whole.group_by(names, use_threads=False).aggregate([("#n", "sum")]).rename_columns([*names, "#n"])
 

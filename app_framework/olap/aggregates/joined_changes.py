@@ -1,0 +1,131 @@
+"""Decides whether changes of joined tables affect a result, which they do only if its facts join the changed rows.
+
+A new row can only be joined by a key that had no match. These keys are usually few, and are remembered, so that a new
+customer does not make anybody read all orders.
+"""
+
+# ruff: noqa: S608 - names are quoted
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from app_framework.database.model.quoting import quote
+
+if TYPE_CHECKING:
+    from app_framework.database.versions.changed_rows import ChangedRows
+    from app_framework.olap.model.dimension import Join, JoinTree, Path
+    from app_framework.olap.optimizer.statistics import Run
+
+KEYS_MAX = 10_000
+
+
+@dataclass(frozen=True, slots=True)
+class _UnmatchedKeys:
+    """The keys without a match in a version, and perhaps others."""
+
+    version: int
+    hashes: frozenset[object] | None  # None if there are too many
+
+
+class JoinedChanges:
+    """Checks the tables that one result joins, through all its versions. Several threads may use it.
+
+    Args:
+        tree: the tables of the cube.
+        paths: the joins that the result reads.
+
+    Attributes:
+        tables: the names of the joined tables and of the base table.
+    """
+
+    def __init__(self, tree: JoinTree, paths: Iterable[Path]) -> None:
+        self._tree = tree
+        self._joins = tree.needed(paths)
+        self.tables = frozenset({tree.base.name, *(join.table.name for join in self._joins)})
+        self._unmatched: dict[Path, _UnmatchedKeys] = {}
+        self._last_check: tuple[object, bool] = None, False
+
+    def allow_correction(self, changed: ChangedRows, run: Run) -> bool:
+        """Return whether a result can be corrected by reading only the added and removed rows of the base table."""
+        if changed.since > changed.view.version or not all(map(changed.are_known, self.tables)):
+            return False
+        joins = [join for join in self._joins if changed.may_differ(join.table.name)]
+        if not joins:
+            return True
+        changes, version = changed.database.changes, changed.view.version
+        state = changed.since, [min(changes(join.table.name).last, version) for join in self._joins]
+        checked, is_allowed = self._last_check
+        if checked != state:
+            is_allowed = not any(self._is_joined(join, changed, run) for join in joins)
+            if self._is_undisturbed(changed) and all(changes(join.table.name).last <= version for join in joins):
+                self._last_check = state, is_allowed
+        return is_allowed
+
+    def _is_undisturbed(self, changed: ChangedRows) -> bool:
+        """Return whether statements saw the earlier version, even if they ran beside a commit without a transaction."""
+        changes = changed.database.changes
+        return all(changed.are_known(name) and changes(name).first <= changed.view.version for name in self.tables)
+
+    def _is_joined(self, join: Join, changed: ChangedRows, run: Run) -> bool:
+        """Return whether a fact of the earlier version may join a changed row."""
+        assert join.reference is not None
+        if self._has_only_unused_keys(join, changed, run):
+            return False
+        name, parent = join.table.name, self._tree.joins[join.path[:-1]]
+        earlier = self._tree.at({table: changed.write_earlier(table) for table in self.tables})
+        rows = f"{changed.write_added(name)} UNION ALL {changed.write_removed(name)}"
+        if join.flat is not None:  # a node also changes the rows of its relatives
+            old, new = (join.flat.write_rows(each.source(name)) for each in (earlier, earlier.at(changed.view.sources)))
+            rows = f"(FROM {old} EXCEPT FROM {new}) UNION ALL (FROM {new} EXCEPT FROM {old})"
+        facts = earlier.from_clause(earlier.needed([parent.path]))
+        same = join.reference.matches(parent.table, parent.alias, join.table, "#changed")
+        return bool(run(f'SELECT 1 FROM {facts} SEMI JOIN ({rows}) AS "#changed" ON {same} LIMIT 1', ()))
+
+    def _has_only_unused_keys(self, join: Join, changed: ChangedRows, run: Run) -> bool:
+        """Return whether it is certain, without reading the facts again, that they use none of the changed rows."""
+        assert join.reference is not None
+        name, reference, parent = join.table.name, join.reference, self._tree.joins[join.path[:-1]].table
+        pairs = zip(reference.source_columns, reference.target_columns, strict=True)
+        types = [(parent.columns[source].type, join.table.columns[target].type) for source, target in pairs]
+        if join.flat or reference.latest or not all(a.family == b.family in _HASHED_FAMILIES for a, b in types):
+            return False
+        added = f"SELECT {_write_hash('target', reference.target_columns)} FROM {changed.write_added(name)} AS target"
+        keys = run(f"{added} UNION SELECT NULL FROM {changed.write_removed(name)} LIMIT {KEYS_MAX + 1}", ())
+        if len(keys) > KEYS_MAX or (None,) in keys:
+            return False
+        unmatched = self._read_unmatched(join, changed, run)
+        return unmatched is not None and unmatched.isdisjoint(keys)
+
+    def _read_unmatched(self, join: Join, changed: ChangedRows, run: Run) -> frozenset[object] | None:
+        """Return the hashes of the keys that had no match in the earlier version, None if there are too many."""
+        assert join.reference is not None
+        known, name, columns = self._unmatched.get(join.path), join.table.name, join.reference.source_columns
+        if known and (known.version == changed.since or known.hashes is None):
+            return known.hashes
+        if known and not changed.database.changes(name).removed <= known.version < changed.since:
+            known = None
+        parent = self._tree.joins[join.path[:-1]].table
+        sources = changed.write_earlier(parent.name, known.version if known else None)
+        same = join.reference.matches(parent, "source", join.table, "target")
+        found = run(
+            f"SELECT DISTINCT {_write_hash('source', columns)} FROM {sources} AS source"
+            f" ANTI JOIN {changed.write_earlier(name)} AS target ON {same} LIMIT {KEYS_MAX + 1}",
+            (),
+        )
+        hashes = None if len(found) > KEYS_MAX else frozenset[object](found).union((known and known.hashes) or ())
+        if known and (hashes is None or len(hashes) > KEYS_MAX):
+            self._unmatched.pop(join.path, None)  # many of them may have a match by now
+        elif self._is_undisturbed(changed):
+            self._unmatched[join.path] = _UnmatchedKeys(changed.since, hashes)
+        return hashes
+
+
+_HASHED_FAMILIES = ("integer", "text", "uuid", "date")
+"""The families of types in which equal values have the same text."""
+
+
+def _write_hash(alias: str, columns: Iterable[str]) -> str:
+    return f"hash({', '.join(f'CAST({alias}.{quote(column)} AS VARCHAR)' for column in columns)})"

@@ -1,0 +1,132 @@
+"""The members of a data cube, kept up to date by counting their rows. A member leaves with its last row."""
+
+# ruff: noqa: S608 - names are quoted, and the expressions come from the model
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, cast
+
+import pyarrow as pa
+
+from app_framework.database.errors import EngineError, ResultTooLargeError
+from app_framework.database.model.datatype import BIGINT
+from app_framework.database.versions.changed_rows import ChangedRows
+from app_framework.olap.aggregates.joined_changes import JoinedChanges
+from app_framework.olap.model.aggregation import COUNT
+from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
+from app_framework.olap.partial.executor import PartialExecutor
+from app_framework.olap.partial.paths import CountedPaths, PathLevel, Paths, WrongPathsError
+from app_framework.olap.partial.query import PartialCell, PartialCuboid, PartialQuery
+
+if TYPE_CHECKING:
+    from app_framework.database import Database
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.versions.history import DataView
+    from app_framework.database.versions.holds import Hold
+
+_ROWS = AggregateMeasure(
+    name="rows", kind="count", text="count(*)", type=BIGINT, partial="mergeable", aggregation=COUNT
+)
+
+
+@dataclass(frozen=True, slots=True)
+class _Counts:
+    version: int
+    hierarchies: Mapping[str, CountedPaths]
+
+
+class MemberCounts:
+    """Reads the paths of hierarchies: first from all rows, and then from the changed ones. One task may use it.
+
+    Args:
+        model: the model of the cube.
+        database: has its rows.
+        hierarchies: the levels of each hierarchy, by its full name.
+        members_max: the largest number of paths in one hierarchy.
+    """
+
+    def __init__(
+        self, model: CubeModel, database: Database, hierarchies: Mapping[str, Sequence[PathLevel]], members_max: int
+    ) -> None:
+        self._tree = model.joins
+        self._database = database
+        self._hierarchies = hierarchies
+        self._members_max = members_max
+        self._executor = PartialExecutor(replace(model, measures={_ROWS.name: _ROWS}), database, rows_max=members_max)
+        by_name = {level.full_name: level for level in model.levels}
+        self._levels = [[by_name[level.name] for level in levels] for levels in hierarchies.values()]
+        self._joins = {path for levels in self._levels for level in levels for path in level.joins | level.order.joins}
+        self._joined = JoinedChanges(self._tree, self._joins)
+        self._counts: _Counts | None = None
+        self._hold: Hold | None = None
+
+    async def read(self) -> tuple[int, dict[str, Paths]]:
+        """Return the newest version and the paths in it. Unchanged paths are the same objects as before.
+
+        Raises:
+            TooLargeError: a hierarchy has too many paths.
+            OverloadedError, QueryTimeoutError, IncompleteTableError: the database cannot read them now.
+        """
+        database, known, counts = self._database, self._counts, None
+        database.require_complete(join.table.name for join in self._tree.joins.values())
+        hold = database._snapshots.holds.add(self._joined.tables, database.version)
+        if known is not None:
+            # Reading all rows finds the cause of an error.
+            with suppress(EngineError, ResultTooLargeError, WrongPathsError):
+                counts = await database.submit_job(
+                    lambda cursor: database.read(cursor, partial(self._correct, known, cursor))
+                ).wait()
+        counts = counts or await self.count([*self._hierarchies])
+        self._counts, self._hold = counts, hold
+        return counts.version, {name: each.paths for name, each in counts.hierarchies.items()}
+
+    async def count(self, hierarchies: Sequence[str]) -> _Counts:
+        """Read the paths of some hierarchies from all rows. It raises the errors of `read`."""
+        cells = (PartialCell(_ROWS.name),)
+        cuboids = (PartialCuboid(tuple(e.name for e in self._hierarchies[name]), cells=cells) for name in hierarchies)
+        answer = await self._executor.answer(PartialQuery(tuple(cuboids), rows_max=self._members_max))
+        found = {}
+        for name, table in zip(hierarchies, answer.tables, strict=True):
+            found[name] = CountedPaths.read(self._hierarchies[name], table)
+            if self._counts and not len((before := self._counts.hierarchies[name].paths).delta(found[name].paths)):
+                found[name] = replace(found[name], paths=before)
+        return _Counts(answer.version, found)
+
+    def _correct(self, known: _Counts, cursor: Cursor, view: DataView) -> _Counts | None:
+        """Return the counts in a later version, None if all rows must be read."""
+        changed = ChangedRows(self._database, known.version, view)
+        if not self._joined.allow_correction(changed, cursor.rows):
+            return None
+        if not (self._levels and changed.may_differ(self._tree.base.name)):
+            return replace(known, version=view.version)
+        changes = cast("pa.Table", cursor.arrow(self._write_changes(changed), (), self._members_max))
+        found = {}
+        for i, (name, counted) in enumerate(known.hierarchies.items()):
+            names = counted.paths.table.column_names
+            own = changes.select([*(f"k{i}_{j}" for j in range(len(names))), "n"]).filter(changes[f"h{i}"])
+            found[name] = counted.add_rows(own.rename_columns([*names, "#n"]))
+        fits = all(len(each.paths) <= self._members_max for each in found.values())
+        return _Counts(view.version, found) if fits else None
+
+    def _write_changes(self, changed: ChangedRows) -> str:
+        """Write one statement for the number of rows that each path of each hierarchy has gained."""
+        columns, groupings = list[str](), []
+        for i, levels in enumerate(self._levels):
+            values = [sql for e in levels for sql in (e.sql, e.order.key and e.order.row_key(e.sql)) if sql]
+            columns += [f"{sql} AS k{i}_{j}" for j, sql in enumerate(values)]
+            groupings.append(", ".join(f"k{i}_{j}" for j in range(len(values))))
+        base, joins = self._tree.base.name, self._tree.needed(self._joins)
+        rows = " UNION ALL ".join(
+            f"SELECT {', '.join(columns)}, {sign} AS sign FROM {self._tree.at({base: source}).from_clause(joins)}"
+            for sign, source in ((1, changed.write_added(base)), (-1, changed.write_removed(base)))
+        )
+        keys = ", ".join(f"GROUPING(k{i}_0) = 0 AS h{i}, {each}" for i, each in enumerate(groupings))
+        return (
+            f"SELECT {keys}, CAST(sum(sign) AS BIGINT) AS n FROM ({rows})"
+            f" GROUP BY GROUPING SETS ({', '.join(f'({each})' for each in groupings)})"
+            f" HAVING n <> 0 LIMIT {self._members_max + 1}"
+        )
