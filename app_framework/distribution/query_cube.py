@@ -280,6 +280,22 @@ class QueryCube:
         silent = [id_ for id_ in view.published.keys() - registry.usable if view.published[id_].contribution.joined]
         return f"{view.condition} {sorted(silent)} {behind}"
 
+    def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
+        """Return whether the data cubes have the same rows in two versions; see `olap.freshness.has_same_rows`."""
+        if (registry := self._registry) is None:
+            return False
+        moved = {node for node in old if old[node] != new[node]}
+        if (own := self._own) and own.name in moved:
+            looked_up = self.tables(query) & own.database.tables.keys()
+            if any(own.database.changes(table).last > old[own.name] for table in looked_up):
+                return False
+        cubes = (each.contribution for each in registry.view.newest.published.values())
+        return all(
+            0 < cube.unchanged_since <= old[node] and new[node] <= cube.version
+            for cube in cubes
+            if (node := cube.id.node) in moved
+        )
+
     def listen(self) -> CommitListener:
         """Return a listener that receives every admitted version of a data cube."""
         return self._started.registry.feed.listen()

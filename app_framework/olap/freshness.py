@@ -5,7 +5,7 @@ Cubes of other packages need not have the members that these functions look for.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -17,6 +17,13 @@ if TYPE_CHECKING:
 def read_state(cube: Queryable) -> str:
     """Return a text that changes with the model, and whenever the same versions may give other marks."""
     return cube.fingerprint + getattr(cube, "_condition", "")
+
+
+def has_same_rows(cube: Queryable, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
+    """Return whether it is certain that no table of a query has changed from some versions of master to later ones."""
+    compare = getattr(cube, "_has_same_rows", None)
+    is_later = old.keys() == new.keys() and all(old[node] <= new[node] for node in old)
+    return bool(compare and is_later and compare(query, old, new))
 
 
 async def catch_up(cube: Queryable, query: CubeQuery) -> None:

@@ -23,7 +23,7 @@ from tests.examples import examples
 
 MODEL = """
 database:
-  tables: {sales: {columns: {id: bigint, city: varchar, amount: bigint}, key: [id]}}
+  tables: {sales: {columns: {id: bigint, city: varchar, amount: bigint}, key: [id]}, visits: {columns: {n: int}}}
 schemas:
   Shop:
     base: sales
@@ -83,6 +83,21 @@ def test_the_second_answer_is_the_first_one_to_the_letter(context: ApplicationCo
         assert (first.status_code, context[AnswerCache].misses <= 1, context[AnswerCache].hits) == (200, True, 1)
 
 
+@pytest.mark.parametrize("accept", ["application/json", "application/json; numbers=text", "text/csv", ARROW])
+def test_an_answer_outlives_commits_to_other_tables(context: ApplicationContext, accept: str) -> None:
+    database, cache = context[Database], context[AnswerCache]
+    old = database.commit([Insert("sales", [{"id": 1, "city": '"versions":{}', "amount": 3}])]).version
+    with Client(context) as client:
+        first = client.post("/cubes/sales/query", json=QUESTIONS[1], headers={"Accept": accept})
+        new = database.commit([Insert("visits", [{"n": 1}])]).version
+        second = client.post("/cubes/sales/query", json=QUESTIONS[1], headers={"Accept": accept})
+        assert (cache.hits, len(cache)) == (1, 1)
+        assert second.content == first.content.replace(b"%d" % old, b"%d" % new)
+        assert str(new) in (second.headers.get("x-versions") or second.text)
+        known = {"Accept": accept, "If-None-Match": second.headers["etag"]}
+        assert client.post("/cubes/sales/query", json=QUESTIONS[1], headers=known).status_code == 304
+
+
 def test_a_question_asked_by_many_at_once_is_answered_once(context: ApplicationContext) -> None:
     async def ask() -> None:
         async with AsyncClient(context) as client:
@@ -132,8 +147,13 @@ def test_an_answer_of_a_model_that_changed_meanwhile_is_not_kept(
 ) -> None:
     """It belongs neither to the old model nor to the new one."""
     cube = context[Manager].cube("sales")
-    models = iter(["old", "old"])
-    monkeypatch.setattr(type(cube), "fingerprint", property(lambda _: next(models, "new")))
+    answer = cube.query
+
+    async def change_and_answer(query: CubeQuery) -> CellSet:
+        monkeypatch.setattr(type(cube), "fingerprint", "new")
+        return await answer(query)
+
+    monkeypatch.setattr(cube, "query", change_and_answer)
     with Client(context) as client:
         assert client.post("/cubes/sales/query", json=QUESTIONS[0]).status_code == 200
     assert len(context[AnswerCache]) == 0

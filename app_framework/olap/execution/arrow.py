@@ -175,6 +175,15 @@ def cell_pieces(cells: CellStream) -> Iterator[bytes]:
     )
 
 
+def replace_metadata(stream: bytes, key: str, value: str) -> bytes:
+    """Return an Arrow IPC stream with another value in the metadata of its schema."""
+    import pyarrow as pa
+
+    reader = pa.ipc.open_stream(stream)
+    schema = reader.schema.with_metadata({**reader.schema.metadata, key.encode(): value.encode()})
+    return b"".join(_ipc_pieces(schema, iter(reader)))
+
+
 class FunctionResultError(ValueError):
     """Raised when a Python function returns something that is not a column of its measure."""
 

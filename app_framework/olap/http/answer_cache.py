@@ -5,7 +5,7 @@ answer = await cache.get(key, make)     # calls `make` only if the answer is not
 
 A key contains everything that an answer depends on, also the version of the data. So a change of the data removes
 nothing from the cache. The answers that were not used for the longest time are removed first. Equal queries at the same
-time are answered once.
+time are answered once. After a commit to other tables, the latest answer moves to the key of the new version.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.recent import RecentValues
+from app_framework.database.versions.branches import MASTER
 from app_framework.olap.freshness import read_state
 from app_framework.olap.long_queries import is_long
 
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 ANSWERS_MIN = 8
 """The least number of answers that fit into the cache. A larger answer is not kept, as it would push out too many."""
 
-OBJECTS_BYTES = 1_300
+OBJECTS_BYTES = 1_800
 """The measured size of an answer in the cache without its body."""
 
 
@@ -45,6 +46,8 @@ class EncodedAnswer:
     response: Response | None = None  # the response, which can be sent any number of times
     is_reusable: bool = True  # False if nodes were missing, or the model changed while the answer was computed
     rows: int = 0  # the number of its rows
+    versions: Mapping[str, int] = field(default_factory=dict)  # the versions that it names
+    series: str = ""  # its key without the versions; empty if later versions cannot reuse it
 
     @property
     def size_bytes(self) -> int:
@@ -86,6 +89,7 @@ class AnswerCache:
         self.size_bytes = 0
         self.queries = QueryCache()
         self._kept: OrderedDict[str, EncodedAnswer] = OrderedDict()
+        self._latest: dict[str, str] = {}  # the key of the answer that was added last, by its series
         self._running: dict[str, _Computation] = {}
 
     async def get(self, key: str, make: Make, wait: Wait = asyncio.shield) -> EncodedAnswer:
@@ -129,9 +133,20 @@ class AnswerCache:
             self.hits += 1
         return kept
 
+    def find_latest(self, series: str) -> EncodedAnswer | None:
+        """Return the answer that was added last for any version of the data."""
+        return self._kept.get(self._latest.get(series, ""))
+
+    def replace(self, old: EncodedAnswer, key: str, new: EncodedAnswer) -> None:
+        """Replace an answer by the same one for a later version, which counts as a hit."""
+        self.hits += 1
+        self._remove(old.key or "")
+        self.keep(key, new)
+
     def clear(self) -> None:
         """Remove every answer."""
         self._kept.clear()
+        self._latest.clear()
         self.size_bytes = 0
 
     def _forget(self, key: str, computation: _Computation) -> None:
@@ -148,14 +163,20 @@ class AnswerCache:
         """Add an answer that was computed without `get`."""
         if not answer.is_reusable or answer.cells is not None or answer.size_bytes * ANSWERS_MIN > self.bytes_max:
             return
-        replaced = self._kept.pop(key, None)
-        self.size_bytes -= replaced.size_bytes if replaced else 0
+        self._remove(key)
+        if answer.series:
+            self._latest[answer.series] = key
         self._kept[key] = answer
         self.size_bytes += answer.size_bytes
         while self.size_bytes > self.bytes_max:
-            _, removed = self._kept.popitem(last=False)
-            self.size_bytes -= removed.size_bytes
+            self._remove(next(iter(self._kept)))
             self.evictions += 1
+
+    def _remove(self, key: str) -> None:
+        if (removed := self._kept.pop(key, None)) is not None:
+            self.size_bytes -= removed.size_bytes
+            if self._latest.get(removed.series) == key:
+                del self._latest[removed.series]
 
     def __len__(self) -> int:
         return len(self._kept)
@@ -195,6 +216,10 @@ class ParsedQuery:
     def tag(self) -> str:
         """Return the entity tag of the answer for the current data."""
         return self.tag_at(self.cube.versions(self.query))
+
+    def series(self) -> str:
+        """Return the key that the answers for all versions share, empty unless the query reads the newest of master."""
+        return self.tag_at({}) if self.query.version is None and self.query.branch == MASTER else ""
 
     def tag_at(self, versions: Mapping[str, int]) -> str:
         """Return the entity tag of the answer for some versions of the data.

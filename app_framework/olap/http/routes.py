@@ -22,9 +22,10 @@ from app_framework.olap import CellSet, CellStream, CubeQuery, Manager, QueryErr
 from app_framework.olap.change_explanation import ChangeQuestion, explain_change
 from app_framework.olap.errors import INVALID_REQUEST, QueryProblem, TooManyQuestionsError
 from app_framework.olap.execution import arrow
-from app_framework.olap.freshness import catch_up, list_marks, read_state, write_marks
+from app_framework.olap.freshness import catch_up, has_same_rows, list_marks, read_state, write_marks
 from app_framework.olap.http import query_address
 from app_framework.olap.http.answer_cache import AnswerCache, EncodedAnswer, ParsedQuery, QueryCache
+from app_framework.olap.http.restamping import restamp_answer
 from app_framework.olap.http.streams import CubeStreams
 from app_framework.olap.http.workbook import XLSX, workbook_of, workbook_of_rows
 from app_framework.olap.long_queries import LONG_BYTES, read_ahead, run_aside
@@ -351,6 +352,7 @@ async def _answer_query(cube: str, request: Request, manager: Manager, cache: An
     if client_has(request, tag) and (answer is not None or await _is_valid(parsed)):
         read.note(0)
         return not_modified(tag)
+    answer = answer or await _reuse_answer(parsed, cache)
     if answer is None and parsed.media_type == ARROW:
         return await _answer_as_arrow(parsed, request, cache, read)
     if answer is None:
@@ -358,6 +360,21 @@ async def _answer_query(cube: str, request: Request, manager: Manager, cache: An
         answer = await cache.get(_shared_key(tag, query), compute, partial(while_client_stays, request))
     read.note(answer.rows)
     return _response_of(answer)
+
+
+async def _reuse_answer(parsed: ParsedQuery, cache: AnswerCache) -> EncodedAnswer | None:
+    """Return the cached answer of an earlier version with the newest one, if none of its tables has changed."""
+    earlier = cache.find_latest(parsed.series())
+    if earlier is None:
+        return None
+    versions = parsed.cube.versions(parsed.query)
+    tag = parsed.tag_at(versions)
+    compare = partial(has_same_rows, parsed.cube, parsed.query, earlier.versions, versions)
+    if not await run_aside(compare, if_long=parsed.is_long):
+        return None
+    answer = restamp_answer(earlier, versions, tag)
+    cache.replace(earlier, tag, answer)
+    return answer
 
 
 async def _is_valid(parsed: ParsedQuery) -> bool:
@@ -428,7 +445,17 @@ async def _answer_as_arrow(parsed: ParsedQuery, request: Request, cache: AnswerC
     tag = parsed.tag_at(stream.versions)
     response.headers.update(tag_headers(tag))
     if type(response) is Response:
-        cache.keep(tag, EncodedAnswer(bytes(response.body), ARROW, key=tag, response=response, rows=stream.rows_read))
+        answer = EncodedAnswer(
+            bytes(response.body),
+            ARROW,
+            _headers(stream),
+            tag,
+            response=response,
+            rows=stream.rows_read,
+            versions=stream.versions,
+            series=parsed.series(),
+        )
+        cache.keep(tag, answer)
     return response
 
 
@@ -490,7 +517,7 @@ async def _compute(parsed: ParsedQuery) -> EncodedAnswer:
     cells = await parsed.cube.query(parsed.query)
     # If the data cubes of a query cube changed during the query, the answer belongs to no known state.
     tag = None if cells.partial or read_state(parsed.cube) != model else parsed.tag_at(cells.versions)
-    media_type = parsed.media_type
+    media_type, series = parsed.media_type, parsed.series()
     headers = {
         **(_headers(cells) if media_type in (CSV, SPREADSHEET_CSV, XLSX) else {}),
         **(tag_headers(tag) if tag else {}),
@@ -508,7 +535,17 @@ async def _compute(parsed: ParsedQuery) -> EncodedAnswer:
     else:
         body = dump_answer(cells.to_dict(), as_texts=media_type == JSON_TEXTS)
     response = Response(body, headers=headers, media_type=media_type)
-    return EncodedAnswer(body, media_type, key=tag, response=response, is_reusable=tag is not None, rows=len(cells))
+    return EncodedAnswer(
+        body,
+        media_type,
+        headers,
+        tag,
+        response=response,
+        is_reusable=tag is not None,
+        rows=len(cells),
+        versions=cells.versions,
+        series=series,
+    )
 
 
 def _shared_key(tag: str, query: CubeQuery) -> str:
