@@ -3,6 +3,9 @@
 UserError
 ├── BackupAddressError     the folder or bucket cannot be used
 ├── UnknownBackupError     there is no such backup
+├── UnclearInstallationError  several installations have backups at an address
+├── InvalidPositionError   a position is not that of a backup
+├── RecoveryError          a restore at the start cannot go on
 ├── NothingToBackUpError   a node does not have what is to be backed up
 ├── ItemExistsError        a restore would overwrite data
 ├── RestoreTargetError     the table into which a backup is restored cannot have its entries
@@ -39,6 +42,34 @@ class UnknownBackupError(UserError):
         super().__init__(f"{text}. {did_you_mean(near)}".rstrip() if near else text)
 
 
+class UnclearInstallationError(UserError):
+    """Raised when a restore could take the backups of several installations."""
+
+    def __init__(self, address: str, listed: str) -> None:
+        self.description = f"{address} has backups of several installations:\n{listed}"
+        self.action = "Choose one with --installation ID."
+        super().__init__(f"{self.description}\n{self.action}")
+
+
+class InvalidPositionError(UserError):
+    """Raised when the position for an incremental backup is malformed."""
+
+    def __init__(self, field: str) -> None:
+        super().__init__(
+            f"position.{field} is missing or malformed. Send the position of the previous backup unchanged, or omit it "
+            "for a full backup"
+        )
+
+
+class RecoveryError(UserError):
+    """Raised when a restore at the start of a node cannot go on."""
+
+    def __init__(self, description: str, action: str) -> None:
+        self.description = description
+        self.action = action
+        super().__init__(f"{description} {action}")
+
+
 class NothingToBackUpError(UserError):
     """Raised when a node does not have what is to be backed up."""
 
@@ -71,7 +102,8 @@ class DamagedBackupError(UserError):
     """Raised when a file of a backup is missing, or has other bytes than it had."""
 
     def __init__(self, backup: str, reason: str) -> None:
-        super().__init__(f"the backup {backup} is damaged: {reason}. Restore an earlier one with --at")
+        self.fact = f"the backup {backup} is damaged: {reason}"
+        super().__init__(f"{self.fact}. Restore an earlier one with --at")
 
 
 class NodeWithoutBackupsError(ServiceUnavailableError):

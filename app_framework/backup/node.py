@@ -12,12 +12,14 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from app_framework._internal.recovery import ClusterInstallation
 from app_framework.backup.errors import (
     BackupAddressError,
     NoSpaceError,
     NothingToBackUpError,
     blame_backup,
 )
+from app_framework.backup.installation import NodeInstallation
 from app_framework.backup.source import KIND, BackupContent, BackupSource
 from app_framework.backup.storage import UNFINISHED
 from app_framework.errors import FrameworkError, UserError
@@ -36,12 +38,21 @@ class NodeBackups:
         folder: the folder for backups on their way. Remains of an earlier process are removed.
         sources: one source for each kind of item.
         address: the folder or bucket of the scheduled backups; empty without any.
+        cluster: the installation of the cluster; None on a node without one.
 
     Raises:
         UserError: if a source has no valid kind, or that of another one.
     """
 
-    def __init__(self, node: str, folder: Path, sources: Iterable[BackupSource], address: str = "") -> None:
+    def __init__(
+        self,
+        node: str,
+        folder: Path,
+        sources: Iterable[BackupSource],
+        address: str = "",
+        cluster: ClusterInstallation | None = None,
+    ) -> None:
+        self.installation = NodeInstallation(folder, cluster)
         self.node = node
         self.address = address
         self.sources: dict[str, BackupSource] = {}
@@ -103,6 +114,7 @@ class NodeBackups:
         Raises:
             NoSpaceError: the disk does not have `size` bytes.
         """
+        self.installation.prepare_outgoing()
         folder = self._folder / f"{secrets.token_hex(8)}{UNFINISHED}"
         folder.mkdir(parents=True)
         try:

@@ -1,7 +1,7 @@
 """Repository of backups: full ones, and incremental ones that build on the one before.
 
-databases/Spade/2026-12-22T22-43-00.000Z-full/         documents.db  manifest.json
-databases/Spade/2026-12-22T22-44-00.000Z-incremental/  documents.db  manifest.json
+databases/Spade/2026-12-22T22-43-00.000Z-full/         documents.db  manifest.json  label.json
+databases/Spade/2026-12-22T22-44-00.000Z-incremental/  documents.db  manifest.json  label.json
 
 The methods are synchronous, and wait for disks and servers.
 """
@@ -10,18 +10,25 @@ from __future__ import annotations
 
 import hashlib
 import json
-import re
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from copy import copy
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
+from functools import partial
+from pathlib import Path, PurePosixPath
 from typing import Any
 
+from app_framework._internal.data_files import Evidence, delete_data
+from app_framework._internal.disk import sync
 from app_framework.backup.errors import BackupAddressError, DamagedBackupError, UnknownBackupError
+from app_framework.backup.installation import Installation
+from app_framework.backup.labels import ID, LABEL, TIME, UNLABELLED, Label, select_until, time_of
+from app_framework.backup.retention import find_unneeded
 from app_framework.backup.source import KIND, BackupContent
-from app_framework.backup.storage import MANIFEST, Storage
+from app_framework.backup.storage import MANIFEST, UNFINISHED, BucketStorage, Storage
 from app_framework.errors import near_matches, plain_words
 
 FORMAT = 1
@@ -29,9 +36,15 @@ NODES = "nodes"
 """The kind of the analytic databases, which are restored as files."""
 _FILES = {"databases": "documents.db", "tables": "entries.db", "cluster": "cubes.json", NODES: "database.duckdb"}
 """The file names that the format has fixed for the first kinds."""
+REPLICATED = ("databases", "tables")
+"""The kinds of document databases and keyed tables. Their positions have an id that no other installation uses."""
+ADOPTED_BY = "adopted-by"
+"""The directory that names the installation to which the unlabelled backups belong."""
+CLOCK_TOLERANCE = timedelta(seconds=5)
+"""The usual difference between the clocks of two machines."""
+BUCKET_READERS = 16
 
-_TIME = "%Y-%m-%dT%H-%M-%S.%f"
-_ID = re.compile(r"(?P<time>\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3})Z-(?:full|incremental)\Z")
+BackupItem = tuple[str, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +112,21 @@ class BackupRepository:
 
     def __init__(self, storage: Storage) -> None:
         self.storage = storage
+        self._lineage: Sequence[str] | None = None
+        self._writer: Installation | None = None
+        self._labels: dict[BackupItem, dict[str, Label]] = {}  # those that were read, which never change
+
+    def _select(self, lineage: Sequence[str]) -> BackupRepository:
+        """Return a view with the backups of an installation and its predecessors, given their ids."""
+        view = copy(self)
+        view._lineage = lineage
+        return view
+
+    def _open_for(self, installation: Installation) -> BackupRepository:
+        """Return a view with the backups of an installation, which labels new backups with it."""
+        view = self._select([installation.id])
+        view._writer = installation
+        return view
 
     # -- reading -------------------------------------------------------------------------------------------------------
 
@@ -108,18 +136,52 @@ class BackupRepository:
         for kind in self.storage.folders(""):
             if kind not in _FILES and KIND.fullmatch(kind):  # the address may also have folders of other programs
                 found += [(kind, name) for name in self.storage.folders(kind) if self.ids(kind, name)]
-        return found
+        return found if self._lineage is None else [each for each in found if self.ids(*each)]
 
     def ids(self, kind: str, name: str, *, until: datetime | None = None) -> list[str]:
-        """Return the ids of the backups of one item, the oldest first. In a bucket, some may be unfinished.
+        """Return the ids of the complete backups of one item, in the order in which they were made.
 
         Args:
             kind: its kind.
             name: its name.
             until: the time of the last one.
         """
-        found = [each for each in self.storage.folders(f"{kind}/{name}") if _ID.match(each)]
-        return [each for each in found if until is None or time_of(each) <= until]
+        return [each.id for each in select_until(self._list_labels(kind, name), until)]
+
+    def _list_labels(self, kind: str, name: str) -> list[Label]:
+        """Return the labels of the backups of one item in this view, in their order."""
+        labels = self._read_labels(kind, name)
+        if any(not each.number for each in labels) and (owner := self._find_adopter()):
+            labels = [each if each.number else replace(each, installation=owner) for each in labels]
+        return [each for each in labels if self._lineage is None or each.installation in self._lineage]
+
+    def _read_labels(self, kind: str, name: str) -> list[Label]:
+        """Return the labels of all installations, as they are stored."""
+        ids = [each for each in self.storage.folders(f"{kind}/{name}") if ID.match(each)]
+        known = self._labels.get((kind, name), {})
+        unread, read = [each for each in ids if each not in known], partial(self._read_label, kind, name)
+        labels = [known[each] for each in ids if each in known]
+        if isinstance(self.storage, BucketStorage) and len(unread) > BUCKET_READERS:
+            with ThreadPoolExecutor(BUCKET_READERS, thread_name_prefix="backup-labels") as readers:
+                labels += filter(None, readers.map(read, unread))
+        else:
+            labels += filter(None, map(read, unread))
+        self._labels[kind, name] = {each.id: each for each in labels if not each.is_damaged}
+        return sorted(labels, key=lambda each: each.order)
+
+    def _read_label(self, kind: str, name: str, id_: str) -> Label | None:
+        """Return the label of a backup; None if the backup is not complete."""
+        try:
+            if (backup := self.read(kind, name, id_)) is None:
+                return None
+            label = Label(id_, backup.base)
+        except DamagedBackupError:
+            label = Label(id_, is_damaged=True)
+        data = self.storage.read(f"{kind}/{name}/{id_}/{LABEL}")
+        return label if data is None else label.with_file(data)
+
+    def _find_adopter(self) -> str | None:
+        return next(iter(self.storage.folders(ADOPTED_BY)), None)
 
     def newest(self, kind: str, name: str, *, until: datetime | None = None) -> Backup | None:
         """Return the newest complete backup of one item; None without any. See `ids` for the arguments.
@@ -182,6 +244,15 @@ class BackupRepository:
         except FileNotFoundError:
             raise DamagedBackupError(backup.path, f"{choose_file_name(backup.kind)} is missing") from None
 
+    def _copy_files(self, chain: Sequence[Backup], folder: Path) -> list[Path]:
+        """Copy the verified files of some backups into a folder, where a restore may change them."""
+        files: list[Path] = []
+        for backup in chain:
+            if backup.sha256:
+                with self.open(backup, folder) as path:
+                    files.append(shutil.copyfile(path, folder / f"copy-{len(files)}"))
+        return files
+
     def read(self, kind: str, name: str, id_: str) -> Backup | None:
         """Return a backup; None if it is not complete."""
         data = self.storage.read(f"{kind}/{name}/{id_}/{MANIFEST}")
@@ -217,10 +288,14 @@ class BackupRepository:
         Raises:
             BackupAddressError: nothing can be written there.
         """
-        newest = self.newest(kind, name)
+        if self._writer is not None and self._writer.is_upgraded:
+            self._adopt_unlabelled(self._writer, kind, name)
+        newest = (self if self._writer else self._select([self._find_adopter() or UNLABELLED])).newest(kind, name)
         time = now.astimezone(UTC)
-        if newest is not None:  # the clocks of two nodes may differ
-            time = max(time, newest.time + timedelta(milliseconds=1))
+        for taken in map(time_of, filter(ID.match, self.storage.folders(f"{kind}/{name}"))):
+            # Only a label keeps a backup in order after one that a wrong clock has dated ahead.
+            if self._writer is None or taken < time + CLOCK_TOLERANCE:
+                time = max(time, taken + timedelta(milliseconds=1))
         folder = self.storage.working_folder(f"{kind}/{name}")
         try:
             yield NewBackup(kind, name, time, newest if incremental else None, folder)
@@ -241,7 +316,7 @@ class BackupRepository:
             if other != new.file or content.is_empty:
                 other.unlink()
         is_incremental = new.base is not None and content.is_incremental
-        id_ = f"{new.time.strftime(_TIME)[:-3]}Z-{'incremental' if is_incremental else 'full'}"
+        id_ = f"{new.time.strftime(TIME)[:-3]}Z-{'incremental' if is_incremental else 'full'}"
         backup = Backup(
             new.kind,
             new.name,
@@ -257,8 +332,36 @@ class BackupRepository:
         names = ("base", "position", "facts", "size", "sha256", "by", "full")
         manifest = {"format": FORMAT, **{name: getattr(backup, name) for name in names}}
         (new.folder / MANIFEST).write_text(json.dumps(manifest, ensure_ascii=False, indent=1))
+        if self._writer is not None:
+            (new.folder / LABEL).write_bytes(self._create_label(self._writer, backup).to_bytes())
+            if new.kind in REPLICATED and (item_id := content.position.get("id")):
+                self._adopt_unlabelled(self._writer, new.kind, new.name, item_id)
         self.storage.commit(new.folder, backup.path)
         return backup
+
+    def _create_label(self, installation: Installation, backup: Backup) -> Label:
+        earlier = self._read_labels(backup.kind, backup.name)
+        number = max((each.number for each in earlier), default=0) + 1
+        after = earlier[-1].order[0] if earlier else ""
+        return Label(backup.id, backup.base, installation.id, installation.restored_from, number, after)
+
+    def _adopt_unlabelled(self, installation: Installation, kind: str, name: str, item_id: str | None = None) -> None:
+        """Record that the unlabelled backups are those of an installation, if an item has any that nobody has adopted.
+
+        With `item_id`, the newest of them has to be of the database or table with this id.
+        """
+        newest = self._select([UNLABELLED]).newest(kind, name)
+        if newest is None or (item_id is not None and newest.position.get("id") != item_id):
+            return
+        folder = self.storage.working_folder(ADOPTED_BY)
+        try:
+            (folder / MANIFEST).write_text(json.dumps({"format": FORMAT}))
+            self.storage.commit(folder, f"{ADOPTED_BY}/{installation.id}")
+        except OSError:
+            if self._find_adopter() is None:  # else another node was quicker
+                raise
+        finally:
+            shutil.rmtree(folder, ignore_errors=True)
 
     def _full_of(self, backup: Backup) -> str:
         """Return the id of the full backup with which a restore of another one begins."""
@@ -266,35 +369,41 @@ class BackupRepository:
 
     def remove_old(self, kind: str, name: str, *, before: datetime) -> list[str]:
         """Remove backups of one item that are not needed to restore any time after `before`, and return their ids."""
+        labels, kept = self._list_labels(kind, name), set[str]()
+        for installation in {each.installation for each in labels}:
+            ids = [each.id for each in labels if each.installation == installation]
+            needed = self._select([installation]).newest(kind, name, until=before)
+            kept.update(ids[ids.index(needed.id) :] if needed else ids)
+        return self._remove_expired(kind, name, find_unneeded(labels, kept))
+
+    def _remove_expired(self, kind: str, name: str, expired: Sequence[Label]) -> list[str]:
+        """Remove some backups of one item and the remains of interrupted ones, and return the ids of the former."""
         self.storage.remove_unfinished(f"{kind}/{name}")
-        ids = self.ids(kind, name)
-        needed = self.newest(kind, name, until=before)
-        if needed is None:
-            return []
-        first = self._full_of(needed)
-        outdated: list[str] = []
-        for each in ids:
-            if each > first:  # one that began earlier, and ended later, may build on what is removed
-                backup = self._read_undamaged(kind, name, each)
-                if backup is None or not backup.base or backup.base >= first:
-                    break
-            if each != first:
-                outdated.append(each)
-        for each in reversed(outdated):  # so that none is left without the one on which it builds
-            self.storage.remove(f"{kind}/{name}/{each}")
-        return outdated
+        for each in reversed(expired):  # so that none is left without the one on which it builds
+            path = f"{kind}/{name}/{each.id}"
+            delete_data(PurePosixPath(path), Evidence("retention", each.id), remove=partial(self.storage.remove, path))
+        return [each.id for each in expired]
+
+
+def write_file(repository: BackupRepository, backup: Backup, path: Path) -> None:
+    """Write the content of a full backup into a new file, whole and durable, or not at all."""
+    content = repository.chain(backup)[0]
+    spool = path.with_name(f"{path.name}{UNFINISHED}")  # the same for each attempt, which removes what a kill has left
+    shutil.rmtree(spool, ignore_errors=True)
+    spool.mkdir()
+    try:
+        with repository.open(content, spool) as found:
+            shutil.copyfile(found, spool / path.name)
+        sync(spool / path.name)
+        (spool / path.name).rename(path)
+        sync(path.parent)
+    finally:
+        shutil.rmtree(spool, ignore_errors=True)
 
 
 def choose_file_name(kind: str) -> str:
     """Return the name of the file with the content of a backup."""
     return _FILES.get(kind, "content")
-
-
-def time_of(id_: str) -> datetime:
-    """Return the time in the id of a backup."""
-    found = _ID.match(id_)
-    assert found is not None, id_
-    return datetime.strptime(found["time"], _TIME).replace(tzinfo=UTC)
 
 
 def hash_of(path: Path) -> str:

@@ -12,13 +12,14 @@ import logging
 import random
 import shutil
 from collections.abc import AsyncIterator, Callable
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager, suppress
 from datetime import datetime, timedelta
 from typing import Protocol
 
 from app_framework._internal.clock import Clock
 from app_framework.backup.node import NodeBackups
-from app_framework.backup.repository import Backup, BackupRepository
+from app_framework.backup.repository import CLOCK_TOLERANCE, Backup, BackupItem as BackupItem, BackupRepository
+from app_framework.backup.retention import Retention
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 
 _logger = logging.getLogger(__name__)
@@ -32,7 +33,6 @@ AGAIN_MAX_S = 300.0
 SLEEP_MAX_S = 30.0
 """The longest sleep. The clock is read again afterwards, because it may have been changed."""
 
-BackupItem = tuple[str, str]
 CONTENTS: BackupItem = ("cluster", "contents")
 """The item that fails while this node does not know the databases and tables of its cluster."""
 
@@ -69,7 +69,7 @@ class BackupSchedule:
         repository: stores them.
         full: the times of full backups; None for none.
         incremental: the times of incremental backups; None for none.
-        keep: the time to which a restore must be able to go back.
+        keep: the time to which a restore must be able to go back, or a retention that also keeps older backups.
         clock: the source of times.
         claims: coordinates the nodes; None on a node that is alone.
         ended: called after each backup with its kind, its duration in seconds, and whether it succeeded.
@@ -82,7 +82,7 @@ class BackupSchedule:
         *,
         full: Times | None,
         incremental: Times | None,
-        keep: timedelta,
+        keep: timedelta | Retention,
         clock: Clock,
         claims: Claims | None = None,
         ended: Callable[[str, float, bool], object] = lambda kind, seconds, is_done: None,
@@ -94,10 +94,11 @@ class BackupSchedule:
         self.failures: dict[BackupItem, str] = {}
         """The reason why the last attempt failed."""
         self._backups = backups
-        self.repository = repository
+        self._repository = repository
         self._full = full
         self._incremental = incremental
-        self._keep = keep
+        self._retention = keep if isinstance(keep, Retention) else Retention(keep)
+        self._missing_since: dict[BackupItem, datetime] = {}  # the first due time of items without any backup
         self._clock = clock
         self._claims = claims
         self._ended = ended
@@ -111,16 +112,54 @@ class BackupSchedule:
 
     async def run(self) -> None:
         """Make backups until cancelled."""
-        while (following := self.next_due()) is not None:
-            due, is_full = following
-            while (left := (due - self._clock.now()).total_seconds()) > 0:  # noqa: ASYNC110 (nobody announces a time)
-                await asyncio.sleep(min(left, SLEEP_MAX_S))
+        if self.next_due() is None:
+            return
+        while True:
+            due, is_full = await self._wait_until_due()
             self.due = due
             try:
                 await self._back_up_all(due, incremental=not is_full)
             except Exception as error:
                 _logger.exception("backups failed, and are tried again at the next due time")
                 self.failures["nodes", self._backups.node] = str(error) or type(error).__name__
+
+    async def _wait_until_due(self) -> tuple[datetime, bool]:
+        """Wait for the next due time, and return it as `next_due` does."""
+        awaited = self.next_due()
+        assert awaited is not None
+        while (left := (awaited[0] - self._clock.now()).total_seconds()) > 0:
+            await asyncio.sleep(min(left, SLEEP_MAX_S))
+            awaited = min(awaited, self.next_due() or awaited)  # an earlier one if the clock was set back
+        return awaited
+
+    def _find_due_after(self, moment: datetime) -> datetime:
+        return min(times.after(moment) for times in (self._full, self._incremental) if times)
+
+    def _has_time(self, began: datetime, seconds: float) -> bool:
+        """Return whether a round of backups can wait: the next one is not due by then, nor was the clock set back."""
+        now = self._clock.now()
+        return began - CLOCK_TOLERANCE <= now < self._find_due_after(began) - timedelta(seconds=seconds)
+
+    async def read_newest(self) -> None:
+        """Read the newest backups after a start, so that the metrics do not begin anew with each process."""
+        while self.due is None:
+            with suppress(FrameworkError, UserError, OSError):  # the first backup reports the trouble
+                for item in await self.items():
+                    if newest := await self.find_newest(item):
+                        self.newest.setdefault(item, newest)
+                return
+            await asyncio.sleep(AGAIN_S)
+
+    async def find_newest(self, item: BackupItem) -> Backup | None:
+        """Return the newest backup that this installation has of an item, without those that are dated ahead."""
+        repository = await self._open_repository()
+        return await asyncio.to_thread(repository.newest, *item, until=self._clock.now() + CLOCK_TOLERANCE)
+
+    async def _open_repository(self) -> BackupRepository:
+        installation = await self._backups.installation.find()
+        if installation.is_restoring:
+            raise ServiceUnavailableError("the cluster is still being restored")
+        return self._repository._open_for(installation)
 
     async def items(self) -> list[BackupItem]:
         """Return what this node backs up, alone or in turn with others."""
@@ -130,17 +169,18 @@ class BackupSchedule:
 
     async def _back_up_all(self, due: datetime, *, incremental: bool) -> None:
         """Take care of everything until it has a backup, or the next ones are due."""
-        following = self.next_due()
-        waiting = await self._wait_for_items(due, following[0] if following else None, incremental=incremental)
+        began = self._clock.now()
+        waiting = await self._wait_for_items(due, began, incremental=incremental)
         if waiting is None:
             return
         for gone in (self.failures.keys() | self.newest.keys()) - set(waiting):  # deleted, or on other nodes now
             self._forget(gone)
+        self._missing_since = {each: min(due, self._missing_since.get(each, due)) for each in waiting}
         random.shuffle(waiting)  # the nodes should not all begin with the same one
         waiting = [each for each in waiting if not await self._attempt(each, due, due, incremental=incremental)]
         pauses_s = dict.fromkeys(waiting, AGAIN_S)
         again_s = dict.fromkeys(waiting, self._clock.monotonic_s() + AGAIN_S)
-        while waiting and (following is None or self._clock.now() + timedelta(seconds=LOOK_S) < following[0]):
+        while waiting and self._has_time(began, LOOK_S):
             await asyncio.sleep(LOOK_S)
             for each in tuple(waiting):
                 if self._backups.find_source(*each)._is_deleted(each[1]):
@@ -157,9 +197,7 @@ class BackupSchedule:
         for each in waiting:
             self.failures.setdefault(each, f"there is no backup since {due:%Y-%m-%d %H:%M} UTC")
 
-    async def _wait_for_items(
-        self, due: datetime, following: datetime | None, *, incremental: bool
-    ) -> list[BackupItem] | None:
+    async def _wait_for_items(self, due: datetime, began: datetime, *, incremental: bool) -> list[BackupItem] | None:
         """Return `items` when this node knows its cluster; None if the next backups are due before that."""
         while True:
             try:
@@ -168,13 +206,14 @@ class BackupSchedule:
                 self.failures[CONTENTS] = str(error)
             for own in self._backups.own_items:
                 await self._attempt(own, due, self._clock.now(), incremental=incremental)
-            if following is not None and self._clock.now() + timedelta(seconds=AGAIN_S) >= following:
+            if not self._has_time(began, AGAIN_S):
                 return None
             await asyncio.sleep(AGAIN_S)
 
     def _forget(self, item: BackupItem) -> None:
         self.failures.pop(item, None)
         self.newest.pop(item, None)
+        self._missing_since.pop(item, None)
 
     async def _attempt(self, item: BackupItem, due: datetime, claimed: datetime | None, *, incremental: bool) -> bool:
         """Back up something if no other node does, and return whether it has a backup since the due time.
@@ -213,7 +252,7 @@ class BackupSchedule:
 
     async def _is_done(self, item: BackupItem, due: datetime) -> bool:
         """Return whether any node has made a backup since the due time."""
-        newest = await asyncio.to_thread(self.repository.newest, *item)
+        newest = await self.find_newest(item)
         if newest is not None:
             self.newest[item] = newest
         is_done = newest is not None and newest.time >= due
@@ -243,7 +282,7 @@ class BackupSchedule:
 
     async def _back_up(self, kind: str, name: str, *, incremental: bool) -> Backup:
         """Write one backup, and remove outdated ones."""
-        repository, now = self.repository, self._clock.now()
+        repository, now = await self._open_repository(), self._clock.now()
         with ExitStack() as stack:
             writing = repository.writing(kind, name, incremental=incremental, now=now)
             new = await asyncio.to_thread(stack.enter_context, writing)
@@ -259,8 +298,9 @@ class BackupSchedule:
                 content = await self._backups.write(kind, name, position, new.file)
             backup = await asyncio.to_thread(repository.finish, new, content, by=self._backups.node)
         _logger.info("%s was backed up to %s", backup.path, repository.storage.address)
-        before = now - self._keep
-        for removed in await asyncio.to_thread(repository.remove_old, kind, name, before=before):
+        labels = await asyncio.to_thread(repository._list_labels, kind, name)
+        expired = await asyncio.to_thread(self._retention.find_expired, labels, self._find_due_after)
+        for removed in await asyncio.to_thread(repository._remove_expired, kind, name, expired):
             _logger.debug("the backup %s/%s/%s was removed", kind, name, removed)
         return backup
 
@@ -273,4 +313,12 @@ class BackupSchedule:
     def age_s(self) -> float | None:
         """Return the age of the oldest one of the newest backups in seconds; None without backups."""
         times = [backup.time for backup in self.newest.values()]
-        return (self._clock.now() - min(times)).total_seconds() if times else None
+        return max(0.0, (self._clock.now() - min(times)).total_seconds()) if times else None
+
+    def lag_s(self) -> float | None:
+        """Return the seconds since the oldest missing backup was due: 0 if none is missing, None without a schedule."""
+        if self.next_due() is None:
+            return None
+        now = self._clock.now()
+        due = self._missing_since | {item: self._find_due_after(each.time) for item, each in self.newest.copy().items()}
+        return (now - min([now, *due.values()])).total_seconds()

@@ -10,6 +10,9 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 KIND = re.compile(r"[a-z][a-z0-9_-]{0,62}")
+INSTALLATION_FILE = "installation.json"
+RESTORE_FILE = "restore.json"
+"""The file that a data folder has from the beginning to the end of a restore at the start."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +98,10 @@ class BackupSource(ABC):
     def _is_deleted(self, name: str) -> bool:
         """Return whether an item is known to be gone, so that its failed backup is not tried again."""
         return False
+
+    async def _expect_nodes(self, name: str, facts: Mapping[str, Any], notes: list[str]) -> list[str]:
+        """Prepare a restored item for the nodes that have yet to join a new cluster, and return the valid notes."""
+        return notes
 
 
 def compare_counts(facts: Mapping[str, Any], found: Mapping[str, int]) -> list[str]:

@@ -27,7 +27,8 @@ MANIFEST = "manifest.json"
 UNFINISHED = ".unfinished"
 """The ending of a directory that is being written."""
 UNFINISHED_KEPT_S = 24 * 3600.0
-"""The time after the last change of an unfinished backup until it is removed."""
+"""The time after the last change of an unfinished backup until it is removed. The storage's own times have to agree, so
+that a node with a wrong clock does not remove what another one is writing."""
 PIECE_BYTES = 4 << 20
 OBJECT_BYTES_MAX = 9_000 * (10 << 20)
 """The largest object of a bucket, because pyarrow uploads at most 10,000 parts of 10 MiB. Larger files have several."""
@@ -159,7 +160,7 @@ class FolderStorage(Storage):
         for folder in (self._root / path).glob(f"*{UNFINISHED}"):
             with suppress(FileNotFoundError):  # another node has just finished it
                 changed_s = max(each.stat().st_mtime for each in (folder, *folder.iterdir()))
-                if time.time() - changed_s > UNFINISHED_KEPT_S:
+                if min(time.time(), folder.parent.stat().st_mtime) - changed_s > UNFINISHED_KEPT_S:
                     shutil.rmtree(folder, ignore_errors=True)
 
 
@@ -252,9 +253,10 @@ class BucketStorage(Storage):
         selector = self._fs.FileSelector(f"{self._root}/{path}".rstrip("/"), allow_not_found=True, recursive=True)
         files = [each for each in self._files.get_file_info(selector) if each.type == self._fs.FileType.File]
         complete = {each.path.rpartition("/")[0] for each in files if each.base_name == MANIFEST}
+        now_s = min(time.time(), max((each.mtime_ns / 1e9 for each in files), default=0))
         for each in files:
             folder = each.path.rpartition("/")[0]
-            if folder not in complete and time.time() - each.mtime_ns / 1e9 > UNFINISHED_KEPT_S:
+            if folder not in complete and now_s - each.mtime_ns / 1e9 > UNFINISHED_KEPT_S:
                 self._delete(folder)
 
     def _delete(self, folder: str) -> None:

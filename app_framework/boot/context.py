@@ -256,6 +256,11 @@ class ApplicationContext:
         self.availability.readiness.accept(owner=APPLICATION)
         await self.events.publish(Ready(self.application_name))
 
+    async def _connect_early(self) -> None:
+        """Start the web server and join the cluster now, for a component whose start needs the other nodes."""
+        assert self._runner is not None, "only a start calls this"
+        await self._runner.start(lambda component: component._connects_node)
+
     def _check_absent(self) -> None:
         """Refuse the start if a handler, a method or a `Lazy` requires a bean that has returned None."""
         if self.store.absent:

@@ -42,6 +42,7 @@ class Lifecycle(ABC):
     """
 
     phase: int = 0
+    _connects_node = False  # True if other nodes cannot reach this one before it has started
 
     @abstractmethod
     async def start(self) -> None:
@@ -187,6 +188,7 @@ class LifecycleRunner:
         self._finalizers: list[_Finalizer] = []
         self._deadline_s = 0.0
         self._waits: list[_Wait] = []
+        self._started: set[str] = set()
 
     async def create(self, created: Callable[[str, object], None]) -> None:
         """Create every component in the order of dependencies.
@@ -220,14 +222,17 @@ class LifecycleRunner:
         finally:
             await _end(background.values())
 
-    async def start(self) -> None:
-        """Start every `Lifecycle` component, by ascending phase.
+    async def start(self, is_wanted: Callable[[Lifecycle], bool] = lambda _: True) -> None:
+        """Start every wanted `Lifecycle` component that has not been started, by ascending phase.
 
         Raises:
             ComponentCreationError: when a component's start method raises.
             StartTimeoutError: when the time limit of the start is reached.
         """
         for name, component in self._lifecycles():
+            if name in self._started or not is_wanted(component):
+                continue
+            self._started.add(name)
             definition = self._wiring.definitions[name]
             self._finalizers.append(_Finalizer(name, component.stop, self._phase_timeout_s, component.phase))
             with self._step("start", name), self._waiting(name):

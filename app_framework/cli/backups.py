@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import shutil
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
@@ -15,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from app_framework.backup.errors import blame_backup
-from app_framework.backup.repository import Backup, BackupRepository, hash_of
+from app_framework.backup.repository import Backup, BackupRepository, hash_of, write_file as write_file
 from app_framework.backup.source import BackupContent, BackupSource
 from app_framework.client.errors import problem_error
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
@@ -139,18 +138,6 @@ def is_free(client: Client, kind: str, name: str) -> bool:
     return bool(client.get_json(_path(kind, name))["free"])
 
 
-def write_file(repository: BackupRepository, backup: Backup, path: Path) -> None:
-    """Write the content of a full backup into a new file, or nothing at all."""
-    content = repository.chain(backup)[0]
-    new = path.with_name(f"{path.name}.new")
-    with tempfile.TemporaryDirectory(dir=path.parent) as spool, repository.open(content, Path(spool)) as found:
-        try:
-            shutil.copyfile(found, new)
-            new.replace(path)
-        finally:
-            new.unlink(missing_ok=True)
-
-
 def find_source_class(kind: str) -> type[BackupSource] | None:
     """Return the class that can check the backups of a kind; None if no installed starter has it."""
     from app_framework.boot.starters import discover_starters, with_included
@@ -169,12 +156,8 @@ def find_source_class(kind: str) -> type[BackupSource] | None:
 
 def check(repository: BackupRepository, backup: Backup, source: type[BackupSource] | None) -> list[str]:
     """Read a backup and those on which it builds, let its source check copies of them, and return what is wrong."""
-    chain = [each for each in repository.chain(backup) if each.sha256]
     with tempfile.TemporaryDirectory() as folder:
-        files = [Path(folder, f"copy-{number}") for number in range(len(chain))]
-        for each, copy in zip(chain, files, strict=True):
-            with repository.open(each, Path(folder)) as path:
-                shutil.copyfile(path, copy)
+        files = repository._copy_files(repository.chain(backup), Path(folder))
         try:
             with blame_backup(f"{backup.kind}/{backup.name}"):
                 return list(asyncio.run(source.check(backup.name, files, backup.facts))) if source else []

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import gc
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -22,6 +24,22 @@ READY_FILE: Callable[[Callable[..., Any]], Callable[..., Any]] = click.option(
     type=click.Path(path_type=Path, dir_okay=False),
     help='Written as JSON {"pid", "http", "node"} when the node is ready; removed when it stops.',
 )
+
+
+def restoring(function: Callable[..., None]) -> Callable[..., None]:
+    """Add the options for a restore at the start to a command, which receives them as settings of its `Selection`."""
+
+    @click.option("--restore-from", metavar="ADDRESS", help="If the data folder is empty, restore these backups first.")
+    @click.option("--installation", metavar="ID", help="The installation to restore, if ADDRESS has several.")
+    @functools.wraps(function)
+    def run(selection: Selection, *, restore_from: str | None, installation: str | None, **others: Any) -> None:
+        if restore_from == "":  # such as an unset variable of the shell
+            raise click.UsageError("--restore-from is empty. Write a folder, or s3://BUCKET/PREFIX.")
+        given = {"restore-from": restore_from, "restore-installation": installation}
+        settings = [f"--backup.{key}={value}" for key, value in given.items() if value]
+        function(replace(selection, settings=(*settings, *selection.settings)), **others)
+
+    return run
 
 
 def run_in_foreground(

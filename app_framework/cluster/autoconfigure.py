@@ -14,6 +14,7 @@ from app_framework._internal.clock import Clock
 from app_framework._internal.features import Feature
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework._internal.loopback import is_loopback
+from app_framework._internal.recovery import ClusterInstallation, PendingRestore
 from app_framework.boot import (
     AddressBound,
     ApplicationContext,
@@ -111,6 +112,7 @@ class ClusterMembership(Lifecycle):
     """
 
     phase = PHASE
+    _connects_node = True
 
     def __init__(self, node: ClusterNode, events: Events, availability: Availability, advertise: str | None) -> None:
         self._node = node
@@ -277,9 +279,11 @@ class ClusterAutoConfiguration:
         clock: Clock,
         features: list[Feature],
         context: ApplicationContext,
+        restore: PendingRestore | None = None,
     ) -> AsyncIterator[ClusterNode]:
         """The membership service of this node."""
         from app_framework.cluster.identity import NodeFolder, cluster_folder
+        from app_framework.cluster.installation import KEY as INSTALLATION
         from app_framework.cluster.membership.agent import ClusterAgent
         from app_framework.cluster.membership.peers import url_of
         from app_framework.cluster.node import ClusterNode
@@ -309,6 +313,7 @@ class ClusterAutoConfiguration:
                 stop_node=context.request_stop,
                 view_changed=view_changed,
                 entered=entered,
+                first_entries=[(INSTALLATION, restore.founding_record)] if restore else (),
             )
 
         node = ClusterNode(made, own_thread=backend.quorum_place != "memory")
@@ -374,6 +379,13 @@ class ClusterAutoConfiguration:
         beside = f" ({'; '.join(facts)})" if facts else ""
         description = f"{said[:1].upper()}{said[1:]}{beside}."
         return FailureAnalysis(description, f"{advice}.")
+
+    @bean
+    def cluster_installation(self, node: ClusterNode) -> ClusterInstallation:
+        """The record by which backups know the installation."""
+        from app_framework.cluster.installation import InstallationRecord
+
+        return InstallationRecord(node)
 
     @bean
     def task_claims(self, node: ClusterNode, clock: Clock) -> TaskClaims:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from app_framework._internal.clock import Clock
+from app_framework._internal.recovery import PendingRestore
 from app_framework.backup.autoconfigure import COPIES, UNSCHEDULED
 from app_framework.backup.source import BackupSource
 from app_framework.boot import (
@@ -166,6 +167,7 @@ class DatabaseAutoConfiguration:
         environment: Environment,
         availability: Availability,
         queries: list[TableQueries],
+        restore: PendingRestore | None = None,
     ) -> AsyncIterator[Database]:
         """The database. It is loaded in a thread, so the event loop is not blocked."""
         import app_framework.database.engine.duckdb  # noqa: F401 - in the thread it would compete with the imports of this one
@@ -175,9 +177,10 @@ class DatabaseAutoConfiguration:
         tables = await _with_columns(properties.declared(), queries)
         folder = environment.bind(AppProperties).data_dir
         with uncounted_time():  # large files take long, and the log says how long
+            path = await restore.restore_database(properties.path) if restore else properties.path
             database = await _opened(
                 lambda: Database.open(
-                    properties.path,
+                    path,
                     tables=tables,
                     references=properties.references,
                     limits=properties.limits(),

@@ -9,7 +9,7 @@ import functools
 import logging
 import socket
 import sys
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
@@ -32,6 +32,8 @@ from app_framework.boot import (
 )
 from app_framework.boot.actuator import RouteMappings
 from app_framework.boot.config.app_properties import AppProperties
+from app_framework.boot.management.availability import RESTORE
+from app_framework.errors import ServiceUnavailableError
 from app_framework.security import (
     AccessRules,
     Audit,
@@ -252,6 +254,7 @@ class WebAutoConfiguration(RequestComponents):
             timer=_request_timer(metrics) if metrics else None,
             authorization=Authorization(authenticator, rules) if authenticator else None,
             owners=owners,
+            check_restored=_create_restore_check(context, registry),
             application_rules=ApplicationRules(every),
             application_login=ApplicationLogin(authenticator, every) if authenticator else None,
             sessions=sessions,
@@ -371,6 +374,19 @@ class WebAutoConfiguration(RequestComponents):
             f"the port is in use by {error.owner}.",
             f"{stop}, or choose another port: --{error.section}.port=0 takes any free one.",
         )
+
+
+def _create_restore_check(context: ApplicationContext, registry: EndpointRegistry) -> Callable[[str], None]:
+    """Return a function that refuses all paths during a restore at the start, except those for probes and peers."""
+    readiness = context.availability.readiness
+    endpoints = [f"{registry.base_path}/{each.id}" for each in registry.exposed]
+    served = tuple(f"{path}/" for path in ("/api/cluster", *endpoints, *registry.additional_paths))
+
+    def check(path: str) -> None:
+        if (reason := readiness.reasons.get(RESTORE)) and not f"{path}/".startswith(served):
+            raise ServiceUnavailableError(f"the node does not have its data yet: {reason}")
+
+    return check
 
 
 def _cors_policy(properties: ServerProperties, *, is_secured: bool) -> CorsPolicy | None:

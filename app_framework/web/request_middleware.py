@@ -182,6 +182,7 @@ class MiddlewareSettings:
     owners: Owners | None = None  # decides who owns a request; None if the node owns all
     application_rules: AccessRules | None = None  # the access rules for requests that the application owns
     application_login: ApplicationLogin | None = None  # admits these requests; None if nobody has to log in
+    check_restored: Callable[[str], None] = lambda path: None  # refuses a path while the node restores its data
 
     @property
     def access_rules(self) -> AccessRules | None:
@@ -463,6 +464,7 @@ class RequestMiddleware:
                 context.refusal = bytes(preflight.body).decode() if preflight.status_code >= 400 else ""
                 await preflight(scope, receive, context.send)
                 return
+            self._settings.check_restored(path)
             bounded = self._limit(path if context.destination.is_node else "", headers, receive)
             with _traced(headers):
                 async with asyncio.Timeout(None) as context.deadline:
@@ -645,6 +647,7 @@ class RequestMiddleware:
         try:
             self._decide(scope, routed_path(scope), headers, context)
             _check_port(routed_path(scope), context)
+            self._settings.check_restored(routed_path(scope))
             self._check(scope, headers)
             if self._settings.authorization is not None:
                 context.principal = await self._admit(

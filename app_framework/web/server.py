@@ -68,6 +68,7 @@ class WebServer(Lifecycle):
     """
 
     phase = PHASE
+    _connects_node = True
 
     def __init__(
         self,

@@ -156,6 +156,8 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "studio",
         "distribution",
         "*.properties",
+        "*.backup",
+        "backup.positions",
         "client.documents.models",
     ),
     "pydantic_core": ("boot", "client.access.json_answer", "web"),

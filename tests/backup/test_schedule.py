@@ -127,6 +127,21 @@ def test_the_schedule_goes_on_after_an_unexpected_failure(tmp_path: Path, monkey
     simulate(main)
 
 
+def test_the_lag_counts_missed_backups_also_after_a_restart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def main() -> None:
+        async with scheduled(tmp_path, "a") as (nodes, schedules):
+            await asyncio.sleep(PERIOD.total_seconds())
+            assert schedules["a"].lag_s() == 0
+            monkeypatch.setattr(NodeBackups, "write", None)
+            await asyncio.sleep(3 * PERIOD.total_seconds())
+            restarted = schedule_of(nodes, "a", tmp_path / "backups")
+            await restarted.read_newest()
+            missed = LoopClock().now() - due(made(tmp_path))[-1] - PERIOD
+            assert restarted.lag_s() == schedules["a"].lag_s() == missed.total_seconds() > 0
+
+    simulate(main)
+
+
 def test_a_deleted_database_is_not_overdue(tmp_path: Path) -> None:
     async def main() -> None:
         async with scheduled(tmp_path, "a") as (nodes, schedules):

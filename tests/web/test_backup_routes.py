@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 
+import httpx
 import pytest
 
 from app_framework.backup.http import routes as backups
 from app_framework.cluster.state.view import NodeDocument
+from app_framework.documents.model.restarts import IN_CURSORS
 from tests.web.document_nodes import DocumentCluster, document_nodes
 
 
@@ -36,6 +38,25 @@ def test_a_restore_without_proper_files_is_refused(nodes: DocumentCluster, files
     head = json.dumps({"facts": {}, "files": files}).encode()
     refused = nodes["a"].http.put("/backups/databases/New", content=head + b"\nx")
     assert (refused.status_code, refused.json()["code"]) == (400, "INVALID_REQUEST")
+
+
+@pytest.mark.parametrize("item", ["databases/Spade", "tables/prices"])
+def test_a_malformed_position_is_a_bad_request(nodes: DocumentCluster, item: str) -> None:
+    http = nodes["a"].http
+    http.post("/tables", json={"name": "prices", "partitions": 2})
+
+    def send(position: object) -> httpx.Response:
+        return http.post(f"/backups/{item}", content=json.dumps({"position": position}))
+
+    position = json.loads(send(None).content.lstrip().partition(b"\n")[0])["position"]
+    assert send(position).status_code == 200
+    values = [7, "\ud800", [1], [[1]], [[99, 0, 0, 0, ""]], [[0, 1, 1 << 70, 0, ""]], {"a": "b"}, {"a": 1 << 70}]
+    fields = position.keys() - {"entries"}
+    malformed = [{}, *({key: position[key] for key in fields - {field}} for field in fields)]
+    malformed += [position | {field: value} for field in fields for value in values]
+    if "seen" in position:
+        malformed += [position | {"seen": "?"}, position | {"cursors": {f"{IN_CURSORS}x": 0}}]
+    assert [each for each in malformed if send(each).status_code != 400] == []
 
 
 def test_a_node_that_cannot_make_backups_is_named(nodes: DocumentCluster) -> None:

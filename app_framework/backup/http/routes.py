@@ -74,7 +74,14 @@ class BackupHead(RequestBody):
 
 
 @router.get("/backups", operation_id="listBackupContents")
-@answers({"contents": [{"kind": str, "name": str}], "to": str}, "NO_QUORUM")
+@answers(
+    {
+        "contents": [{"kind": str, "name": str}],
+        "to": str,
+        "installation": {"id": str, "restoredFrom": str, "isUpgraded": bool},
+    },
+    "NO_QUORUM",
+)
 async def list_contents(
     request: Request,
     backups: Backups,
@@ -85,6 +92,7 @@ async def list_contents(
     """List what can be backed up: the kind and the name of everything in the cluster that has backups.
 
     A node in the list may have no analytic database. `to` is the address of the scheduled backups, or empty.
+    `af backup` labels its backups with `installation`.
     """
     if consistency is None:
         await backups.check_majority()
@@ -99,7 +107,10 @@ async def list_contents(
                 )
     kinds = dict.fromkeys([NODES, *(kind for kind, _ in backups.own_items)])
     contents = [*await backups.contents(), *((kind, name) for kind in kinds for name in nodes or [backups.node])]
-    return json_response({"contents": [{"kind": kind, "name": name} for kind, name in contents], "to": backups.address})
+    found = await backups.installation.find()
+    installation = {"id": found.id, "restoredFrom": found.restored_from, "isUpgraded": found.is_upgraded}
+    listed = [{"kind": kind, "name": name} for kind, name in contents]
+    return json_response({"contents": listed, "to": backups.address, "installation": installation})
 
 
 @router.post("/backups/nodes/{node}")

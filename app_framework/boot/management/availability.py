@@ -26,6 +26,8 @@ _log = logging.getLogger(__name__)
 
 APPLICATION = "application"
 """The owner of the reasons that the lifecycle itself sets while starting and stopping."""
+RESTORE = "restore"
+"""The owner of the reason while a start restores backups. The web server then refuses requests for data."""
 
 
 class LivenessState(StrEnum):

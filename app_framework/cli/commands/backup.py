@@ -26,6 +26,8 @@ ADDRESS is a local folder or s3://BUCKET/PREFIX. It defaults to backup.to in the
 folder. An interrupted backup is never mistaken for a complete one.
 """
 
+INSTALLATION = click.option("--installation", metavar="ID", help="Use only the backups of this installation.")
+
 
 @click.command("backup")
 @connecting
@@ -37,6 +39,7 @@ folder. An interrupted backup is never mistaken for a complete one.
 def _create(
     connection: Connection, address: str | None, incremental: bool, names: tuple[str, ...], output: str
 ) -> None:
+    from app_framework.backup.installation import Installation
     from app_framework.cli.backups import back_up, of_name
 
     repository = open_repository(address, "--to ADDRESS")
@@ -45,6 +48,8 @@ def _create(
     with cluster_call(), connection.client() as client:
         # Only a majority knows what everything is. Single things can still be rescued without it.
         listed = client.get_json("/backups?consistency=stale" if names else "/backups")
+        if own := listed.get("installation"):  # nodes up to 0.4 have none
+            repository = repository._open_for(Installation(own["id"], own["restoredFrom"], own["isUpgraded"]))
         contents = [(each["kind"], each["name"]) for each in listed["contents"]]
         wanted = [] if names else contents
         for name in names:
@@ -91,24 +96,29 @@ command.params, command.callback = _create.params, _run
 @click.argument("address", metavar="[ADDRESS]", required=False)
 @connecting
 @click.option("--all", "everything", is_flag=True, help="Show all backups, not just the latest of each item.")
+@INSTALLATION
 @OUTPUT
 @DEBUG
-def list_backups(connection: Connection, address: str | None, everything: bool, output: str) -> None:
+def list_backups(
+    connection: Connection, address: str | None, everything: bool, installation: str | None, output: str
+) -> None:
     """List the backups at ADDRESS. Each one is a restore point.
 
     Without ADDRESS, and without backup.to in this folder, the node at --url names the address of its backups.
     """
     repository = open_repository(address, "ADDRESS", connection)
-    found: list[Backup] = []
-    for kind, name in repository.names():
-        if everything:
-            found += [each for id_ in repository.ids(kind, name) if (each := repository.read(kind, name, id_))]
-        elif newest := repository.newest(kind, name):
-            found.append(newest)
+    views = _split_by_installation(repository, installation)
+    found: list[tuple[str, Backup]] = []
+    for owner, view in views.items():
+        for item in view.names():
+            backups = [view.read(*item, id_) for id_ in view.ids(*item)] if everything else [view.newest(*item)]
+            found += [(owner, each) for each in backups if each is not None]
     if output == "json":
-        click.echo(as_json([described(each) for each in found]))
+        click.echo(as_json([{**described(each), "installation": owner} for owner, each in found]))
+    elif len(views) > 1:
+        click.echo(table((*HEADS, "INSTALLATION"), ([*row(each), owner] for owner, each in found)))
     elif found:
-        click.echo(table(HEADS, map(row, found)))
+        click.echo(table(HEADS, (row(each) for _, each in found)))
     else:
         say(f"There is no complete backup at {repository.storage.address}.")
 
@@ -117,18 +127,43 @@ def list_backups(connection: Connection, address: str | None, everything: bool, 
 @click.argument("address", metavar="[ADDRESS]", required=False)
 @connecting
 @click.option("--at", metavar="TIME", help="Check what a restore to this time would use.")
+@INSTALLATION
 @DEBUG
-def check_backups(connection: Connection, address: str | None, at: str | None) -> None:
+def check_backups(connection: Connection, address: str | None, at: str | None, installation: str | None) -> None:
     """Test the latest backups at ADDRESS by restoring them locally. Exit code 1 if one fails.
 
     The restore goes to a temporary folder. For the default ADDRESS, see `af backup list --help`.
     """
+    repository, until = open_repository(address, "ADDRESS", connection), time_of(at)
+    views, failed = _split_by_installation(repository, installation, until), 0
+    if not views:
+        raise CommandError(f"There is no backup at {repository.storage.address}.", "Check the address.")
+    for owner, view in views.items():
+        if len(views) > 1:
+            click.echo(f"Installation {owner}:")
+        failed += _check_newest(view, until)
+    if failed:
+        raise click.exceptions.Exit(1)
+
+
+def _split_by_installation(
+    repository: BackupRepository, wanted: str | None, until: datetime | None = None
+) -> dict[str, BackupRepository]:
+    """Return the backups of the wanted installation, or of each one that has any up to a time, by its id."""
+    from app_framework.backup.choice import choose_installation, list_installations
+
+    found = [choose_installation(repository, wanted)] if wanted else list_installations(repository)
+    found = [each for each in found if each.has_backups(None, until)] or found
+    return {each.id: repository._select([each.id]) for each in found}
+
+
+def _check_newest(repository: BackupRepository, until: datetime | None) -> int:
+    """Check the newest backup of each item, print the results, and return the number of damaged ones."""
     from app_framework.backup.errors import DamagedBackupError
     from app_framework.cli.backups import check, find_source_class, things_of
 
-    repository, failed, until = open_repository(address, "ADDRESS", connection), 0, time_of(at)
-    names = things_of(repository, until)
-    for kind, name in names:
+    failed = 0
+    for kind, name in things_of(repository, until):
         source = find_source_class(kind)
         with progress(f"Reading {kind}/{name}"):
             try:
@@ -143,10 +178,7 @@ def check_backups(connection: Connection, address: str | None, at: str | None) -
             click.echo(f"{kind}/{name}: {backup.id} has the right checksums; no installed starter checks its content")
         else:
             click.echo(f"{kind}/{name}: {backup.id} can be restored, {summary(backup)}")
-    if not names:
-        raise CommandError(f"There is no backup at {repository.storage.address}.", "Check the address.")
-    if failed:
-        raise click.exceptions.Exit(1)
+    return failed
 
 
 SHARED = ("databases", "tables", "cluster")

@@ -10,7 +10,7 @@ import click
 
 from app_framework.cli.config_json import find_config_json, read_config_json
 from app_framework.cli.failures import CommandError
-from app_framework.cli.foreground import READY_FILE, run_in_foreground
+from app_framework.cli.foreground import READY_FILE, restoring, run_in_foreground
 from app_framework.cli.lazy import CommandGroup
 from app_framework.cli.node_settings import NodeFlags, Settings, as_arguments, peers_of, settings_of
 from app_framework.cli.output import say
@@ -30,6 +30,7 @@ _FOLDER = click.Path(path_type=Path, file_okay=False)
 @click.option("--data-dir", metavar="D", type=_FOLDER, help="Data folder. Default: .app/<name>.")
 @click.option("--peer", metavar="URL-or-HOST:PORT", multiple=True, help="A running node to join. Can be repeated.")
 @READY_FILE
+@restoring
 @click.option("-a", "--address", "listen", metavar="HOST:PORT", hidden=True)
 @click.option("--ServerUrl", "server_url", metavar="URL", hidden=True)
 @click.option("--root", type=_FOLDER, hidden=True)

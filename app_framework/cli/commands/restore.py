@@ -11,7 +11,7 @@ import click
 
 from app_framework._internal.progress import progress
 from app_framework.cli.cluster_call import cluster_call
-from app_framework.cli.commands.backup import open_repository, summary, time_of
+from app_framework.cli.commands.backup import INSTALLATION, open_repository, summary, time_of
 from app_framework.cli.connection import Connection, connecting
 from app_framework.cli.failures import CommandError
 from app_framework.cli.output import DEBUG, say
@@ -31,6 +31,7 @@ EXAMPLE = "Example: af restore /backups/shop --database Shop --as Shop-yesterday
 @click.option("--at", metavar="TIME", help="Point in time to restore. Default: the latest backup.")
 @click.option("--node", metavar="NAME", help="Write the DuckDB file of this node, without calling any node.")
 @click.option("--into", metavar="FILE", type=click.Path(path_type=Path), help="The new DuckDB file, for --node.")
+@INSTALLATION
 @DEBUG
 def command(
     connection: Connection,
@@ -40,23 +41,51 @@ def command(
     at: str | None,
     node: str | None,
     into: Path | None,
+    installation: str | None,
 ) -> None:
     """Restore backups at ADDRESS into a running node or cluster.
 
     Existing data is never overwritten. A restored database is a new one: other nodes copy it, and no replica
-    of the former one takes part in it.
+    of the former one takes part in it. After the loss of all machines, use `af run --restore-from` instead.
     """
+    from app_framework.cli.backups import of_name
+
     repository, until = open_repository(address, "ADDRESS", connection), time_of(at)
     if node is not None or into is not None:
         if node is None or into is None:
             raise CommandError("The DuckDB file of a node needs both options.", "Write --node NAME --into FILE.")
-        _write_file(repository, node, into, until)
+        _write_file(_choose_backups(repository, installation, [("nodes", node)], until), node, into, until)
         return
     if new_name is not None and wanted is None:
         raise CommandError("--as requires --database.", "Add --database NAME.")
     if new_name is not None and not re.fullmatch("[A-Za-z0-9_-]+", new_name):
         raise CommandError(f"{new_name!r} is not a valid database name.", "Use letters, digits, '-' and '_'.")
-    _restore(connection, repository, wanted, new_name, until)
+    items = None if wanted is None else of_name(repository.names(), wanted)
+    _restore(connection, _choose_backups(repository, installation, items, until, connection), wanted, new_name, until)
+
+
+def _choose_backups(
+    repository: BackupRepository,
+    installation: str | None,
+    items: list[tuple[str, str]] | None,
+    until: datetime | None,
+    connection: Connection | None = None,
+) -> BackupRepository:
+    """Return the backups of the installation from which to restore. See `choose_installation`."""
+    from app_framework.backup.choice import choose_installation
+    from app_framework.backup.errors import UnclearInstallationError
+
+    def find_running() -> str:
+        if connection is None:
+            return ""
+        with cluster_call(), connection.client() as client:
+            return str(client.get_json("/backups?consistency=stale").get("installation", {}).get("id", ""))
+
+    try:
+        chosen = choose_installation(repository, installation, items=items, until=until, find_running=find_running)
+    except UnclearInstallationError as error:
+        raise CommandError(error.description, error.action) from None
+    return repository._select(chosen.lineage)
 
 
 def _restore(
@@ -70,8 +99,6 @@ def _restore(
     from app_framework.client import UnreachableError
 
     names = things_of(repository, until)
-    if not names:
-        raise CommandError(f"There is no backup at {repository.storage.address}.", "Check the address.")
     restorable = [each for each in names if each[0] != "nodes"]
     chosen = restorable if wanted is None else of_name(restorable, wanted)
     if wanted is not None and not chosen:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from app_framework.cli.foreground import READY_FILE, run_in_foreground
+from app_framework.cli.foreground import READY_FILE, restoring, run_in_foreground
 from app_framework.cli.output import say
 from app_framework.cli.selection import TAKES_SETTINGS, Selection, selecting
 
@@ -15,6 +15,7 @@ from app_framework.cli.selection import TAKES_SETTINGS, Selection, selecting
 @click.command("run", **TAKES_SETTINGS)
 @selecting()
 @READY_FILE
+@restoring
 @click.option("--reload", is_flag=True, help="Restart when Python, YAML or .env files change.")
 @click.option("--reload-socket", type=int, hidden=True)
 def command(selection: Selection, ready_file: Path | None, reload: bool, reload_socket: int | None) -> None:

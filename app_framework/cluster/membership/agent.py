@@ -84,6 +84,7 @@ class ClusterAgent:
         stop_node: called when the cluster has stopped the node.
         view_changed: called with every new view.
         entered: called when the servers or the credentials of the messenger may have changed.
+        first_entries: the keys and values that a cluster has from its beginning, if this node founds one.
     """
 
     def __init__(
@@ -106,6 +107,7 @@ class ClusterAgent:
         stop_node: Callable[[], None] = lambda: None,
         view_changed: Callable[[ClusterView], None] = lambda view: None,
         entered: Callable[[], Awaitable[None]] | None = None,
+        first_entries: Sequence[tuple[str, bytes]] = (),
     ) -> None:
         self._me = NodeInfo.opened(folder, name, default_name, wants)
         self.folder = folder
@@ -123,6 +125,7 @@ class ClusterAgent:
         self._stop_node = stop_node
         self._view_changed = view_changed
         self._entered = entered
+        self._first_entries = first_entries
         self._session: ClusterSession | None = None
         self._joining: asyncio.Task[None] | None = None
         self._changing = asyncio.Lock()
@@ -217,9 +220,11 @@ class ClusterAgent:
         identity, registry = founded(self._me, cluster_id, uid, self._key(uid))
         if self._backend.starts_with_quorum:
             identity = replace(await self._backend.enter(identity, ()), place=self._backend.quorum_place)
-            await (await self._backend.found(identity)).create(KEY, registry.as_bytes())
+            create = (await self._backend.found(identity)).create
         else:
-            await self._me.local.create(KEY, registry.as_bytes())
+            create = self._me.local.create
+        for key, value in (*self._first_entries, (KEY, registry.as_bytes())):
+            await create(key, value)
         await self._enter(identity, ())
         _logger.info("node %r created cluster %r", identity.name, cluster_id)
 

@@ -25,7 +25,9 @@ class CubeBackupAutoConfiguration:
 
         def find_registry() -> CubeRegistry:
             for distribution in context.all(DISTRIBUTION):
-                return CubeRegistry(distribution.store, distribution.cluster, has_cubes=True)
+                # A restore at the start comes before the cubes are open.
+                cluster = distribution.cluster or next((each.view().cluster_id for each in context.all(NODE)), "")
+                return CubeRegistry(distribution.store, cluster, has_cubes=True)
             from app_framework.cluster.node_store import NodeConsensusStore
 
             (node,) = context.all(NODE)

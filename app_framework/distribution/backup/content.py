@@ -88,6 +88,16 @@ class CubeRegistry:
             )
         return notes
 
+    async def require_restored(self) -> None:
+        """Make query cubes wait for the restored data cubes that have not joined this cluster yet."""
+
+        def require(stored: Entry | None) -> bytes | None:
+            return replace(CubeRecord.parse(stored.value), is_required=True).to_bytes() if stored else None
+
+        for key, record in (await self.read()).items():
+            if record.is_expected:
+                await change_record(self.store, key, require)
+
 
 def read_cubes(path: Path) -> tuple[str, dict[str, CubeRecord]]:
     """Return the cluster and the records in the file of a backup.
@@ -117,7 +127,8 @@ def _restored(record: CubeRecord, stored: Entry | None) -> bytes:
         stored: the present record; None if there is none.
     """
     if stored is None:
-        return replace(record, state="left" if record.state == "joined" else record.state).to_bytes()
+        absent = replace(record, state="left", turn=0) if record.state == "joined" else record
+        return replace(absent, is_required=False).to_bytes()
     now = CubeRecord.parse(stored.value)
     if now.is_changed or (not record.masks and record.state != "stopped"):
         return stored.value

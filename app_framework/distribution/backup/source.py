@@ -46,6 +46,11 @@ class CubeBackups(BackupSource):
     async def restore(self, name: str, files: Sequence[Path], facts: Mapping[str, Any]) -> Sequence[str]:
         return await self._find_registry().restore(files[0])
 
+    @override
+    async def _expect_nodes(self, name: str, facts: Mapping[str, Any], notes: list[str]) -> list[str]:
+        await self._find_registry().require_restored()
+        return []  # no total is without their rows now
+
     @classmethod
     @override
     async def check(cls, name: str, files: Sequence[Path], facts: Mapping[str, Any]) -> Sequence[str]:

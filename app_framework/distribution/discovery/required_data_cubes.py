@@ -66,6 +66,12 @@ class CubeRecord:
     masks: MemberLists = field(default_factory=dict)  # the masked members, by the full name of their level
     masks_version: Whole = 0  # a number that grows with every change of the masks
     rules: str = ""  # the digest of its cube rules; empty without any
+    is_required: bool = False  # whether it took part in the lost cluster from which this one was restored
+
+    @property
+    def is_expected(self) -> bool:
+        """True if the record comes from a backup, and the data cube has not joined this cluster yet."""
+        return self.state == "left" and not self.turn
 
     @property
     def id(self) -> str:
@@ -188,7 +194,9 @@ def awaited(
         cubes: the records that data cubes wrote of themselves.
     """
     joined = {(each.application, each.node) for each in admitted.values()}
-    taking_part = {(each.application, each.node) for each in cubes.values() if each.state == "joined"}
+    taking_part = {
+        (each.application, each.node) for each in cubes.values() if each.state == "joined" or each.is_expected
+    }
     left = {(each.application, each.node) for each in cubes.values()} - taking_part
     records = (
         RequirementRecord(node, "", application, turn=0, incarnation="", version=0, members=None)
@@ -214,7 +222,11 @@ def masked_by(entries: Iterable[Entry], application: str) -> list[str]:
 
 def _stored(record: CubeRecord | QueryCubeRecord) -> dict[str, object]:
     """Return the fields of a record. Without cube rules and lookups, it is that of an earlier release."""
-    return {name: value for name, value in fields_of(record).items() if name not in ("rules", "tables") or value}
+    return {
+        name: value
+        for name, value in fields_of(record).items()
+        if name not in ("rules", "tables", "is_required") or value
+    }
 
 
 def uneven_rules(
@@ -466,7 +478,11 @@ class RequirementsWatch:
         self._compare_rules()
         found = required_by(self._entries.values(), self._keys, self._query_cube)
         admitted = {id_: each for id_, each in found.items() if each.application in self._applications}
-        missing = awaited(self._required, admitted, {**self._stopped, **self.cubes})
+        restored: dict[str, list[str]] = {}
+        for each in self.cubes.values():
+            if each.is_required and each.application in self._applications and not self._required.get(each.application):
+                restored.setdefault(each.application, []).append(each.node)
+        missing = awaited({**self._required, **restored}, admitted, {**self._stopped, **self.cubes})
         self._listener({**admitted, **missing}, self.cubes)
 
     def _compare_rules(self) -> None:

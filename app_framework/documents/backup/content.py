@@ -14,9 +14,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from pydantic import BaseModel
+
+from app_framework.backup.errors import InvalidPositionError
+from app_framework.backup.positions import Number, Text, check_position
 from app_framework.backup.source import BackupContent
 from app_framework.documents.errors import OutdatedReplicaError
 from app_framework.documents.model.change_vector import ChangeVector
+from app_framework.documents.model.restarts import Restarts
 from app_framework.documents.replication.wire import page_chunks, read_page
 from app_framework.documents.settings import DocumentDatabaseSettings
 from app_framework.documents.storage.attachments import PART_BYTES, ArrivingContent, ContentReader, hashes_in
@@ -38,6 +43,8 @@ def write_documents(file: DatabaseFile, id_: str, position: Mapping[str, Any] | 
         position: the position of the backup before; None for a full one.
         path: the new file.
     """
+    if position is not None:
+        _check_position(position)
     if position is not None and position["id"] == id_:
         seen = ChangeVector.parse(position["seen"])
         if not file.is_outdated_by(
@@ -59,6 +66,21 @@ def write_documents(file: DatabaseFile, id_: str, position: Mapping[str, Any] | 
             "contents": [file.log, *_last_content(copy)],
         }
         return BackupContent(new_position, _facts(copy))
+
+
+class _Position(BaseModel):
+    id: Text
+    cursors: dict[Text, Number]
+    seen: Text
+    contents: tuple[Text, Number, Text] | None
+
+
+def _check_position(position: Mapping[str, Any]) -> None:
+    check_position(position, _Position)
+    try:
+        Restarts.of_reader(position["cursors"])
+    except ValueError:
+        raise InvalidPositionError("cursors") from None
 
 
 def _write_changes(file: DatabaseFile, position: Mapping[str, Any], seen: ChangeVector, path: Path) -> BackupContent:

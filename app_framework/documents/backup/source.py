@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -71,6 +72,13 @@ class DocumentBackups(BackupSource):
             settings=facts["settings"],
             is_dynamic=facts.get("isDynamic", "table" in facts),
         )
+
+    @override
+    async def _expect_nodes(self, name: str, facts: Mapping[str, Any], notes: list[str]) -> list[str]:
+        # The supervisor places the missing copies on the nodes that join.
+        copies = facts["replicationFactor"]
+        await self._databases.registry.change(name, lambda record: replace(record, replication_factor=copies))
+        return notes
 
     async def _prepare_restore(self, name: str, facts: Mapping[str, Any]) -> None:
         """Create whatever has to exist before the database."""

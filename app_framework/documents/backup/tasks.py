@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 
 from typing_extensions import override
@@ -20,7 +19,7 @@ class BackupTasks(TaskSource):
     @override
     async def tasks_of(self, database: str) -> Sequence[OngoingTask]:
         item: BackupItem = ("databases", database)
-        newest = await asyncio.to_thread(self._schedule.repository.newest, *item)
+        newest = await self._schedule.find_newest(item)
         following = self._schedule.next_due()
         trouble = self._schedule.failures.get(item, "")
         return [

@@ -11,7 +11,10 @@ from dataclasses import asdict, astuple
 from pathlib import Path
 from typing import Any
 
-from app_framework.backup.errors import DamagedBackupError, RestoreTargetError
+from pydantic import BaseModel
+
+from app_framework.backup.errors import DamagedBackupError, InvalidPositionError, RestoreTargetError
+from app_framework.backup.positions import Number, Text, check_position
 from app_framework.backup.source import BackupContent
 from app_framework.documents.errors import DatabaseExistsError
 from app_framework.errors import ServiceUnavailableError
@@ -30,6 +33,11 @@ _SCHEMA = "CREATE TABLE entries(key TEXT PRIMARY KEY, entry TEXT) WITHOUT ROWID"
 _PUT = "INSERT INTO entries VALUES(?, ?) ON CONFLICT(key) DO UPDATE SET entry = excluded.entry"
 
 
+class _Position(BaseModel):
+    id: Text
+    positions: list[tuple[Number, Number, Number, Number, Text] | tuple[Number, Number, Number, Number]]
+
+
 async def write_entries(
     tables: KeyedTables, name: str, before: Mapping[str, Any] | None, path: Path, *, stall_s: float | None = None
 ) -> BackupContent:
@@ -44,8 +52,12 @@ async def write_entries(
     """
     record = tables.record(name)
     positions: dict[int, FeedPosition] = {}
+    if before is not None:
+        check_position(before, _Position)
     if before is not None and before["id"] == record.id:
         positions = {number: FeedPosition(*numbers) for number, *numbers in before["positions"]}
+        if not all(0 <= number < record.settings.partitions for number in positions):
+            raise InvalidPositionError("positions")
     is_incremental = bool(positions)
     with closing(sqlite3.connect(path, isolation_level=None, check_same_thread=False)) as connection:
         connection.execute("PRAGMA synchronous=OFF")

@@ -1,0 +1,45 @@
+"""The interfaces between backups, the cluster and the analytic database, each of which a node may lack."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from pathlib import Path
+
+
+class PendingRestore(ABC):
+    """The restore that a start with ``backup.restore-from`` has to make."""
+
+    @property
+    @abstractmethod
+    def founding_record(self) -> bytes:
+        """The first record of `ClusterInstallation`, if this node founds a cluster."""
+
+    @abstractmethod
+    async def restore_database(self, path: str | Path) -> str | Path:
+        """Restore the analytic database, given ``database.path``, and return the path to open."""
+
+
+class ClusterInstallation(ABC):
+    """The record by which the nodes of a cluster agree on their installation."""
+
+    @property
+    @abstractmethod
+    def uid(self) -> str:
+        """The unique id of the cluster; empty while the node has none."""
+
+    @property
+    @abstractmethod
+    def is_joined(self) -> bool:
+        """True if the node is active in its cluster, and has read the decisions."""
+
+    @abstractmethod
+    def read(self) -> bytes | None:
+        """Return the record as this node last knew it; None if there is none."""
+
+    @abstractmethod
+    async def propose(self, record: bytes) -> bytes:
+        """Write the record unless there is one, and return the one that counts."""
+
+    @abstractmethod
+    async def write(self, record: bytes) -> None:
+        """Replace the record."""

@@ -1,0 +1,286 @@
+"""Recovery from total loss: a node with an empty data folder restores its data during the start.
+
+1. Before anything is stored, the node chooses the backups, and notes that in ``restore.json``.
+2. The file of the analytic database is written before the database opens.
+3. The founder of the cluster restores the shared data. The cluster is founded with a record that says so, on which
+   the other nodes wait. A cluster that was founded in another way has no such record, and gets nothing.
+4. ``restore.json`` is removed. Until then, every start continues the restore.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import tempfile
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import ExitStack, asynccontextmanager
+from dataclasses import asdict, dataclass, field, replace
+from pathlib import Path
+
+from typing_extensions import override
+
+from app_framework._internal.disk import replace_file, sync
+from app_framework._internal.recovery import ClusterInstallation, PendingRestore
+from app_framework.backup.choice import choose_installation
+from app_framework.backup.errors import RecoveryError
+from app_framework.backup.installation import Installation, create_id
+from app_framework.backup.node import NodeBackups
+from app_framework.backup.repository import NODES, REPLICATED, Backup, BackupRepository, total, write_file
+from app_framework.backup.source import INSTALLATION_FILE, RESTORE_FILE
+from app_framework.backup.storage import open_storage
+from app_framework.errors import ServiceUnavailableError, UserError
+
+_logger = logging.getLogger(__name__)
+
+STORED = (INSTALLATION_FILE, "cluster/node.json", "documents", "tables")
+"""The signs that a node has used a data folder. Logs, configuration and `lost+found` are none."""
+POLL_S = 0.2
+RETRY_S = 1.0
+ATTEMPTS_MAX = 60
+REPORT_S = 10.0
+
+_BEGIN_AGAIN = "To begin again, start all nodes with --restore-from and empty data folders."
+
+
+@dataclass(slots=True)
+class RestoreState:
+    """The content of ``restore.json``."""
+
+    source: str  # the id of the installation whose backups are restored
+    fingerprint: str  # the fingerprint of these backups
+    target: str  # the id of the new installation, if this node founds it
+    begun: list[str] = field(default_factory=list)  # the items that had no content when their restore began
+
+
+def prepare_recovery(folder: Path, node: str, address: str, installation: str) -> Recovery | None:
+    """Begin or continue the restore of a node; None if its data folder is in use.
+
+    Args:
+        folder: the data folder.
+        node: the name of the node.
+        address: the folder or bucket with the backups.
+        installation: the id of the installation to restore; empty if the address has to tell.
+
+    Raises:
+        UserError: the address is unreachable, empty or ambiguous. Nothing was stored.
+    """
+    file = folder / RESTORE_FILE
+    state = _read_state(file)
+    if state is None and any((folder / each).exists() for each in STORED):
+        _logger.info("nothing is restored, because the data folder %s is not empty", folder)
+        return None
+    if not address:
+        raise RecoveryError(f"The restore into {folder} is not finished.", "Start with --restore-from again.")
+    if state is not None and installation not in ("", state.source):
+        raise RecoveryError(f"{folder} has a part of installation {state.source}, not of {installation}.", _BEGIN_AGAIN)
+    repository = BackupRepository(open_storage(address))
+    chosen = choose_installation(repository, state.source if state else installation)
+    repository = repository._select(chosen.lineage)
+    names = repository.names()
+    backups = [repository.find(kind, name) for kind, name in names if kind != NODES or name == node]
+    nodes = [name for kind, name in names if kind == NODES]
+    verb = "continuing to restore" if state else "restoring"
+    _logger.info("%s installation %s from %s", verb, chosen.id, repository.storage.address)
+    if nodes and node not in nodes:
+        _logger.warning("there is no backup of an analytic database of node %r, only of %s", node, ", ".join(nodes))
+    state = state or RestoreState(chosen.id, chosen.fingerprint, create_id())
+    return Recovery(file, state, repository, backups)
+
+
+class Recovery(PendingRestore):
+    """The restore of one node.
+
+    Args:
+        file: the file for the state.
+        state: the state.
+        repository: the backups of the chosen installation.
+        backups: the newest backup of each item, without the analytic databases of other nodes.
+    """
+
+    def __init__(
+        self, file: Path, state: RestoreState, repository: BackupRepository, backups: Sequence[Backup]
+    ) -> None:
+        self.backups = backups
+        self._file = file
+        self._state = state
+        self._repository = repository
+        self._database = next((each for each in backups if each.kind == NODES), None)
+        self._installation = Installation(state.target, state.fingerprint)
+        self._temporary = ExitStack()
+
+    def save(self) -> None:
+        """Store the state durably."""
+        self._file.parent.mkdir(parents=True, exist_ok=True)
+        replace_file(self._file, json.dumps(asdict(self._state)).encode())
+
+    def close(self) -> None:
+        """Remove the temporary files, after the analytic database was closed."""
+        self._temporary.close()
+
+    @property
+    @override
+    def founding_record(self) -> bytes:
+        return replace(self._installation, is_restoring=True).to_bytes()
+
+    @override
+    async def restore_database(self, path: str | Path) -> str | Path:
+        backup, self._database = self._database, None
+        if backup is None or (path == ":memory:" and not backup.facts.get("tables")):
+            return path
+        if path == ":memory:":
+            _logger.warning("without database.path, the restored analytic database lasts only until the node stops")
+            path = Path(self._temporary.enter_context(tempfile.TemporaryDirectory()), "restored.duckdb")
+        if await asyncio.to_thread(self._begin_file, backup, Path(path)):
+            async with _logging_progress(f"restoring {backup.path} into {path}"):
+                await asyncio.to_thread(write_file, self._repository, backup, Path(path))
+        return path
+
+    def _begin_file(self, backup: Backup, path: Path) -> bool:
+        """Prepare the restore of the analytic database, and return whether its file has to be written."""
+        if path.exists():
+            if not self._has_begun(backup):
+                _logger.warning("%s is not restored, because %s exists, and is never overwritten", backup.path, path)
+            return False
+        if (log := Path(f"{path}.wal")).exists():
+            raise RecoveryError(f"{log} has commits of another database than the backup.", "Move this file away.")
+        path.parent.mkdir(parents=True, exist_ok=True)
+        self._note_begin(backup)
+        return True
+
+    async def run(self, node: NodeBackups, cluster: ClusterInstallation | None, report: Callable[[str], None]) -> None:
+        """Restore everything but the analytic database, or wait until the founder has done so.
+
+        Args:
+            node: the sources of this node.
+            cluster: the record of the cluster; None on a node without one.
+            report: receives the progress, in words that anybody may read.
+        """
+        if self._database is not None:
+            _logger.warning("%s is not restored, because this node does not open database.path", self._database.path)
+        if cluster is not None:
+            await _wait_until(lambda: cluster.is_joined, "waiting for the cluster, to restore its data", report)
+        is_founder = cluster is None or cluster.read() == self.founding_record
+        if is_founder:
+            await asyncio.to_thread(node.installation.remember, self._installation)
+        else:
+            assert cluster is not None
+            await wait_for_founder(cluster, report)
+            await node.installation.find()
+            _logger.info("this node gets the shared data from its cluster, not from the backups")
+        wanted = [each for each in self.backups if self._is_wanted(each, node, is_founder=is_founder)]
+        for number, backup in enumerate(wanted, 1):
+            report(f"restoring backup {number} of {len(wanted)}")
+            async with _logging_progress(f"restoring {backup.path} ({number} of {len(wanted)})"):
+                await self._restore_with_retries(backup, node, is_in_cluster=cluster is not None)
+        if is_founder and cluster is not None:
+            await cluster.write(self._installation.to_bytes())
+        await asyncio.to_thread(self._finish)
+        _logger.info("the restore is complete")
+
+    def _is_wanted(self, backup: Backup, node: NodeBackups, *, is_founder: bool) -> bool:
+        if backup.kind == NODES:
+            return False
+        if (source := node.sources.get(backup.kind)) is not None:
+            return backup.name == node.node if source.is_per_node else is_founder
+        if is_founder and backup.kind in REPLICATED:
+            raise RecoveryError(
+                f"Node {node.node!r} cannot restore {backup.kind}/{backup.name}.",
+                "Install the starter `documents` on this node, and start it again.",
+            )
+        if is_founder:
+            _logger.warning("%s is not restored, because no starter of this node stores it", backup.path)
+        return False
+
+    async def _restore_with_retries(self, backup: Backup, node: NodeBackups, *, is_in_cluster: bool) -> None:
+        """Restore an item, while nodes join the cluster and create what their configuration declares."""
+        for attempt in range(1, ATTEMPTS_MAX + 1):
+            try:
+                await self._restore(backup, node, is_in_cluster=is_in_cluster)
+            except (ServiceUnavailableError, UserError) as error:
+                if isinstance(error, UserError) and error.code != "ALREADY_EXISTS":
+                    raise
+                if attempt == ATTEMPTS_MAX:
+                    action = "Fix the problem and start the node again. The restore continues."
+                    raise RecoveryError(f"{backup.path} cannot be restored: {error}", action) from None
+                _logger.info("%s is not restored yet: %s", backup.path, error)
+                await asyncio.sleep(RETRY_S)
+            else:
+                return
+
+    async def _restore(self, backup: Backup, node: NodeBackups, *, is_in_cluster: bool) -> None:
+        kind, name = backup.kind, backup.name
+        if await node.is_free(kind, name):
+            await asyncio.to_thread(self._note_begin, backup)
+            chain = await asyncio.to_thread(self._repository.chain, backup)
+            with node.spool(2 * total(chain)) as folder:
+                files = await asyncio.to_thread(self._repository._copy_files, chain, folder)
+                notes = await node.restore(kind, name, files, backup.facts)
+        elif self._has_begun(backup):  # an earlier start has restored it
+            notes = []
+        elif kind in REPLICATED:
+            raise RecoveryError(f"{kind}/{name} was written before it was restored.", _BEGIN_AGAIN)
+        else:  # a starter may keep its data outside of the data folder
+            notes = [f"{backup.path} is not restored, because {kind}/{name} has content"]
+        if is_in_cluster:
+            notes = await node.sources[kind]._expect_nodes(name, backup.facts, notes)
+        for note in notes:
+            _logger.warning("%s", note)
+
+    def _has_begun(self, backup: Backup) -> bool:
+        return f"{backup.kind}/{backup.name}" in self._state.begun
+
+    def _note_begin(self, backup: Backup) -> None:
+        if not self._has_begun(backup):
+            self._state.begun.append(f"{backup.kind}/{backup.name}")
+            self.save()
+
+    def _finish(self) -> None:
+        self._file.unlink()
+        sync(self._file.parent)
+
+
+async def wait_for_founder(cluster: ClusterInstallation, report: Callable[[str], None]) -> None:
+    """Wait while the founder of the cluster restores the shared data."""
+
+    def is_restored() -> bool:
+        record = cluster.read()
+        return cluster.is_joined and not (record and Installation.parse(record).is_restoring)
+
+    await _wait_until(is_restored, "waiting until the founder of the cluster has restored the shared data", report)
+
+
+async def _wait_until(condition: Callable[[], bool], text: str, report: Callable[[str], None]) -> None:
+    if not condition():
+        report(text)
+        async with _logging_progress(text):
+            while not condition():  # noqa: ASYNC110 (it depends on another event loop)
+                await asyncio.sleep(POLL_S)
+
+
+@asynccontextmanager
+async def _logging_progress(text: str) -> AsyncIterator[None]:
+    """Log a step when it begins, and again while it lasts."""
+
+    async def repeat() -> None:
+        seconds = 0.0
+        while True:
+            await asyncio.sleep(REPORT_S)
+            seconds += REPORT_S
+            _logger.info("still %s, for %.0f s", text, seconds)
+
+    _logger.info("%s", text)
+    task = asyncio.create_task(repeat(), name="progress of the restore")
+    try:
+        yield
+    finally:
+        task.cancel()
+
+
+def _read_state(file: Path) -> RestoreState | None:
+    try:
+        return RestoreState(**json.loads(file.read_bytes()))
+    except FileNotFoundError:
+        return None
+    except (ValueError, TypeError):
+        raise RecoveryError(f"{file} is damaged.", _BEGIN_AGAIN) from None
