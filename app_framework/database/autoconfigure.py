@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import logging
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
@@ -57,6 +58,8 @@ from app_framework.database.model.table_queries import TableQueries
 from app_framework.database.properties import DatabaseProperties
 from app_framework.database.retention import Retention, RowRetention, check_kept_column
 
+_logger = logging.getLogger(__name__)
+
 ABOUT_DATA = frozenset({"source-unreadable", "not-unique", "null-key"})
 """Problems that only reading the files can show. The model may be right and the files wrong."""
 
@@ -72,6 +75,8 @@ def has_rows(context: ConditionContext) -> Outcome:
     for section in ("database", "schemas", "feeds", "distribution.data-cubes"):
         if environment.contains(section):
             return Outcome(True, f"found {section}", environment.origin(section))
+    if tables := (*context.find(Table), *context.find(Sequence[Table])):
+        return Outcome(True, f"found the table {tables[0].name!r}", tables[0].origin)
     origin = environment.origin("distribution.query-cubes")
     return Outcome(False, "found query cubes only, which hold no rows", origin, "add a section database")
 
@@ -167,6 +172,8 @@ class DatabaseAutoConfiguration:
         environment: Environment,
         availability: Availability,
         queries: list[TableQueries],
+        table_beans: list[Table],
+        reference_beans: list[Reference],
         restore: PendingRestore | None = None,
     ) -> AsyncIterator[Database]:
         """The database. It is loaded in a thread, so the event loop is not blocked."""
@@ -174,7 +181,9 @@ class DatabaseAutoConfiguration:
 
         if problems := _source_problems(properties):
             raise ModelError(problems)
-        tables = await _with_columns(properties.declared(), queries)
+        for name in (each.name for each in table_beans if each.name in properties.tables):
+            _logger.warning("the bean of the table %r is not used, because database.tables.%s replaces it", name, name)
+        tables = await _with_columns(list_tables(properties, table_beans), queries)
         folder = environment.bind(AppProperties).data_dir
         with uncounted_time():  # large files take long, and the log says how long
             path = await restore.restore_database(properties.path) if restore else properties.path
@@ -182,7 +191,7 @@ class DatabaseAutoConfiguration:
                 lambda: Database.open(
                     path,
                     tables=tables,
-                    references=properties.references,
+                    references=[*properties.references, *reference_beans],
                     limits=properties.limits(),
                     clock=clock,
                     rejects=folder / "rejects",
@@ -204,22 +213,27 @@ class DatabaseAutoConfiguration:
         return DatabaseBackups(database)
 
     @bean(on_component(Database))
-    def loaded_tables(self, database: Database) -> LoadedTables:
+    def loaded_tables(
+        self, database: Database, table_beans: list[Table], reference_beans: list[Reference]
+    ) -> LoadedTables:
         """The component that confirms the loaded tables after a successful start."""
+        unused = [f"table {each.name!r}" for each in table_beans if each.name not in database.tables]
+        unused += [f"reference {each}" for each in reference_beans if each not in database.references]
+        for each in unused:
+            _logger.warning("the application's own Database lacks the %s of a bean. Pass it to Database.open", each)
         return LoadedTables(database)
 
     @bean(on_component(Database))
-    def lake_tables(self, database: Database, properties: DatabaseProperties) -> LakeTables:
+    def lake_tables(self, database: Database, properties: DatabaseProperties, table_beans: list[Table]) -> LakeTables:
         """The component that follows lake tables."""
-        feeds = []
-        for name, table in properties.tables.items():
-            if (
-                table.source
-                and (source := table.source.source())
-                and source.format in LAKES
-                and name in database.tables
-            ):
-                feeds.append(LakeFeed(name, source, table.source.every_s if table.source.every else None, database))
+        every_s = {
+            name: each.source.every_s for name, each in properties.tables.items() if each.source and each.source.every
+        }
+        feeds = [
+            LakeFeed(table.name, table.source, every_s.get(table.name), database)
+            for table in list_tables(properties, table_beans)
+            if table.source and table.source.format in LAKES and table.name in database.tables
+        ]
         return LakeTables(feeds)
 
     @bean(on_component(Database))
@@ -285,6 +299,11 @@ class DatabaseAutoConfiguration:
         return FailureAnalysis(
             f"The database {error.path}{where} cannot be used: {reason}.", _cure(error, configured=configured)
         )
+
+
+def list_tables(properties: DatabaseProperties, beans: Sequence[Table]) -> list[Table]:
+    """Return the configured tables, and those of beans whose names the configuration does not use."""
+    return [*properties.declared(), *(each for each in beans if each.name not in properties.tables)]
 
 
 def _source_problems(properties: DatabaseProperties) -> list[ModelProblem]:

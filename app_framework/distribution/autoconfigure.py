@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING
 
@@ -30,6 +30,7 @@ from app_framework.boot import (
     on_module,
 )
 from app_framework.boot.config.app_properties import AppProperties
+from app_framework.boot.definition import Definitions
 from app_framework.cluster.decision_store import decision_store
 from app_framework.database.autoconfigure import explain_model
 from app_framework.database.errors import ModelError
@@ -262,15 +263,18 @@ class DistributionAutoConfiguration:
         return DistributionEndpoint(distribution)
 
     @configuration_check
-    def check_distribution(self, environment: Environment) -> None:
+    def check_distribution(self, environment: Environment, definitions: Definitions) -> None:
         """Report the mistakes in data cubes and query cubes that can be found without tables."""
         from app_framework.distribution.definition import problems_of
+        from app_framework.olap.model.definition import CubeDefinition
         from app_framework.olap.model.reader import read_model
         from app_framework.olap.properties import OlapProperties
 
         schemas = environment.bind(OlapProperties).schemas
         # User code may provide cubes that no file names.
         cubes = [cube.name for cube in read_model(schemas, {}).cubes] or None
+        if definitions.providing(CubeDefinition) or definitions.providing(Sequence[CubeDefinition]):
+            cubes = None
         if problems := problems_of(*environment.bind(DistributionProperties).definitions(), cubes):
             raise ModelError(problems)
 

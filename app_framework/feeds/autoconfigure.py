@@ -20,9 +20,11 @@ from app_framework.boot import (
     on_module,
     on_property,
 )
+from app_framework.boot.definition import Definitions
 from app_framework.database.autoconfigure import Retentions
 from app_framework.database.database import Database
 from app_framework.database.errors import ModelError, ModelProblem
+from app_framework.database.model.schema import Table
 from app_framework.database.properties import DatabaseProperties
 from app_framework.feeds.properties import FeedProperties, FeedsProperties
 from app_framework.messaging.messengers import Messengers
@@ -141,7 +143,7 @@ class FeedsAutoConfiguration:
         return FeedsHealth(feeds.feeds, retentions.all)
 
     @configuration_check
-    def check_feeds(self, environment: Environment) -> None:
+    def check_feeds(self, environment: Environment, definitions: Definitions) -> None:
         """Find the mistakes in the configured feeds that can be found without opening a table."""
         from app_framework.feeds.declaration_checks import find_missing_keys, problems_of
 
@@ -149,6 +151,8 @@ class FeedsAutoConfiguration:
         tables = environment.bind(DatabaseProperties).tables or None
         feeds = environment.bind(FeedsProperties).feeds
         keyless = [name for name, table in (tables or {}).items() if not table.key]
+        if definitions.providing(Table) or definitions.providing(Sequence[Table]):  # only a start finds their names
+            tables = None
         problems = [*problems_of(feeds, tables), *find_missing_keys(feeds, keyless, _list_forwarded(environment))]
         if problems:
             raise ModelError(problems)

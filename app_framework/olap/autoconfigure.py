@@ -28,15 +28,17 @@ from app_framework.boot import (
     on_missing_component,
     on_module,
 )
-from app_framework.database.autoconfigure import explain_model, located
+from app_framework.database.autoconfigure import explain_model, list_tables, located
 from app_framework.database.database import Database
 from app_framework.database.errors import ModelError, ModelProblem, path_text
+from app_framework.database.model.schema import Table
 from app_framework.database.properties import DatabaseProperties
 from app_framework.errors import UserError
+from app_framework.olap.cube import Cube
 from app_framework.olap.execution.external_engine import OutsideTables
 from app_framework.olap.health import AggregatesEndpoint, CubesHealth
-from app_framework.olap.manager import CubeSource, Manager
-from app_framework.olap.model.definition import CubeDefinition
+from app_framework.olap.manager import Catalog, CubeSource, Manager
+from app_framework.olap.model.definition import CatalogDefinition, CubeDefinition
 from app_framework.olap.modeler import ModelChange, Modeler
 from app_framework.olap.planner.rewrites import Rewrites
 from app_framework.olap.properties import OlapProperties
@@ -145,6 +147,16 @@ def _refuse_restarts(old: Environment, new: Environment) -> None:
         )
 
 
+def _warn_of_built_beans(context: ApplicationContext) -> None:
+    """Warn of finished cubes and catalogs, which the starter's manager does not serve, unless they come from it."""
+    for each in context.definitions.values():
+        if each.provides in (Catalog, Cube) and all(parameter.type is not Manager for parameter in each.parameters):
+            _log.warning(
+                "the manager does not serve the bean %r (%s). Return a %sDefinition, or define a Manager bean with it",
+                *(each.name, each.origin, each.provides.__name__),
+            )
+
+
 def _section(environment: Environment, key: str) -> Mapping[str, object]:
     found = environment.get(key)
     return found if isinstance(found, Mapping) else {}
@@ -176,19 +188,24 @@ class OlapAutoConfiguration:
         properties: OlapProperties,
         database: Database | None,
         contributed: list[CubeDefinition],
+        catalog_beans: list[CatalogDefinition],
+        table_beans: list[Table],
         sources: list[CubeSource],
         rules: CubeRules | None,
         outside: OutsideTables | None,
         context: ApplicationContext,
     ) -> Manager:
-        """The manager. Cubes from user code (components of type `CubeDefinition`) are added to those from YAML."""
+        """The manager. The cubes and catalogs of beans are added to those from YAML."""
         from app_framework.olap.model.reader import read_model
         from app_framework.olap.protected_tables import table_origins
 
+        _warn_of_built_beans(context)
         bounds = properties.olap
+        configured = context.environment.bind(DatabaseProperties)
         modeler = Modeler(
             database,
             contributed,
+            catalogs=catalog_beans,
             sources=sources,
             node=context.node_name,
             rows_max=bounds.max_rows,
@@ -196,7 +213,7 @@ class OlapAutoConfiguration:
             rewrites=Rewrites(bounds.rewrites) if bounds.rewrites else None,
             rules=rules,
             outside=outside,
-            origins=table_origins(context.environment.bind(DatabaseProperties)) if rules else {},
+            origins=table_origins(configured, list_tables(configured, table_beans)) if rules else {},
         )
         catalogs, _ = modeler.apply(read_model(properties.schemas, properties.catalogs))
         return Manager(

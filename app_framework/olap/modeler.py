@@ -65,6 +65,7 @@ class Modeler:
     Args:
         database: has the rows; None if there is no database, and thus no cubes except those of `sources`.
         contributed: the cubes of user code, which are added to those of a configuration.
+        catalogs: the catalogs of user code. A configuration replaces those whose names it uses.
         sources: other sources of cubes, which may need cubes of the configuration.
         node: the name of this node in the data versions of answers.
         rows_max: the largest answer, in rows.
@@ -85,6 +86,7 @@ class Modeler:
         database: Database | None,
         contributed: Iterable[CubeDefinition] = (),
         *,
+        catalogs: Iterable[CatalogDefinition] = (),
         sources: Iterable[CubeSource] = (),
         node: str = "local",
         rows_max: int = ROWS_MAX,
@@ -110,6 +112,7 @@ class Modeler:
             rewrites=rewrites,
         )
         self._contributed = tuple(contributed)
+        self._contributed_catalogs = tuple(catalogs)
         self._sources = tuple(sources)
         self._added: dict[str, CubeDefinition] = {}
         self._definitions: tuple[CubeDefinition, ...] = ()
@@ -124,7 +127,13 @@ class Modeler:
         listed = {cube.name for cube in model.cubes}
         added = {name: cube for name, cube in self._added.items() if name not in listed}
         own = [*(cube for cube in self._contributed if cube.name not in added), *added.values()]
-        done = self._exchange([*model.cubes, *own], model.catalogs, model.problems)
+        catalogs = list(model.catalogs)
+        for each in self._contributed_catalogs:
+            if any(each.name == other.name for other in catalogs):
+                _log.warning("a bean of the catalog %r is not used, because another catalog has this name", each.name)
+            else:
+                catalogs.append(each)
+        done = self._exchange([*model.cubes, *own], catalogs, model.problems)
         self._added = added
         return done
 

@@ -3,32 +3,32 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
-from app_framework.database.files.formats import LAKES, SOURCES
+from app_framework.database.files.source_file import is_remote
 from app_framework.olap.model.calculation import Lookup
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, Measure
 
 if TYPE_CHECKING:
+    from app_framework.database.model.schema import Table
     from app_framework.database.properties import DatabaseProperties
 
 Origins = Mapping[str, Collection[str]]
 """The files, collections or queries from which each table is filled. Tables that share one have the same rows."""
 
 
-def table_origins(properties: DatabaseProperties) -> Origins:
-    """Return the origins of the configured tables."""
+def table_origins(properties: DatabaseProperties, tables: Iterable[Table]) -> Origins:
+    """Return the origins of the tables of the configuration and of beans."""
     found = {}
-    for name, table in properties.tables.items():
-        if table.source is not None:
-            written = table.source.model_dump(by_alias=True, exclude_defaults=True)
-            part = [written.get(key) for key in ("database", "path", "range", "sheet")]
-            found[name] = {
-                f"{kind} {part} {place}"
-                for kind in written.keys() & {*SOURCES, *LAKES, "documents", "engine", "sql", "table"}
-                for place in (written[kind] if isinstance(written[kind], list | tuple) else [written[kind]])
-            }
+    for table in tables:
+        if (files := table.source) is not None:
+            part = [files.settings.path, files.settings.range, files.settings.sheet]
+            places = (each if is_remote(each) else Path(each).resolve() for each in files.files)
+            found[table.name] = {f"{files.format} {part} {place}" for place in places}
+        elif table.name in properties.tables and (source := properties.tables[table.name].source):
+            found[table.name] = {str([source.documents, source.engine, source.table, source.database, source.sql])}
     return found
 
 

@@ -247,8 +247,12 @@ class CatalogDefinition:
     """The declaration of a catalog: some cubes by name, or all cubes."""
 
     name: str
-    cubes: Sequence[str] | None
-    path: ConfigurationPath
+    cubes: Sequence[str] | None = None
+    path: ConfigurationPath = ()
+
+    def __post_init__(self) -> None:
+        if not self.path:
+            object.__setattr__(self, "path", ("catalogs", self.name))
 
 
 @dataclass(frozen=True, slots=True)
