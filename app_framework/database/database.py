@@ -587,7 +587,7 @@ class Database:
         def exchange(cursor: Cursor) -> bool:
             if self.version != version and any(cursor.rows(constraint.sql) for constraint in new):
                 return False
-            self._writer.constraints = (self._writer.constraints - old) | new
+            self._writer.constraints.exchange(old, new)
             return True
 
         return self._commit_job(exchange).result()

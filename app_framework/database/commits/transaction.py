@@ -12,7 +12,7 @@ from app_framework.database.commits.staging import BATCH, Staging, explain_unrea
 from app_framework.database.errors import DatabaseError, EngineError
 from app_framework.database.model.changes import Change, Condition, Delete, Insert
 from app_framework.database.model.keys import FEW_KEYS, KeyCondition
-from app_framework.database.model.quoting import quote
+from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.model.rows import whole
 from app_framework.database.model.schema import Reference, TableSchema
@@ -84,7 +84,12 @@ class Transaction:
             keys = KeyQuery.of_values(table, table.key, [[row[place] for place in places] for row in rows])
             found = self._indexes.find_rows(self._cursor, table, keys)
             self._remove(table, {rowid: whole(rows[number][-1]) for rowid, number in found.items()})
-        self._cursor.append(present_rows(table), [*table.columns, FROM], rows)
+        columns = [*table.columns, FROM]
+        if len(rows) == 1:  # an appender would take twice as long
+            marks = ", ".join("?" * len(columns))
+            self._cursor.execute(f"INSERT INTO {present_rows(table)} ({names(columns)}) SELECT {marks}", rows[0])
+        else:
+            self._cursor.append(present_rows(table), columns, rows)
         self._count(table, added=len(rows))
 
     def _insert(self, table: TableSchema, insert: Insert, target: Trunk | Overlay, rejected_max: int | None) -> int:

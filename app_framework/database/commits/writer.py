@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, TypeVar
 from app_framework._internal.clock import Clock
 from app_framework.database.commits.checkpoints import Checkpoints
 from app_framework.database.commits.commit_listener import CommitFeed, CommitNews
+from app_framework.database.commits.constraints import Constraints
 from app_framework.database.commits.key_index import KeyIndexes
 from app_framework.database.commits.request import CheckedRows, CommitRequest
 from app_framework.database.commits.staging import find_unique_references
@@ -20,14 +21,11 @@ from app_framework.database.commits.transaction import Transaction
 from app_framework.database.errors import (
     BranchConflictError,
     BranchExistsError,
-    InvalidRowsError,
-    RowProblem,
     UnknownTableError,
     VersionGoneError,
 )
 from app_framework.database.model.changes import Change, Commit, Delete, OnError
 from app_framework.database.model.keys import FEW_KEYS, KeyCondition
-from app_framework.database.model.model_constraint import ModelConstraint
 from app_framework.database.model.rejected_rows import Rejects
 from app_framework.database.model.schema import Reference, TableSchema
 from app_framework.database.versions.branches import MASTER, Overlay, Trunk, is_branch_name
@@ -107,12 +105,13 @@ class Writer:
         self._checkpoints = checkpoints
         self._rowids_lock = threading.RLock()  # held while rowids are used or changed
         self._keep = keep
+        self._sharing: set[int] = set()  # the kept versions that share a transaction with the one before
         self._branches_max = branches_max
         self._rejects = rejects
         self._state: WriterState | None = None
         self.opened_ms = 0
         """The time at which the database was opened. Later versions have a later number."""
-        self.constraints: frozenset[ModelConstraint] = frozenset()
+        self.constraints = Constraints(tables)
         self.feed = CommitFeed()
         self.on_commit: Callable[[float], None] = lambda _: None
         """Called with the seconds that each committed transaction took."""
@@ -187,7 +186,7 @@ class Writer:
                 commits.append(Commit(news[-1].version if news else old, rows, len(transaction.rejected), file))
             transaction.flush()
             if news and branch == MASTER:
-                ledger.advance(self._keep, len(news))
+                self._advance(ledger, len(news))
             check_wanted()
             return commits, TransactionResult(tuple(news), transaction.effects if branch == MASTER else {})
 
@@ -266,9 +265,9 @@ class Writer:
                 raise BranchConflictError(name, f"it is at version {branch.version}, not at {expected}")
             if branch.version == branch.base:
                 return branch, TransactionResult()
-            version = ledger.advance(self._keep)[-1]
+            version = self._advance(ledger, 1)
             effects = Overlay(cursor, branch, self._tables).apply(version)
-            self._refuse_violations(cursor, frozenset(self._tables))
+            self.constraints.check(cursor, effects.keys(), version)
             moved = Branch(name, version, version)
             ledger.set_branch(moved)
             news = CommitNews(MASTER, version, frozenset(effects)), CommitNews(name, version)
@@ -292,10 +291,21 @@ class Writer:
         with self._rowids_lock, self._indexes.moving_rows():
             yield
 
+    def _advance(self, ledger: Ledger, count: int) -> int:
+        """Add the versions of a transaction, and return the newest one.
+
+        They count as one of the kept versions. Otherwise, a single transaction could drop the version that a query
+        cube has just learnt, and versions of its own before they are acknowledged.
+        """
+        kept = ledger.kept()
+        starts = [place for place, version in enumerate(kept) if version not in self._sharing]
+        dropped = [*starts, len(kept)][-self._keep :][0]
+        return ledger.advance(len(kept) - dropped + count, count)[-1]
+
     def _is_quick(self, change: Change | CheckedRows) -> bool:
         if self._state is None or change.table not in self._state.tables_with_history:
             return False
-        if any(change.table in constraint.tables for constraint in self.constraints):
+        if self.constraints.covers(change.table):
             return False
         if isinstance(change, Delete):
             return isinstance(change.condition, KeyCondition) and len(change.condition.keys) <= FEW_KEYS
@@ -322,9 +332,9 @@ class Writer:
         changed = frozenset(
             change.table for change, count in zip(changes, rows, strict=True) if count or request.new_version
         )
-        if request.branch == MASTER and any(constraint.tables & changed for constraint in self.constraints):
+        if request.branch == MASTER and any(map(self.constraints.covers, changed)):
             transaction.flush()
-            self._refuse_violations(cursor, changed)
+            self.constraints.check(cursor, changed, version)
         if request.receipt is not None and changed:
             Receipts(cursor).record(request.receipt, {change.table for change in changes}, version)
         return rows, changed
@@ -355,10 +365,14 @@ class Writer:
             with self._snapshots.publishing(kept, branches, outcome.effects):
                 cursor.execute("COMMIT")
         except BaseException:
+            self.constraints.end_transaction(is_committed=False)
             cursor.rollback()
             raise
         finally:
             self._rowids_lock.release()
+        self.constraints.end_transaction(is_committed=True)
+        if versions := [each.version for each in outcome.news if each.branch == MASTER]:
+            self._sharing = {version for version in self._sharing if version > kept[0]} | {*versions[1:]}
         self._indexes.count_changes(outcome.effects)
         self._checkpoints.count_transaction(outcome.effects)
         assert ledger.entries is not None
@@ -387,14 +401,6 @@ class Writer:
                     later |= {horizon + 1, max(held)}  # they stand for all versions between them
                 left[name] = later | {0} if bases else later
         return left
-
-    def _refuse_violations(self, cursor: Cursor, changed: Set[str]) -> None:
-        """Refuse changes that violate a constraint of the model."""
-        for constraint in [constraint for constraint in self.constraints if constraint.tables & changed]:
-            violations = [str(row[0]) for row in cursor.rows(constraint.sql)]
-            if violations:
-                table = min(constraint.tables & changed)
-                raise InvalidRowsError(table, [RowProblem(0, "", constraint.sentence(violations))])
 
 
 def _versions_with_removals(

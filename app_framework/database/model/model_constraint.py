@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
@@ -12,7 +13,16 @@ class ModelConstraint:
     tables: frozenset[str]  # the tables whose changes may violate it
     sql: str  # a query with one text for each violation
     told: str  # a description of a violation, in a sentence
+    dependency: FunctionalDependency | None = field(default=None, compare=False)  # the same condition, if it is one
 
     def sentence(self, breaches: list[str]) -> str:
         """Return the description with a line for each violation."""
         return "\n".join([self.told, *(f"    {breach}" for breach in breaches)])
+
+
+@dataclass(frozen=True, slots=True)
+class FunctionalDependency:
+    """The condition that rows with the same member `m` have the same value `k`. New rows can be checked alone."""
+
+    table: str
+    write_pairs: Callable[[str], str]  # returns the query of the distinct `m` and `k` of some rows of the table

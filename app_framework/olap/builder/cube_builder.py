@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.expressions.parser import Expression, column_text
 from app_framework.database.model.datatype import BIGINT, VARCHAR, DataType
-from app_framework.database.model.model_constraint import ModelConstraint
+from app_framework.database.model.model_constraint import FunctionalDependency, ModelConstraint
 from app_framework.database.model.schema import Column, Reference, TableSchema
 from app_framework.errors import near_matches
 from app_framework.olap.calendars.membership import CalendarFinder
@@ -462,10 +462,14 @@ class DimensionBuilder:
     def _one_key(self, level: str, members: RowValue, key: RowValue) -> ModelConstraint:
         """Return the constraint of a sort key: one per member, because several keys would give it several places."""
         joins = self._tree.needed(members.joins | key.joins)
-        pairs = (
-            f"SELECT DISTINCT {members.sql} AS m, {key.sql} AS k FROM {self._tree.from_clause(joins)}"
-            f" WHERE {members.sql} IS NOT NULL"
-        )
+        tree, base = self._tree, self._tree.base.name
+
+        def write_pairs(rows: str = "") -> str:
+            source = (tree.at({base: rows}) if rows else tree).from_clause(joins)
+            return f"SELECT DISTINCT {members.sql} AS m, {key.sql} AS k FROM {source} WHERE {members.sql} IS NOT NULL"
+
+        pairs = write_pairs()
+        reads_other_facts = any(join.path and join.table.name == base for join in joins)  # a tree in the same table
         keys = (
             f"list_transform(list(k ORDER BY k NULLS LAST)[:{EXAMPLES_MAX}], lambda k: coalesce(k::VARCHAR, 'nothing'))"
         )
@@ -474,6 +478,7 @@ class DimensionBuilder:
             f"SELECT concat(m, ': ', array_to_string({keys}, ', ')) FROM ({pairs}) GROUP BY m HAVING count(*) > 1"
             f" ORDER BY m LIMIT {EXAMPLES_MAX}",
             f"a member of level {level!r} has several sort keys; it needs one.",
+            None if reads_other_facts else FunctionalDependency(base, write_pairs),
         )
 
     def _member(self, value: object, kind: DataType, path: ConfigurationPath) -> Member | None:

@@ -76,8 +76,7 @@ def _list_keys(table: TableSchema, listed: Mapping[str, In]) -> list[tuple[objec
         values = [[*map(value_reader(table.columns[name].type), listed[name].members)] for name in table.key]
     except ValueRefusedError:
         return None
-    # As text, because the engine reads NaN in a list of floats as null.
-    return [tuple(repr(each) if isinstance(each, float) else each for each in key) for key in product(*values)]
+    return [*product(*values)]
 
 
 def _predicate(table: TableSchema, name: str, body: object, problems: list[QueryProblem]) -> Predicate | None:

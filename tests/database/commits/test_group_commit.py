@@ -128,4 +128,6 @@ def test_hundreds_of_commits_can_wait(database: Database, statements: list[str])
     versions = [each.result().version for each in waiting]
     assert versions == [*range(versions[0], versions[0] + 256)]
     assert statements.count("COMMIT") == 4
-    assert rows_at(database, versions[-10], "keyed") == [(key, "new") for key in range(247)]
+    assert rows_at(database, versions[9], "keyed") == [(key, "new") for key in range(10)]
+    later = [database.commit([put(0, "later")]).version for _ in range(9)]
+    assert database.versions == (*versions[-64:], *later)  # those of the last ten transactions

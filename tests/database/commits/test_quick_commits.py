@@ -68,6 +68,22 @@ def test_a_column_of_values_becomes_what_each_of_them_does(
         assert read is None or [*map(type, read)] == [*map(type, one_by_one(known, each, texts=texts) or [])]
 
 
+def test_a_row_is_stored_alike_alone_and_among_others() -> None:
+    """One row, a few rows and a stream of rows each take another way into the table."""
+    values = {
+        "bigint": -(2**63), "hugeint": 2**100 + 1, "decimal(38,2)": "1" * 36 + ".01", "float": 0.1,
+        "double": float("nan"), "text": "a\0'ü", "enum('a', 'b')": "b", "date": "0001-01-01", "time": "23:59:59.999999",
+        "timestamptz": "2025-01-01T00:00:00+05:30", "uuid": "f" * 32, "int[]": [], "bigint[]": [1, None, 2**62],
+        "double[]": [float("inf"), -0.0, None], "decimal(5,2)[]": [1, "0.25"], "boolean": None,
+    }  # fmt: skip
+    columns = {f"c{place}": kind for place, kind in enumerate(values)}
+    row = dict(zip(columns, values.values(), strict=True))
+    with Database.open(tables=[Table("t", columns=columns)]) as database:
+        for rows in ([row], [row, row], iter([row])):
+            database.commit([Insert("t", rows)])
+        assert database.query("SELECT count(*), count(DISTINCT t::text) FROM t") == [(4, 1)]
+
+
 def rows_at(database: Database, version: int | None, table: str, branch: str = "master") -> list[tuple[object, ...]]:
     """Return the rows of a table, sorted."""
 
