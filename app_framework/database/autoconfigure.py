@@ -53,6 +53,7 @@ from app_framework.database.files.formats import LAKES
 from app_framework.database.health import DatabaseHealth, add_metrics
 from app_framework.database.loading.setting_checks import check_files, check_settings, check_source
 from app_framework.database.model.datatype import DataType
+from app_framework.database.model.parts import TablePlacer
 from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table
 from app_framework.database.model.table_queries import TableQueries
 from app_framework.database.properties import DatabaseProperties
@@ -175,6 +176,7 @@ class DatabaseAutoConfiguration:
         table_beans: list[Table],
         reference_beans: list[Reference],
         restore: PendingRestore | None = None,
+        placer: TablePlacer | None = None,
     ) -> AsyncIterator[Database]:
         """The database. It is loaded in a thread, so the event loop is not blocked."""
         import app_framework.database.engine.duckdb  # noqa: F401 - in the thread it would compete with the imports of this one
@@ -184,6 +186,7 @@ class DatabaseAutoConfiguration:
         for name in (each.name for each in table_beans if each.name in properties.tables):
             _logger.warning("the bean of the table %r is not used, because database.tables.%s replaces it", name, name)
         tables = await _with_columns(list_tables(properties, table_beans), queries)
+        tables = placer.place(tables) if placer else tables
         folder = environment.bind(AppProperties).data_dir
         with uncounted_time():  # large files take long, and the log says how long
             path = await restore.restore_database(properties.path) if restore else properties.path

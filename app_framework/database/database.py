@@ -496,6 +496,22 @@ class Database:
         If `new_version`, it becomes a version even if no row has changed.
         """
         changes = tuple(changes)
+        self._writer.check_writable((change.table for change in changes), branch)
+        return self._submit_copy(
+            changes, branch=branch, on_error=on_error, timeout_s=timeout_s, receipt=receipt, new_version=new_version
+        )
+
+    def _submit_copy(
+        self,
+        changes: Sequence[Change],
+        *,
+        branch: str = MASTER,
+        on_error: OnError = "refuse",
+        timeout_s: float | None = None,
+        receipt: Receipt | None = None,
+        new_version: bool = False,
+    ) -> PendingResult[Commit]:
+        """Submit changes that every copy of a table gets, such as those of its source. The table may be read-only."""
         self._writer.check(changes, on_error)
         request = CommitRequest(check_few_rows(self.tables, changes), on_error, branch, receipt, new_version)
         return self._commits.submit_commit(request, timeout_s or self.limits.commit_timeout_s)
@@ -550,6 +566,7 @@ class Database:
         schema = self.tables.get(table)
         if schema is None:
             raise UnknownTableError(table, near_matches(table, self.tables))
+        schema = schema._of_source
         is_plain = format == "csv" and settings.over(schema.settings) == RECOGNISED
         if is_plain and (rows_there := plain_rows(path, schema)) is not None:
             yield Insert(table, rows_there, texts=True)

@@ -409,3 +409,15 @@ class IncompleteTableError(ServiceUnavailableError):
 
     def __str__(self) -> str:
         return f"table {self.table!r} is not complete yet: {self.reason}"
+
+
+@dataclass(eq=False)
+class ReadOnlyTableError(UserError):
+    """Raised when a write would change a table that only its source may change. Nothing was changed."""
+
+    code = "CONFLICT"
+    table: str  # the name of the table
+    reason: str  # the cause and the cure
+
+    def __str__(self) -> str:
+        return f"Table {self.table!r} cannot be changed: {self.reason}."

@@ -17,7 +17,9 @@ from app_framework.database.usage import DatabaseUsage
 class DatabaseHealth(HealthIndicator):
     """UP while the engine answers, UNKNOWN while a table cannot follow its source, and DOWN while `keep` is held up."""
 
-    def __init__(self, database: Database, lakes: Sequence[TableFeed] = (), retentions: Sequence[Retention] = ()) -> None:
+    def __init__(
+        self, database: Database, lakes: Sequence[TableFeed] = (), retentions: Sequence[Retention] = ()
+    ) -> None:
         self._retentions = retentions
         self._lakes = lakes
         self._database = database
@@ -33,6 +35,8 @@ class DatabaseHealth(HealthIndicator):
             "version": self._database.version,
             "queries": f"{running} of {capacity}",
         }
+        if parts := {name: str(table.parts) for name, table in self._database.tables.items() if table.parts}:
+            details["parts"] = parts
         if self._lakes:
             details["lakes"] = {feed.table: feed.report() for feed in self._lakes}
         if problems := [each.problem for each in self._retentions if each.problem]:

@@ -134,7 +134,7 @@ class RowRetention(Retention):
     @override
     async def _delete_before(self, first: date, receipt: Receipt) -> None:
         delete = Delete(self._table, Condition(self._write_before(first)))
-        commit = await self._database.submit_commit([delete], receipt=receipt, timeout_s=INTERVAL_S).wait()
+        commit = await self._database._submit_copy([delete], receipt=receipt, timeout_s=INTERVAL_S).wait()
         if count := commit.rows[0]:
             _logger.info("%s: deleted %d rows before %s (`keep`), version %d", self._name, count, first, commit.version)
 

@@ -134,7 +134,7 @@ class SqlTableFeed(TableFeed):
 
     def _read_rows(self, connection: Connection, opened: ExitStack, where: str = "") -> RowCopy:
         """Return the rows of the query, or those that meet a condition. They are kept until `opened` is closed."""
-        table = self._database.tables[self.table]
+        table = self._database.tables[self.table]._of_source
         rows = opened.enter_context(closing(RowCopy(table, self._database.limits)))
         self._query.copy(connection, table, rows, self._check_wanted, where)
         return rows
@@ -157,7 +157,7 @@ class SqlTableFeed(TableFeed):
         for number, each in enumerate(commits, 1):
             self._check_wanted()
             last = receipt if number == len(commits) else None
-            done = self._database.submit_commit(each, receipt=last, timeout_s=BACKGROUND_TIMEOUT_S).result()
+            done = self._database._submit_copy(each, receipt=last, timeout_s=BACKGROUND_TIMEOUT_S).result()
             self._count(done)
             self.state.taken += sum(done.rows)
 

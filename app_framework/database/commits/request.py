@@ -52,6 +52,8 @@ def check_few_rows(tables: Mapping[str, TableSchema], changes: Sequence[Change])
 def _check_rows(table: TableSchema, insert: Insert) -> CheckedRows | Insert:
     if not isinstance(insert.rows, list | tuple):  # other rows may be read only once
         return insert
+    if table.parts is not None:  # the engine computes the parts of rows
+        return insert
     families = [table.columns[name].type.family for name in table.key]
     # Only the engine knows which of these values are equal, after it has rounded them.
     if {"float", "array", "other"} & {*families} or not has_rowids(table):

@@ -73,7 +73,7 @@ class Staging:
         self._cursor = cursor
         self._table = table
         self._references = find_unique_references(table, references)
-        self.direct = not table.key and not self._references
+        self.direct = not (table.key or self._references or table.parts)
         self._source = source
         self._destination = destination
         self._made: list[str] = []

@@ -101,9 +101,7 @@ class Transaction:
             if count:
                 if table.key:
                     self._remove_replaced(table, count, target)
-                if not staging.direct:
-                    target.insert_rows(table, BATCH)
-                self._count(table, added=count)
+                self._count(table, added=count if staging.direct else target.insert_rows(table, BATCH))
         finally:
             with suppress(DatabaseError):
                 staging.clear()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -21,6 +21,7 @@ from app_framework.database.commits.transaction import Transaction
 from app_framework.database.errors import (
     BranchConflictError,
     BranchExistsError,
+    ReadOnlyTableError,
     UnknownTableError,
     VersionGoneError,
 )
@@ -115,6 +116,12 @@ class Writer:
         self.feed = CommitFeed()
         self.on_commit: Callable[[float], None] = lambda _: None
         """Called with the seconds that each committed transaction took."""
+        self.read_only = {
+            name: f"it is placed, and nodes only hold copies. Write to its source: {table.parts.source}"
+            for name, table in tables.items()
+            if table.parts is not None
+        }
+        """The tables that only their source changes in master, each with the reason and the cure."""
         self.is_provisional = False
         """Whether the next start would load the tables again."""
 
@@ -130,6 +137,18 @@ class Writer:
                 raise UnknownTableError(change.table, near_matches(change.table, self._tables))
         if on_error == "reject" and self._rejects is None:
             raise ValueError("this database has no folder for rejected rows; open it with `rejects=FOLDER`")
+
+    def check_writable(self, tables: Iterable[str], branch: str = MASTER) -> None:
+        """Refuse a write of a user to tables that only their source changes.
+
+        Raises:
+            ReadOnlyTableError: there is such a table.
+        """
+        for name in filter(self.read_only.__contains__, tables):
+            if branch == MASTER:
+                raise ReadOnlyTableError(name, self.read_only[name])
+            if parts := self._tables[name].parts:
+                raise ReadOnlyTableError(name, f"this node has {parts}. Write to the branch through a cube")
 
     def confirm_loads(self, cursor: Cursor) -> None:
         """Record that the application has started with the loaded tables."""
@@ -267,6 +286,7 @@ class Writer:
                 return branch, TransactionResult()
             version = self._advance(ledger, 1)
             effects = Overlay(cursor, branch, self._tables).apply(version)
+            self.check_writable(effects)
             self.constraints.check(cursor, effects.keys(), version)
             moved = Branch(name, version, version)
             ledger.set_branch(moved)

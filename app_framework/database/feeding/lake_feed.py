@@ -98,7 +98,8 @@ class LakeFeed(TableFeed):
         return files - self._files if is_same else None
 
     def _commit(self, snapshot: LakeSnapshot, added: Set[str] | None) -> Commit:
-        held = {name: column.type for name, column in self._database.tables[self.table].columns.items()}
+        table = self._database.tables[self.table]._of_source
+        held = {name: column.type for name, column in table.columns.items()}
         with (
             closing(self._database._file_reader().engine.cursor()) as cursor,
             streaming(cursor, self._source, snapshot, added) as rows,
@@ -108,10 +109,12 @@ class LakeFeed(TableFeed):
                 text = f"snapshot {snapshot.label} has no column {lost[0]!r}"
                 raise FileRefusedError(text, advice="Restart to load the table with its new columns")
             where = self._source.where and write_condition(cursor, self.table, self._source.where, query.sql)
+            if table.parts is not None:
+                where = f"({where or 'true'}) AND {table.parts.write_condition(table.columns)}"
             select = f"SELECT {names(held)} FROM ({query.sql}) WHERE {where or 'true'}"  # noqa: S608 - quoted
             changes: list[Change] = [Delete(self.table, Condition("true"))] if added is None else []
             changes.append(Insert(self.table, cursor.lazy_rows(select)))
-            commit = self._database.commit(changes, receipt=snapshot.make_receipt(self.table))
+            commit = self._database._submit_copy(changes, receipt=snapshot.make_receipt(self.table)).result()
         if snapshot.identity not in self._position and (new := [name for name in query.columns if name not in held]):
             _logger.warning("table %s gets its new columns at the next start: %s", self.table, ", ".join(new))
         return commit

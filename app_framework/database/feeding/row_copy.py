@@ -32,6 +32,7 @@ KEYS_MAX = 100_000
 PIECE = 1_000_000
 """The number of rows in one commit to an empty table. Other commits can be made in between."""
 
+_PIECE = '"#piece"'
 _READ, _DIFFERENT, _HELD, _HERE = '"#read"', '"#different"', "#held", '"#here"'
 
 
@@ -39,7 +40,7 @@ class RowCopy:
     """All rows that a table should have, in an engine of their own. They are compared without delaying other commits.
 
     Args:
-        table: the table. It has a key.
+        table: the table. It has a key. If it is placed, the rows of other nodes are dropped as they arrive.
         limits: the limits of the database that has the table.
     """
 
@@ -74,6 +75,8 @@ class RowCopy:
         rows = f"read_csv({literal_path(path)}, {options})"
         kept = {name: self._table.columns[name].type for name in types}
         changed = {name: kind for name, kind in types.items() if kind is None or kind.sql != kept[name].sql}
+        if parts := self._table.parts:
+            rows = f"(FROM {rows} WHERE {parts.write_condition(self._table.columns, converts=True)})"
         try:
             if changed:
                 self._cursor.execute(f"CREATE OR REPLACE TABLE {quote(_HELD)} AS FROM {rows}")
@@ -99,7 +102,12 @@ class RowCopy:
                 columns.append(read(values))
             except ValueRefusedError as problem:
                 raise self._refused(name, str(problem)) from None
-        self._cursor.append(_READ, [*self._table.columns], list(zip(*columns, strict=True)))
+        if parts := self._table.parts:
+            self._cursor.execute(f"CREATE OR REPLACE TABLE {_PIECE} AS FROM {_READ} LIMIT 0")
+        self._cursor.append(_PIECE if parts else _READ, [*self._table.columns], list(zip(*columns, strict=True)))
+        if parts:
+            own = parts.write_condition(self._table.columns)
+            self._cursor.execute(f"INSERT INTO {_READ} FROM {_PIECE} WHERE {own}")
 
     @property
     def count(self) -> int:

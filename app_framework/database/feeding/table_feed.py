@@ -92,6 +92,9 @@ class TableFeed(ABC):
 
     async def start(self) -> None:
         """Read the position of the last commit, and begin to follow the source."""
+        if (parts := self._database.tables[self.table].parts) and not parts.own:
+            self._complete()  # this node stores none of the rows
+            return
         receipts = await self._database.receipts(self._name).wait()
         if receipts and self._continue(json.loads(receipts[-1].digest)):
             self._complete()

@@ -26,7 +26,9 @@ from app_framework.database.lakes.rows import streaming
 from app_framework.database.lakes.snapshot import open_snapshot
 from app_framework.database.loading.column_migration import ColumnMigration
 from app_framework.database.loading.setting_checks import check_source, missing_file
+from app_framework.database.loading.stored_parts import StoredParts, check_hashed_columns, hash_files
 from app_framework.database.model.datatype import DataType, UnknownTypeError
+from app_framework.database.model.parts import PART
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Column, Table, TableSchema
 from app_framework.database.model.source import MissingFileError, Source, fingerprint
@@ -96,6 +98,7 @@ class TableLoader:
         self._ledger.prepare()
         self._receipts = Receipts(cursor, postponed)
         self._receipts.prepare()
+        self._parts = StoredParts(cursor, self._receipts, is_new=fresh)
         self._present = frozenset() if fresh else tables_of(cursor)
         self._with_history = frozenset() if fresh else tables_with_history(cursor)
         self._loaded: frozenset[str] = frozenset()
@@ -123,7 +126,9 @@ class TableLoader:
             if len(self.problems) == before:
                 columns = _columns(self._cursor, table.name)
                 self._check_columns(table, columns)
-                loaded[table.name] = TableSchema(table.name, columns, tuple(table.key), table.settings)
+                loaded[table.name] = TableSchema(
+                    table.name, columns, tuple(table.key), table.settings, self._parts.find(table)
+                )
         self._loaded = frozenset(loaded)
         return loaded
 
@@ -165,6 +170,12 @@ class TableLoader:
         types = self._types(table)
         if types is None:
             return
+        if table.name in self._present and self._parts.has_moved(table):
+            has_history = table.name in self._with_history
+            if losses := [*self._parts.find_losses(table, self.branches(), has_history=has_history)]:
+                self.problems += losses
+                return
+            self._drop(table)
         if table.source is None:
             self._create_empty(table, types)
             return
@@ -172,6 +183,18 @@ class TableLoader:
             self.problems += problems
         else:
             self._reload(table, table.source, types)
+
+    def _drop(self, table: Table) -> None:
+        """Remove a stored table, so that it is loaded like a new one."""
+        if table.name in self._with_history:
+            drop_history(self._cursor, table.name)
+        else:
+            self._cursor.execute(f"DROP TABLE {quote(table.name)}")
+        self._receipts.forget(table.name)
+        self._present -= {table.name}
+        self._with_history -= {table.name}
+        self.replaced = True
+        self.reports.append(f"table {table.name} is loaded again, because its placement has changed")
 
     def _migrate(self, table: Table) -> None:
         """Give the declared columns to a table that keeps its rows."""
@@ -204,7 +227,9 @@ class TableLoader:
             if types[column].family == "zoned" and types[column] != UTC_TIMES:
                 reason = "a column keeps times in UTC. Queries can have a `time-zone`."
                 self._add((*table.path, "columns", column), "UNKNOWN_TYPE", reason, ("timestamptz",), word=text)
-        return types if len(types) == len(table.columns) else None
+        if len(types) < len(table.columns):
+            return None
+        return types | {PART: DataType.parse("smallint")} if types and table.parts and not table.source else types
 
     def _create_empty(self, table: Table, types: Mapping[str, DataType]) -> None:
         if table.name in self._present:
@@ -226,6 +251,7 @@ class TableLoader:
             return
         columns = ", ".join(f"{quote(name)} {kind.sql}" for name, kind in types.items())
         self._cursor.execute(f"CREATE TABLE {quote(table.name)} ({columns})")
+        self._parts.record(table)
         self.changed = True
         self.empty.add(table.name)
 
@@ -235,6 +261,7 @@ class TableLoader:
         if held != [*types.items()]:
             columns = ", ".join(f"CAST(NULL AS {kind.sql}) AS {quote(name)}" for name, kind in types.items())
             self._replace(table, f"(SELECT {columns} LIMIT 0)")
+            self._parts.record(table)
             self.changed = True
 
     def _reload(self, table: Table, source: Source, types: Mapping[str, DataType]) -> None:
@@ -273,6 +300,8 @@ class TableLoader:
                 files = tuple(check_parquet_files(source, files, partial(_warn, table.name)))
             with self._progress.of(table.name, _describe_files(files)) as bar, _fetched(files, self._engine) as local:
                 if self._fill(table, source, types, local, bar):
+                    if table.parts is not None:
+                        self._parts.record(table, hash_files(local))
                     self._ledger.set_load(table.name, now, is_first=self._fresh)
                     self.changed = True
         except FileRefusedError as error:
@@ -299,6 +328,7 @@ class TableLoader:
             if self._fill_typed(table, source, convert_columns(self._cursor, rows, types), bar):
                 self._ledger.set_load(table.name, now, is_first=self._fresh)
                 self._receipts.record(receipt, [table.name], 0)
+                self._parts.record(table, " ".join(snapshot.position))
                 self.changed = True
         self._cursor.execute("RESET preserve_insertion_order")
 
@@ -345,7 +375,7 @@ class TableLoader:
                 raise FileRefusedError(reason)
             if self._unknown(table, [column.name for column in rows.columns]):
                 return False
-            select = self._kept(table, source.where, rows.query, rows.cursor) if source.where else rows.query
+            select = self._select_rows(table, source, rows.query, rows.cursor)
             if select is None:
                 return False
             with bar.loading(self._cursor):
@@ -359,7 +389,7 @@ class TableLoader:
         """Load rows that have types of their own, and return whether there were no problems."""
         if self._unknown(table, query.columns):
             return False
-        select = self._kept(table, source.where, query.sql, self._cursor) if source.where else query.sql
+        select = self._select_rows(table, source, query.sql, self._cursor)
         if select is not None:
             with bar.loading(self._cursor, is_all=True):
                 self._replace(table, f"({select})")
@@ -383,6 +413,20 @@ class TableLoader:
             text = f"the files of table {table.name!r} have no column {name!r}."
             self._add((*table.path, "columns", name), "UNKNOWN_COLUMN", text, near_matches(name, found), of_key=True)
         return bool(unknown)
+
+    def _select_rows(self, table: Table, source: Source, query: str, cursor: Cursor) -> str | None:
+        """Return the query for the rows of a source that this node stores, None if the table has problems."""
+        select = self._kept(table, source.where, query, cursor) if source.where else query
+        if select is None or table.parts is None:
+            return select
+        columns = {column.name: column for column in cursor.describe(select)}
+        if PART in columns:
+            self._add(table.path, "INVALID_NAME", f"a placed table cannot have a column {PART!r}.", of_key=True)
+            return None
+        if problems := [*check_hashed_columns(table, columns)]:
+            self.problems += problems
+            return None
+        return f"FROM {table.parts.select_own(f'({select})', columns, is_stream=source.format in LAKES)}"
 
     def _kept(self, table: Table, where: str, select: str, cursor: Cursor) -> str | None:
         """Return the query for the rows that satisfy a source's condition, None if the condition is invalid."""

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.equality import equals, not_before
+from app_framework.database.model.parts import PART, TableParts
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.source import Source
 
@@ -41,6 +42,7 @@ class Table:
         settings: the notation of values in files that are inserted later.
         is_copy: whether another database has the rows, and knows the columns. If these have changed, the table begins
             anew.
+        parts: the parts that this node stores. `distribution.placement` sets them.
     """
 
     name: str
@@ -50,6 +52,7 @@ class Table:
     path: tuple[str | int, ...] = ()
     settings: FileSettings = RECOGNISED
     is_copy: bool = False
+    parts: TableParts | None = None
 
     def __post_init__(self) -> None:
         if isinstance(self.key, str):
@@ -67,15 +70,23 @@ class TableSchema:
         columns: the columns with their types, in the order of the file.
         key: the columns that identify a row.
         settings: the notation of values in files that are inserted.
+        parts: for a placed table, the parts that this node stores; None if it has all rows.
     """
 
     name: str
     columns: Mapping[str, Column]
     key: tuple[str, ...] = ()
     settings: FileSettings = RECOGNISED
+    parts: TableParts | None = None
+
+    @property
+    def _of_source(self) -> TableSchema:
+        """The table with the columns of its source, which does not know the parts of rows."""
+        return replace(self, columns={n: c for n, c in self.columns.items() if n != PART}) if self.parts else self
 
     def __repr__(self) -> str:
-        return f"<Table {self.name!r} {len(self.columns)} columns, key {list(self.key)}>"
+        parts = f", {self.parts}" if self.parts else ""
+        return f"<Table {self.name!r} {len(self.columns)} columns, key {list(self.key)}{parts}>"
 
 
 @dataclass(frozen=True, slots=True)

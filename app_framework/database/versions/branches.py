@@ -104,7 +104,8 @@ class Overlay:
     def insert_rows(self, table: TableSchema, batch: str) -> int:
         """Add the rows of a batch in their order, and return their number."""
         columns = names(table.columns)
-        return self._cursor.count(f"INSERT INTO {self._added(table)} ({columns}) SELECT {columns} FROM {batch}")
+        rows = _select_stored(table, batch)
+        return self._cursor.count(f"INSERT INTO {self._added(table)} ({columns}) SELECT {columns} FROM {rows}")
 
     def append(self, table: TableSchema, rows: Sequence[tuple[Bound, ...]]) -> None:
         """Add rows, in their order."""
@@ -188,7 +189,7 @@ class Trunk:
         self.inserted.add(table.name)
         return self._cursor.count(
             f"INSERT INTO {present_rows(table)} ({columns}, {quote(FROM)})"
-            f" SELECT {columns}, {self.version} FROM {batch}"
+            f" SELECT {columns}, {self.version} FROM {_select_stored(table, batch)}"
         )
 
     def append(self, table: TableSchema, rows: Sequence[tuple[Bound, ...]]) -> None:
@@ -196,6 +197,11 @@ class Trunk:
         version = (self.version,)
         self.inserted.add(table.name)
         self._cursor.append(present_rows(table), [*table.columns, FROM], [row + version for row in rows])
+
+
+def _select_stored(table: TableSchema, batch: str) -> str:
+    """Return the rows of a batch that this node stores, as SQL."""
+    return table.parts.select_own(batch, table.columns) if table.parts else batch
 
 
 def list_added_rows(cursor: Cursor, table: TableSchema) -> list[str]:

@@ -93,6 +93,16 @@ class Receipts:
             [table],
         )
 
+    def is_following(self, table: str) -> bool:
+        """Return whether a table has a position in a query, a collection, a keyed table or a lake table."""
+        return bool(
+            self._cursor.rows(
+                f"SELECT 1 FROM {META}.receipts WHERE list_contains(tables, ?) AND item = 'position'"  # noqa: S608
+                " AND regexp_matches(source, '^((documents|table) .+ into|sql into|lake of) ')",
+                [table],
+            )
+        )
+
     def forget(self, table: str) -> None:
         """Remove the receipts of a table whose rows were removed."""
         self._write(f"DELETE FROM {META}.receipts WHERE list_contains(tables, ?)", [table])  # noqa: S608

@@ -64,7 +64,7 @@ class FieldTableFeed(TableFeed):
     def __init__(self, table: str, followed: str, name: str, id_column: str, database: Database) -> None:
         super().__init__(table, followed, name, database)
         self._id_column = id_column
-        self._columns = [column for column in database.tables[table].columns if column != id_column]
+        self._columns = [column for column in database.tables[table]._of_source.columns if column != id_column]
         self._is_filtered = False  # whether all rows satisfy `where`, which may have been different before the start
 
     def _complete(self) -> None:
@@ -95,7 +95,7 @@ class FieldTableFeed(TableFeed):
             else:
                 changes.append(Delete(self.table, Condition(unwanted)))
         receipt = None if position is None else self._receipt(position)
-        commit = await self._database.submit_commit(
+        commit = await self._database._submit_copy(
             changes, on_error="reject", receipt=receipt, new_version=new_version
         ).wait()
         self._is_filtered |= not commit.repeated

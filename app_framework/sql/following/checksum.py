@@ -32,6 +32,8 @@ def write_checksums(sql: str, sent: Mapping[str, QueryColumn], table: TableSchem
         sent: its columns.
         table: the table.
     """
+    if table.parts is not None:  # PostgreSQL does not know the parts, so the rows themselves are compared
+        return None
     there, here = [], []
     for name, column in table.columns.items():
         texts = _write_value(quote(name), sent[name].type, column.type) if name in sent else None

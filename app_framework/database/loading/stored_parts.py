@@ -1,0 +1,97 @@
+"""The record of the parts that a stored table has. A table with other parts than the declared ones is loaded again."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import ModelProblem
+from app_framework.database.model.parts import TableParts
+from app_framework.database.model.quoting import quote
+from app_framework.database.versions.receipt import Receipt, Receipts
+from app_framework.errors import near_matches
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.files.source_file import SourceFile
+    from app_framework.database.model.schema import Table
+
+_SOURCE = "#placement"
+
+
+class StoredParts:
+    """Reads and writes the records during a start. They are receipts, which disappear with the rows of their table."""
+
+    def __init__(self, cursor: Cursor, receipts: Receipts, *, is_new: bool) -> None:
+        self._cursor = cursor
+        self._receipts = receipts
+        self._records = {each.item: json.loads(each.digest) for each in ([] if is_new else receipts.of(_SOURCE))}
+
+    def has_moved(self, table: Table) -> bool:
+        """Return whether a stored table was placed, has another placement, or is no longer placed."""
+        return bool(self._records.get(table.name, {}).get("parts") != _describe(table.parts))
+
+    def find_losses(self, table: Table, branches: Collection[str], *, has_history: bool) -> Iterator[ModelProblem]:
+        """Yield a problem if loading a stored table again would drop something that its source does not have."""
+        if table.source is not None and table.source.reload == "on-start":
+            return
+        text = f"the placement of table {table.name!r} has changed, so it must be loaded again. This would drop"
+        if branches:
+            yield ModelProblem(
+                table.path,
+                "PLACEMENT_DROPS_DATA",
+                f"{text} the branches {', '.join(map(repr, branches))}. Start with the previous configuration, export"
+                " their rows with a drillthrough, and delete the branches.",
+                of_key=True,
+            )
+        if has_history and table.name not in self._records and self._was_written(table):
+            last = "start once with `reload: on-start`" if table.source else "delete them from the table"
+            yield ModelProblem(
+                table.path,
+                "PLACEMENT_DROPS_DATA",
+                f"{text} the changes that were written to it. Start with the previous configuration, export the rows"
+                f" with a drillthrough, and add them to the source. Then {last}.",
+                of_key=True,
+            )
+
+    def record(self, table: Table, content: str = "") -> None:
+        """Record that a table has its declared parts, of files or a snapshot with some content."""
+        if table.parts is not None:
+            record = self._records[table.name] = {"parts": _describe(table.parts), "content": content}
+            self._receipts.record(Receipt(_SOURCE, table.name, json.dumps(record), replaces=True), [table.name], 0)
+
+    def find(self, table: Table) -> TableParts | None:
+        """Return the parts of a loaded table, with the content that it has in their digest."""
+        if table.parts is None or table.parts.is_followed:
+            return table.parts
+        return replace(table.parts, digest=f"{table.parts.digest} {self._records[table.name]['content']}")
+
+    def _was_written(self, table: Table) -> bool:
+        if table.parts is not None and table.parts.is_followed and self._receipts.is_following(table.name):
+            return False
+        return table.source is not None or bool(self._cursor.rows(f"FROM {quote(table.name)} LIMIT 1"))
+
+
+def check_hashed_columns(table: Table, columns: Collection[str]) -> Iterator[ModelProblem]:
+    """Yield a problem for each column that should divide the rows and does not exist."""
+    for name in table.parts.by if table.parts else ():
+        if name not in columns:
+            path = (*table.path, "key") if name in table.key else ("distribution", "placement", table.name, "by")
+            text = f"table {table.name!r} has no column {name!r}."
+            yield ModelProblem(path, "UNKNOWN_COLUMN", text, near_matches(name, columns), word=name)
+
+
+def hash_files(files: Sequence[SourceFile]) -> str:
+    """Return a digest of the content of files. Their paths and times differ between machines."""
+    digests = []
+    for file in files:
+        with file.path.open("rb") as content:
+            digests.append(f"{hashlib.file_digest(content, 'sha256').hexdigest()} {json.dumps(dict(file.folder))}")
+    return hashlib.sha256("\n".join(sorted(digests)).encode()).hexdigest()[:32]
+
+
+def _describe(parts: TableParts | None) -> list[object] | None:
+    return parts and [len(parts.layout.nodes), [*parts.own], parts.digest]

@@ -1,0 +1,123 @@
+"""Placed tables: a hash divides their rows into parts, and each node stores only some of the parts.
+
+The part of a row is stored in a column of its own. Computing it in each query would cost more than the query.
+"""
+
+# ruff: noqa: S608 - names are quoted
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from app_framework.database.model.quoting import names, quote
+
+if TYPE_CHECKING:
+    from app_framework.database.model.datatype import DataType
+    from app_framework.database.model.schema import Column, Table
+
+PART = "#part"
+"""The column with the part of each row."""
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The nodes of a placed table. There is one part for each node, which the next nodes copy.
+
+    >>> layout = Layout(("a", "b", "c"), copies=2)
+    >>> layout.list_nodes(3), layout.list_parts("a"), layout.list_parts("d")
+    (('c', 'a'), (1, 3), ())
+    """
+
+    nodes: tuple[str, ...]
+    copies: int
+
+    @property
+    def parts(self) -> range:
+        """The numbers of all parts."""
+        return range(1, len(self.nodes) + 1)
+
+    def list_nodes(self, part: int) -> tuple[str, ...]:
+        """Return the nodes with a part, the preferred one first."""
+        return (self.nodes * 2)[part - 1 : part - 1 + self.copies]
+
+    def list_parts(self, node: str) -> tuple[int, ...]:
+        """Return the parts of a node."""
+        return tuple(part for part in self.parts if node in self.list_nodes(part)) if node in self.nodes else ()
+
+
+@dataclass(frozen=True, slots=True)
+class TableParts:
+    """The parts of a placed table that this node stores."""
+
+    layout: Layout
+    own: tuple[int, ...]
+    by: tuple[str, ...]  # the hashed columns; none for all
+    source: str  # the source, for messages
+    is_followed: bool  # whether changes of the source arrive while the node runs
+    # A digest of everything but the layout that decides the rows of a part. Loading adds the content of the files.
+    digest: str
+
+    def write_part(self, columns: Mapping[str, Column], *, converts: bool = False) -> str:
+        """Return the SQL for the part of a row. With `converts`, its values do not have the types of `columns` yet.
+
+        Stored tables and other nodes depend on this hash, so it must never change. That of the engine may.
+        """
+        texts = []
+        for name in sorted(self.by or columns.keys() - {PART}):
+            kind = columns[name].type
+            value = f"TRY_CAST({quote(name)} AS {kind.sql})" if converts else quote(name)
+            texts.append(f"coalesce({_write_text(value, kind)}, '')")
+        row = " || ',' || ".join(texts)
+        return f"CAST(CAST('0x' || md5({row})[:8] AS BIGINT) % {len(self.layout.nodes)} + 1 AS SMALLINT)"
+
+    def write_condition(self, columns: Mapping[str, Column], *, converts: bool = False) -> str:
+        """Return the SQL condition that this node stores a row."""
+        return f"list_contains({[*self.own]}, {self.write_part(columns, converts=converts)})" if self.own else "false"
+
+    def select_own(self, rows: str, columns: Mapping[str, Column], *, is_stream: bool = False) -> str:
+        """Return the rows that this node stores, with their part, as SQL after FROM.
+
+        They come part by part, so that a query for one part skips the others. Within a part they keep their order,
+        by which filters skip rows, unless they are a stream that can be read only once.
+        """
+        listed, part = names(name for name in columns if name != PART), self.write_part(columns)
+        if is_stream or not self.own:
+            own = f"FROM {rows} WHERE {self.write_condition(columns)}"
+            return f"(SELECT {listed}, {part} AS {quote(PART)} {own} ORDER BY {quote(PART)})"
+        each = (f"SELECT {listed}, {n}::SMALLINT AS {quote(PART)} FROM {rows} WHERE {part} = {n}" for n in self.own)
+        return f"({' UNION ALL '.join(each)})"
+
+    def __str__(self) -> str:
+        if not self.own:
+            return "no part"
+        return f"part{'s' * (len(self.own) > 1)} {', '.join(map(str, self.own))} of {len(self.layout.nodes)}"
+
+
+class TablePlacer(ABC):
+    """A component that decides which parts of tables this node stores."""
+
+    @abstractmethod
+    def place(self, tables: Sequence[Table]) -> Sequence[Table]:
+        """Return the tables, the placed ones with their parts.
+
+        Raises:
+            ModelError: a table cannot be placed.
+        """
+
+
+def _write_text(value: str, kind: DataType) -> str:
+    """Return the SQL for a text of a value that is the same in every wider type."""
+    if kind.family == "array":
+        elements = f"list_transform({value}, lambda element: {_write_text('element', kind.element)})"
+        return f"array_to_string({elements}, ';')"
+    if kind.family == "float":
+        return rf"if({value} = 0, '0', regexp_replace({value}::DOUBLE::VARCHAR, '\.0$', ''))"
+    if kind.family == "decimal" and kind.scale:
+        digits = rf"regexp_replace({value}::VARCHAR, '^(-?)\.', '\10.')"  # some types have no digit before the point
+        return f"rtrim(rtrim({digits}, '0'), '.')"
+    if kind.family in ("date", "timestamp", "zoned"):
+        return f"epoch_us({value})::VARCHAR"
+    return f"{value}::VARCHAR"
