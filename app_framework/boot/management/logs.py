@@ -368,7 +368,11 @@ class _DailyFile(_LogFile, TimedRotatingFileHandler):
     def shouldRollover(self, record: logging.LogRecord) -> int:  # noqa: N802 (its own name for it)
         """Return whether a new day has begun. After a clock was set back, the base class waits for the old date."""
         self._clock.now_s()  # notices a correction
-        if (now_s := int(time.time())) < self.rolloverAt - self.interval:
+        now_s = int(time.time())
+        began = datetime.fromtimestamp(self.rolloverAt - self.interval, UTC)
+        # The base class would replace the file of a day that has come twice. Its lines go into the next one instead.
+        is_repeated = now_s >= self.rolloverAt and Path(f"{self._path}.{began.date()}").exists()
+        if is_repeated or now_s < began.timestamp():
             self.rolloverAt = self.computeRollover(now_s)
         return super().shouldRollover(record)
 
