@@ -126,7 +126,7 @@ class LeaderElection:
                     self.dispatch(LeaseFailed(conflict=True))
                     return
                 changed = change(registry)
-                written = await self.registry.write(changed, revision)
+                written = await self.registry.write(changed, revision, is_renewal=not taking)
         except (FrameworkError, UserError, TimeoutError) as error:
             trouble = str(error) if isinstance(error, StoreWriteError) else ""
             # A full disk needs somebody; a busy store does not.

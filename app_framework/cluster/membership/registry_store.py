@@ -127,13 +127,14 @@ class RegistryStore:
             raise NotLeaderError(holder.url if holder is not None and holder.id != self.me.identity.name else None)
         return registry
 
-    async def write(self, changed: Registry, revision: int) -> bool:
+    async def write(self, changed: Registry, revision: int, *, is_renewal: bool = False) -> bool:
         """Write the registry over a revision.
 
         Returns False if the registry was read again and the change has to be repeated.
         """
+        update = self.store._renew if is_renewal else self.store.update
         try:
-            new = await self.store.update(KEY, changed.as_bytes(), revision)
+            new = await update(KEY, changed.as_bytes(), revision)
         except (StoreMovedError, UnknownOutcomeError):
             await asyncio.sleep(ATTEMPT_PAUSE_S)
             await self.read()

@@ -86,6 +86,10 @@ class ConsensusStore(Protocol):
         """
         return await self._write("delete", key, None, revision, op_id)
 
+    async def _renew(self, key: str, value: bytes, revision: int) -> int:
+        """Update an entry with a value that does no harm if it is written after the call has failed."""
+        return await self.update(key, value, revision)
+
     async def _write(self, action: str, key: str, value: bytes | None, revision: int, op_id: str) -> int:
         """Write an entry for `create`, `update` or `delete`."""
         raise NotImplementedError

@@ -24,7 +24,7 @@ from app_framework.cluster.errors import (
     UnknownOutcomeError,
     ValueTooLargeError,
 )
-from app_framework.cluster.store.interface import VALUE_BYTES_MAX, Change, ConsensusStore, Entry, check_key
+from app_framework.cluster.store.interface import VALUE_BYTES_MAX, Change, ConsensusStore, Entry, check_key, check_value
 from app_framework.cluster.store.jetstream_api import (
     DELETION,
     DUPLICATE_IN_PROCESS,
@@ -261,6 +261,11 @@ class JetStreamConsensusStore(ConsensusStore):
     # -- writing -------------------------------------------------------------------------------------------------------
 
     @override
+    async def _renew(self, key: str, value: bytes, revision: int) -> int:
+        # It needs no mark before it, which would double the writes of an idle cluster.
+        return await self._write("renew", key, check_value(key, value), revision, "")
+
+    @override
     async def _write(self, action: str, key: str, value: bytes | None, expected: int, op_id: str) -> int:
         # The attempt is repeated until its result is known.
         call = WriteCall(key, expected, operation_id(action, key, expected, op_id), last=expected)
@@ -273,7 +278,8 @@ class JetStreamConsensusStore(ConsensusStore):
             raise ConflictError(key, expected)  # the stream would accept it, but the entry is gone
         headers |= {MESSAGE_ID: call.operation, HISTORY: before.history}
         while True:
-            if not call.is_doubtful and asyncio.get_running_loop().time() > self._confirmed_s + CONFIRMED_S:
+            is_confirmed = asyncio.get_running_loop().time() <= self._confirmed_s + CONFIRMED_S
+            if not (is_confirmed or call.is_doubtful or action == "renew"):
                 # A leader that has just lost its followers would keep the write, and make it when they are back.
                 await self._mark(backoff)
             try:

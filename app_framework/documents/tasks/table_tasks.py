@@ -98,6 +98,7 @@ class TableTasks(TaskSource):
     async def run(self) -> None:
         """Fill the tables of this node, and answer the requests of other nodes, until cancelled."""
         services, node, is_current = [], self._databases.node, False
+        listed: tuple[Entry, ...] | None = None
         if self._messenger is not None:
             services.append(await self._messenger.serve(subject_of(node, "tables"), self._answer_tasks))
             services.append(await self._messenger.serve(subject_of(node, "table-check"), self._answer_check))
@@ -106,7 +107,9 @@ class TableTasks(TaskSource):
                 if self._database is not None and self._databases.records:
                     is_current = False
                     try:
-                        is_current = await self._follow(await self._databases.store.entries(PREFIX))
+                        if listed is None or listed != tuple(self._databases.store.known(PREFIX)):
+                            listed = await self._databases.store.entries(PREFIX)  # this writes on every voter
+                        is_current = await self._follow(listed)
                     except ServiceUnavailableError as error:
                         _logger.debug("the tasks that fill tables cannot be read now: %s", error)
                     except Exception:
