@@ -80,6 +80,8 @@ class NatsServer:
         self._client_port = settings.client_port
         self._process: subprocess.Popen[bytes] | None = None
         self._version = ""
+        self._dialled: tuple[str, ...] | None = None
+        """The routes in the configuration of the process; None until it is ready."""
 
     def __repr__(self) -> str:
         state = f"pid={self.pid} {self.client_url}" if self.running else "stopped"
@@ -94,7 +96,7 @@ class NatsServer:
         """
         if self.running:
             raise RuntimeError(f"{self!r} runs already")
-        name = self.settings.name
+        name, self._dialled = self.settings.name, None
         self._version = await asyncio.to_thread(server_version, self.binary)
         check_version(self._version, name=name)
         try:
@@ -120,6 +122,7 @@ class NatsServer:
         except BaseException:
             self.kill()
             raise
+        self._dialled = self.settings.routes
 
     async def stop(self, timeout_s: float = 10.0) -> None:
         """Stop the server. JetStream first hands over its leaderships. If it does not end in time, it is killed."""
@@ -137,6 +140,21 @@ class NatsServer:
         """Let the server read its certificate again. Open connections keep the old one."""
         if self._process is not None:
             self._process.send_signal(signal.SIGHUP)  # nothing happens if it has ended
+
+    def _dial_only(self, routes: Collection[str]) -> None:
+        """Let the running server give up those of its routes that are not among these.
+
+        The next start has all routes again, because their number decides the quorum of a server without files.
+
+        Raises:
+            OSError: the configuration cannot be written.
+        """
+        kept = tuple(route for route in self.settings.routes if route in routes)
+        if self.running and self._dialled not in (None, kept) and hasattr(signal, "SIGHUP"):
+            text = configuration(replace(self.settings, client_port=self._client_port, routes=kept))
+            replace_file(self._folder.configuration, text.encode(), is_durable=False)
+            self._dialled = kept
+            self.reload()
 
     def kill(self) -> None:
         """Kill the server, as in a crash. Nothing happens if it has ended already."""

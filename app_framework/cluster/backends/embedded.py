@@ -185,6 +185,10 @@ class EmbeddedBackend(ClusterBackend):
                     await servers.restart(slot)
         return waiting
 
+    def prune_routes(self, listed: Collection[str]) -> None:
+        """Stop dialling removed servers."""
+        self._running().prune_routes(listed)
+
     async def replace_copies(self, reason: str) -> None:
         """Let the voting servers of this node give up their copies, and wait until `mend_servers` has done that."""
         servers, repair = self._running(), self._repairs()

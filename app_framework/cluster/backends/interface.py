@@ -87,6 +87,9 @@ class ClusterBackend(ABC):
         """
         return ""
 
+    def prune_routes(self, listed: Collection[str]) -> None:  # noqa: B027 - not every backend has some
+        """Stop dialling removed servers. Call it regularly with the routes that the registry lists."""
+
     async def replace_copies(self, reason: str) -> None:  # noqa: B027 - not every backend has some
         """Let the voting servers of this node give up their copies, and wait until `mend_servers` has done that."""
 

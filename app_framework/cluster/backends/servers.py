@@ -20,6 +20,8 @@ from app_framework.security.tls import TlsFiles
 _logger = logging.getLogger("app_framework.cluster.servers")
 
 LOOPBACK = "127.0.0.1"
+ROUTE_KEPT_S = 10.0
+"""The time for which an unlisted route is still dialled. A new server may run before the registry lists it."""
 _TAKEN = "address already in use"
 
 
@@ -52,6 +54,7 @@ class ServerSet:
         self._advertise = advertise
         self._servers: dict[str, NatsServer] = {}
         self._watches: dict[str, asyncio.Task[None]] = {}
+        self._unlisted_since_s: dict[str, float] = {}
         self.ports = dict(ports)
 
     def __getitem__(self, slot: str) -> NatsServer:
@@ -150,6 +153,17 @@ class ServerSet:
         """Let all servers read their certificate again."""
         for server in tuple(self._servers.values()):
             server.reload()
+
+    def prune_routes(self, listed: Collection[str]) -> None:
+        """Stop dialling servers that are neither listed nor of this node. NATS would try it every second, for ever."""
+        now_s = asyncio.get_running_loop().time()
+        configured = {route for server in self._servers.values() for route in server.settings.routes}
+        unlisted = configured - {*listed, *map(self.route, self._servers)}
+        self._unlisted_since_s = {route: self._unlisted_since_s.get(route, now_s) for route in unlisted}
+        gone = {route for route, since_s in self._unlisted_since_s.items() if now_s >= since_s + ROUTE_KEPT_S}
+        for server in self._servers.values():
+            with contextlib.suppress(OSError):  # the disk is full; the next call tries again
+                server._dial_only(configured - gone)
 
     async def stop(self, slot: str) -> None:
         """Stop the server in a slot, if there is one."""

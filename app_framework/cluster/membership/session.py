@@ -409,7 +409,14 @@ class ClusterSession:
                 advice = "" if trouble.startswith(DAMAGED_FILES) else ". Free up disk space; it recovers automatically"
                 _logger.error("this node cannot store decisions: %s%s", trouble, advice)
             self.status.disk_trouble = trouble
+            self._prune_routes()
             await asyncio.sleep(MEND_EVERY_S)
+
+    def _prune_routes(self) -> None:
+        # Without a leader the registry may be outdated, and any route may be the way back into the cluster.
+        if (registry := self.registry) is not None and self.status.is_active:
+            routes = {each.route for each in registry.members} | {each.route for each in registry.servers}
+            self.backend.prune_routes(routes)
 
     def _is_other(self, node: str) -> bool:
         member = self.registry.member(node) if self.registry else None
