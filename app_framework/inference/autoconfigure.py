@@ -37,14 +37,14 @@ class InferenceConfiguration:
     ) -> AsyncIterator[LoadedFiles]:
         """The files. If columns need a type, they are loaded again with it, as a saved application will load them."""
         load = asynccontextmanager(DatabaseAutoConfiguration().database)
-        async with load(properties, clock, environment, availability, []) as database:
+        async with load(properties, clock, environment, availability, [], [], []) as database:
             typed = await database.submit_job(
                 lambda reader: _add_types(reader, database, properties), INFERENCE_S_MAX
             ).wait()
             if typed is None:
                 yield LoadedFiles(database, properties.declared())
                 return
-        async with load(typed, clock, environment, availability, []) as database:
+        async with load(typed, clock, environment, availability, [], [], []) as database:
             yield LoadedFiles(database, typed.declared())
 
     @bean
