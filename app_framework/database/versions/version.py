@@ -100,8 +100,8 @@ class Ledger:
         """Return the versions that can be read, newest last."""
         if self.entries is not None:
             return self.entries.kept
-        rows = self._cursor.rows(f"SELECT version FROM {META}.versions ORDER BY version")
-        return tuple(row[0] for row in rows if isinstance(row[0], int))
+        rows = self._cursor.rows(f"SELECT version FROM {META}.versions")  # ORDER BY would double its time
+        return tuple(sorted(row[0] for row in rows if isinstance(row[0], int)))
 
     def branches(self) -> dict[str, Branch]:
         """Return the branches by name, oldest first."""

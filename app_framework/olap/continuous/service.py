@@ -388,8 +388,9 @@ class ContinuousQueries:
         tables = await run_aside(lambda: cube.tables(query), if_long=is_long(query))
         version = max(cells.versions.values(), default=0)
         if followed.watch.answer is not None:
-            latest = cells
-            cells = await asyncio.to_thread(settled, followed.watch.answer, latest)
+            earlier, latest = followed.watch.answer, cells
+            is_small = max(len(earlier), len(latest)) < ROWS_FEW
+            cells = settled(earlier, latest) if is_small else await asyncio.to_thread(settled, earlier, latest)
             # If the rows are the same, this is the previous answer.
             cells.versions, cells.left_out, cells.periods = latest.versions, latest.left_out, latest.periods
         followed.answered = query
