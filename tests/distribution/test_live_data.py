@@ -68,7 +68,9 @@ def test_members_and_extremes_of_every_type_follow_upserts(distribution: Distrib
     (node,) = distribution.cluster(Application("shop"), nodes={"a": settings})
 
     def read(name: str) -> list[object]:
-        members = [node.client.get(f"/cubes/{name}/members", params={"level": each}).json()["members"] for each in columns]
+        members = [
+            node.client.get(f"/cubes/{name}/members", params={"level": each}).json()["members"] for each in columns
+        ]
         return [*members, node.client.post(f"/cubes/{name}/query", json={"measures": [*measures]}).json()["rows"]]
 
     for places in ({0: 0, 1: 1, 2: 2, 3: 2, 4: 3}, {1: 3}, {2: 1}, {3: 1}, {0: 2, 1: 1, 4: 1}):
