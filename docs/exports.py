@@ -6,10 +6,20 @@ import importlib
 import re
 from pathlib import Path
 
+OVERVIEW = Path(__file__).parent / "reference/python.md"
+FEATURED = re.compile(r"^(?P<start>\| [^|`]+ \| `(?P<package>app_framework[\w.]*)` \|)(?P<names>.*)", re.MULTILINE)
+"""A row of the overview with names that it recommends."""
+
+
+def list_featured(heading: str) -> list[tuple[str, str]]:
+    """Return the names that a section of the overview recommends, each after its package."""
+    section = OVERVIEW.read_text(encoding="utf-8").partition(f"## {heading}\n")[2].partition("\n## ")[0]
+    return [(row["package"], name) for row in FEATURED.finditer(section) for name in re.findall(r"\w+", row["names"])]
+
 
 def list_packages() -> list[str]:
     """Return the packages that the overview of the Python reference lists."""
-    overview = (Path(__file__).parent / "reference/python.md").read_text(encoding="utf-8")
+    overview = OVERVIEW.read_text(encoding="utf-8")
     return re.findall(r"^\| `(app_framework[\w.]*)` \|", overview, re.MULTILINE)
 
 

@@ -17,7 +17,7 @@ from tempfile import TemporaryDirectory
 from sphinx.cmd.build import build_main
 
 from docs.exports import list_packages
-from docs.sphinx.python_pages import write_package_pages
+from docs.sphinx.python_pages import link_featured, write_package_pages
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCES = ("docs/**/*.md", "*.md", "starters/*/README.md", "sample_app/README.md", "benchmarks/results.md")
@@ -38,8 +38,8 @@ def build_site(folder: Path) -> int:
     packages = list_packages()
     for package, text in zip(packages, write_package_pages(packages), strict=True):
         pages[f"reference/python/{package}.rst"] = text
-        pages[PYTHON] = pages[PYTHON].replace(f"| `{package}` |", f"| [`{package}`](python/{package}.rst) |")
-    pages[PYTHON] += _write_contents(f"python/{package}" for package in packages)
+        pages[PYTHON] = pages[PYTHON].replace(f"\n| `{package}` |", f"\n| [`{package}`](python/{package}.rst) |")
+    pages[PYTHON] = link_featured(pages[PYTHON]) + _write_contents(f"python/{package}" for package in packages)
     _add_navigation(pages)
     with TemporaryDirectory() as scratch:
         source = Path(scratch, "source")

@@ -6,6 +6,7 @@ from pygments.lexers.special import TextLexer
 from sphinx.application import Sphinx
 
 from app_framework import __version__
+from docs.sphinx.constructors import hide_arguments, hide_signature
 from docs.sphinx.python_pages import convert_docstring
 from docs.sphinx.search_weights import add_search_weights
 
@@ -44,4 +45,6 @@ html_theme_options = {
 def setup(app: Sphinx) -> None:
     app.add_lexer("csv", TextLexer)
     app.connect("autodoc-process-docstring", convert_docstring, priority=100)  # before Napoleon
+    app.connect("autodoc-process-docstring", hide_arguments, priority=99)
+    app.connect("autodoc-process-signature", hide_signature)
     app.connect("html-page-context", add_search_weights)

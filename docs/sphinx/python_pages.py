@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from sphinx.pycode import ModuleAnalyzer
 
-from docs.exports import list_exports
+from docs.exports import FEATURED, list_exports, list_featured
 
 EXAMPLE = re.compile(r"(^\S.*\n\n)(?=    )", re.MULTILINE)
 """The end of a paragraph that is followed by indented code."""
@@ -22,7 +22,12 @@ def write_package_pages(packages: list[str]) -> Iterator[str]:
     first_names: dict[int, str] = {}
     for package in packages:
         entries = [f"{package}\n{'=' * len(package)}", f".. automodule:: {package}"]
-        for name in list_exports(package):
+        common = [name for place, name in list_featured("For applications") if place == package]
+        others = [name for name in list_exports(package) if name not in common]
+        headings = {common[0]: "For applications", others[0]: "For starters and special cases"} if common else {}
+        for name in (*common, *others):
+            if heading := headings.get(name):
+                entries.append(f"{heading}\n{'-' * len(heading)}")
             value = getattr(sys.modules[package], name)
             if callable(value) and (first := first_names.get(id(value))):
                 entries.append(f".. py:data:: {name}\n\n   The same as :py:obj:`{first}`.")
@@ -30,6 +35,13 @@ def write_package_pages(packages: list[str]) -> Iterator[str]:
                 first_names[id(value)] = f"{package}.{name}"
                 entries.append(_write_entry(name, value))
         yield "\n\n".join(entries) + "\n"
+
+
+def link_featured(overview: str) -> str:
+    """Return the overview with a link from each recommended name to its description."""
+    return FEATURED.sub(
+        lambda row: row["start"] + re.sub(r"`(\w+)`", rf"{{py:obj}}`~{row['package']}.\1`", row["names"]), overview
+    )
 
 
 def _write_entry(name: str, value: object) -> str:

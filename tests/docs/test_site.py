@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser
 
-from docs.exports import list_exports, list_packages
+from docs.exports import list_exports, list_featured, list_packages
 from tests.architecture.test_public_names import DOCUMENTED
 from tests.chromium import chromium, needs_chromium  # noqa: F401
 from tests.docs.page import ROOT
@@ -44,6 +44,23 @@ def test_every_exported_name_is_described(site: Path) -> None:
     for package in list_packages():
         page = (site / f"reference/python/{package}.html").read_text(encoding="utf-8")
         assert [name for name in list_exports(package) if f'id="{package}.{name}"' not in page] == []
+
+
+def test_the_python_reference_links_the_names_that_it_recommends(site: Path) -> None:
+    page = (site / "reference/python.html").read_text(encoding="utf-8")
+    featured = [*list_featured("For applications"), *list_featured("For starters")]
+    assert featured
+    assert [name for package, name in featured if f'#{package}.{name}"' not in page] == []
+
+
+def test_only_constructors_that_users_call_are_shown(site: Path) -> None:
+    def describe(package: str, name: str) -> str:
+        page = (site / f"reference/python/{package}.html").read_text(encoding="utf-8")
+        return page.split(f'id="{package}.{name}"')[1].partition('<dl class="py')[0]
+
+    for word in ("sig-param", "Parameters"):
+        assert word in describe("app_framework.database", "Table")
+        assert word not in describe("app_framework.tables", "KeyedTables")
 
 
 def test_everyday_questions_have_their_page_among_the_first_three(site: Path, chromium: Browser) -> None:  # noqa: F811
