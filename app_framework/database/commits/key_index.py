@@ -236,10 +236,11 @@ class KeyIndex:
         rows = f"{present_rows(self.table)} WHERE rowid >= {start}"
         hashed = _write_hash([f"CAST({quote(c)} AS {self.table.columns[c].type.sql})" for c in self._columns])
         with cursor.transaction():
-            end = cursor.count(f"SELECT coalesce(max(rowid) + 1, {start}) FROM {rows}")
-            place = "CAST(rowid AS UINTEGER)" if end <= 2**32 else "rowid"
+            is_narrow = cursor.count(f"SELECT max(rowid) FROM {rows}") < 2**32
+            place = "CAST(rowid AS UINTEGER)" if is_narrow else "rowid"
             query = f"SELECT {hashed} AS key_hash, {place} AS place FROM {rows} ORDER BY 1"
             entries = cursor.count(f"CREATE TABLE {name} AS {query}")
+            end = cursor.count(f"SELECT max(place) FROM {name}") + 1 if entries else start
         return Run(name, start, end, entries)
 
     def finish_build(self, cursor: Cursor) -> None:
