@@ -53,6 +53,7 @@ class ClusterNode(ClusterService, ClusterFeatures):
         self._listeners: list[tuple[asyncio.AbstractEventLoop, Listener]] = []
         self._entered: list[tuple[asyncio.AbstractEventLoop, Callable[[], object]]] = []
         self._decision_sources: list[Callable[[], Sequence[Decision]]] = []
+        self._list_lost_copies: Callable[[], Sequence[str]] = tuple  # for the summary, on the loop of the application
         self._lock = threading.Lock()
 
     async def open(self) -> None:

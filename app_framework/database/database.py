@@ -158,6 +158,7 @@ class Database:
         self._catalog: Cursor | None = None
         self._catalog_lock = threading.Lock()
         self._reopened: list[Callable[[], None]] = []
+        self._caught_up: set[str] = set()  # the tables that have had all rows of their source since the start
         self._incomplete: dict[str, str] = {}
         self._source_ages: dict[str, Callable[[], float]] = {}  # by table, the seconds since its last success
         self.left_out: dict[str, Mapping[str, int]] = {}

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.clock import Clock
+from app_framework._internal.installation import MESSAGING, install_command
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
     ApplicationContext,
@@ -34,7 +35,10 @@ from app_framework.boot.definition import Definitions
 from app_framework.cluster.decision_store import decision_store
 from app_framework.database.autoconfigure import explain_model
 from app_framework.database.errors import ModelError
+from app_framework.database.model.parts import TablePlacer
+from app_framework.database.model.schema import Table
 from app_framework.database.properties import DatabaseProperties
+from app_framework.distribution.placement.tables import DeclaredPlacement, refuse_table
 from app_framework.distribution.properties import DistributionProperties
 from app_framework.distribution.writing.guard import TableRoutes, WriteGuard
 from app_framework.errors import ServiceUnavailableError, UserError
@@ -96,13 +100,14 @@ class DistributedCubes(Lifecycle):
             await self.distribution.open(self.cluster)
         else:
             self.node.on_entered(lambda: self._tasks.start(self._enter(), "opening"))
+            self.node._list_lost_copies = self.distribution._list_lost_copies
             self._ends.append(self.node.listen(self._view_changed))
             self._tasks.start(self._follow_members(), "following the members")
             await self._enter()
         if not await self.distribution.settle(self.join_timeout_s):
             _logger.warning("required data cubes have not been discovered; the health of `distribution` lists them")
         for name, cube in self.distribution.query_cubes.items():
-            if not self.distribution._is_private(name):
+            if not self.distribution._is_private(name) and name not in self.distribution._placed:
                 self._log_required_nodes(cube)
 
     async def stop(self) -> None:
@@ -163,7 +168,7 @@ class DistributedCubes(Lifecycle):
                 self._members_changed.set()
 
     def _model_changed(self, change: ModelChange, loop: asyncio.AbstractEventLoop) -> None:
-        if change.changed and not loop.is_closed():
+        if change and not loop.is_closed():
             loop.call_soon_threadsafe(
                 lambda: self._tasks.start(self.distribution.exchange(self.manager.cubes), "following the model")
             )
@@ -188,6 +193,13 @@ def is_wanted(context: ConditionContext) -> Outcome:
 class DistributionAutoConfiguration:
     """Provides cubes over several nodes."""
 
+    @bean
+    def table_placer(
+        self, properties: DistributionProperties, environment: Environment, context: ApplicationContext
+    ) -> TablePlacer:
+        """Tells the database which parts of the placed tables this node stores."""
+        return DeclaredPlacement(properties.placement, environment.bind(DatabaseProperties), context.node_name)
+
     @bean(node_only=True)
     async def distribution(
         self,
@@ -208,6 +220,9 @@ class DistributionAutoConfiguration:
         listed = properties.definitions()
         data_cubes, query_cubes = [*listed[0], *data_cubes], [*listed[1], *query_cubes]
         problems = [*problems_of(data_cubes, query_cubes), *messenger_problems([*data_cubes, *query_cubes], messengers)]
+        if messengers is None:
+            reason = f"the node has no messenger. {MESSAGING} brings one: {install_command(MESSAGING)}"
+            problems += [refuse_table(name, reason) for name in properties.placement]
         problems += unruled_data_cubes(data_cubes, query_cubes, rules or CubeRules())
         if problems:
             raise ModelError(problems)
@@ -239,6 +254,10 @@ class DistributionAutoConfiguration:
         environment: Environment,
     ) -> DistributedCubes:
         """Opens and closes the data cubes and query cubes with the node."""
+        if properties.placement:
+            _check_placed(properties, manager, database)
+            tables = environment.bind(DatabaseProperties).tables
+            distribution._followed = {name for name, each in tables.items() if each.source and each.source._is_mirrored}
         distribution.connect(manager.cubes, database, _sources(environment))
         return DistributedCubes(
             distribution,
@@ -275,13 +294,28 @@ class DistributionAutoConfiguration:
         cubes = [cube.name for cube in read_model(schemas, {}).cubes] or None
         if definitions.providing(CubeDefinition) or definitions.providing(Sequence[CubeDefinition]):
             cubes = None
-        if problems := problems_of(*environment.bind(DistributionProperties).definitions(), cubes):
+        properties, database = environment.bind(DistributionProperties), environment.bind(DatabaseProperties)
+        problems = problems_of(*properties.definitions(), cubes)
+        if properties.placement and not (definitions.providing(Table) or definitions.providing(Sequence[Table])):
+            problems += DeclaredPlacement(properties.placement, database, "").find_problems(database.declared())
+        if problems:
             raise ModelError(problems)
 
     @failure_analyzer
     def explain_distribution(self, error: ModelError, environment: Environment) -> FailureAnalysis:
         """Explain every mistake in a model. On a node without a database no other analyzer does it."""
         return explain_model(error, environment)
+
+
+def _check_placed(properties: DistributionProperties, manager: Manager, database: Database | None) -> None:
+    """Refuse a placement that the application's own `Database` or `Manager` does not know."""
+    from app_framework.olap.cube import Cube
+
+    divided = {name for name, table in database.tables.items() if table.parts} if database else set()
+    divided -= {cube.model.joins.base.name for cube in manager.cubes.values() if isinstance(cube, Cube)}
+    if others := sorted(properties.placement.keys() - divided):
+        reason = "this needs the `Database` and the `Manager` that the framework creates from the configuration"
+        raise ModelError([refuse_table(name, reason) for name in others])
 
 
 def _sources(environment: Environment) -> dict[str, str]:

@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Literal
 from uuid import uuid4
 
 from app_framework._internal.background import BackgroundTasks
-from app_framework.database.errors import ModelError, ModelProblem, OverloadedError, QueryTimeoutError
+from app_framework.database.errors import (
+    IncompleteTableError,
+    ModelError,
+    ModelProblem,
+    OverloadedError,
+    QueryTimeoutError,
+)
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.discovery.liveness import ContributionVersion
 from app_framework.distribution.discovery.required_data_cubes import CubeRecord, change_cube, masked_by
@@ -21,6 +27,7 @@ from app_framework.distribution.protocol.contribution import (
     Announcement,
     Contribution,
     DataCubeId,
+    Edition,
     TableRole,
     typed_masks,
 )
@@ -126,6 +133,8 @@ class DataCube:
         self._looked_up = list_looked_up(cube.model.measures[name] for name in self.outline.merged_measures)
         self._sources = tuple(sorted({followed[table] for table in (tables | self._looked_up) & followed.keys()}))
         database.published |= tables
+        # Over a placed table: the tables that follow a source. Each node reads them at its own moment.
+        self._followed: Collection[str] = ()
         self._store = store
         self._record = CubeRecord(node, cube.name, application, rules=self._rules)
         self._masks: Mapping[str, frozenset[object]] = {}
@@ -305,13 +314,19 @@ class DataCube:
             0,
             priority=self.priority,
             sources=self._sources,
+            edition=Edition.of(self.cube.model.joins.base),
             tables=dict(sorted((dict.fromkeys(self._looked_up, JOINED) | self._tables).items())),
             unused_columns=tuple(name for name in self.outline.columns or () if ((), name) in unused),
         )
         self._publisher = Publisher(
-            contribution, visible, self._database, hidden=self._concealed.branches, limits=self.limits
+            contribution,
+            visible,
+            self._database,
+            hidden=self._concealed.branches,
+            uncompared=self._followed,
+            limits=self.limits,
         )
-        self._publisher.digests.add_lookups(sorted(self._looked_up))
+        self._publisher.digests.add_lookups(sorted(self._looked_up.difference(self._followed)))
         self._service = DataCubeService(
             self.cube.model,
             self._concealed,
@@ -413,6 +428,7 @@ class DataCube:
         assert self._publisher is not None
         async with self._reading:
             try:
+                self._check_caught_up()
                 await self._publisher.read(self._record.turn, self._masks, self._record.masks_version)
                 self.trouble, self._failure = "", None
             except (UserError, FrameworkError) as error:
@@ -422,6 +438,12 @@ class DataCube:
                 elif not self.trouble:
                     _logger.info("data cube '%s' is not published yet: %s", self.id, error)
                 self.trouble, self._failure = str(error), error
+
+    def _check_caught_up(self) -> None:
+        """Refuse to offer parts before the sources were read, because the disk of this node may be of any age."""
+        for name in (*self._tables, *sorted(self._looked_up)):
+            if name in self._followed and name not in self._database._caught_up:
+                raise IncompleteTableError(name, "it has not caught up with its source since the start")
 
     async def _announce(self) -> None:
         if self.state == "closed":

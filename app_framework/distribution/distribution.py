@@ -15,6 +15,8 @@ from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, 
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from typing_extensions import override
+
 from app_framework._internal.clock import Clock
 from app_framework._internal.features import ClusterFeatures
 from app_framework.database.errors import ModelError, ModelProblem
@@ -25,6 +27,8 @@ from app_framework.distribution.discovery.required_data_cubes import cubes_of, n
 from app_framework.distribution.errors import NotDistributedError
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.model.model_publisher import Concealment
+from app_framework.distribution.placement.cube import PlacedCube, check_model
+from app_framework.distribution.placement.tables import SECTION
 from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.distribution.query_cube import QueryCube
 from app_framework.distribution.startup_checks import check_query_cube
@@ -40,6 +44,8 @@ if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore
     from app_framework.database import Database
     from app_framework.messaging.messengers import Messengers
+    from app_framework.olap.cube import Cube
+    from app_framework.olap.model.cube_model import CubeModel
 
 
 _logger = logging.getLogger(__name__)
@@ -96,6 +102,10 @@ class Distribution(CubeSource):
         self._declared = {each.cube: each for each in data_cubes}
         # The data cubes that `cubes` stands for are called QUERY_CUBE/CUBE here, which no other cube can be.
         self._declared |= {f"{each.name}/{one.cube}": one for each in query_cubes for one in list_private_cubes(each)}
+        self._needs = {definition.cube: definition.path for definition in self._declared.values()}
+        # The cubes over placed tables in the newest model. Their data cubes are called CUBE/CUBE here.
+        self._placed: Mapping[str, PlacedCube] = {}
+        self._followed: Collection[str] = ()  # the tables that follow their source while the node runs
         self._guard = WriteGuard(rules or CubeRules())
         self._own_messenger: Messenger | None = None
         self._messengers = messengers
@@ -105,7 +115,8 @@ class Distribution(CubeSource):
         self._data_cubes: dict[str, DataCube] = {}
         self._query_cubes_declared = {each.name: each for each in query_cubes}
         self.cluster = ""
-        self._query_cubes = {each.name: self._query_cube(each) for each in query_cubes}
+        self._query_cubes: dict[str, QueryCube] = {}
+        self._query_cubes |= {each.name: self._query_cube(each) for each in query_cubes}
         self._opening: dict[str, asyncio.Task[None]] = {}
         self._changing = asyncio.Lock()
 
@@ -154,6 +165,8 @@ class Distribution(CubeSource):
                 "state": cube.state,
                 "data_cubes": [_described(each) for each in cube.nodes],
             }
+        if isinstance(cube, PlacedCube):
+            description["placement"] = cube.copies.describe()
         trouble = self.troubles.get(name)
         return {**description, "trouble": trouble} if trouble else description
 
@@ -172,17 +185,42 @@ class Distribution(CubeSource):
     @property
     def cubes(self) -> Sequence[Queryable]:
         """The query cubes, which the manager lists beside the cubes over the database."""
-        return tuple(self._query_cubes.values())
+        return tuple(self._query_cubes[name] for name in self._query_cubes_declared)
 
     @property
     def needs(self) -> Mapping[str, Sequence[str | int]]:
         """The names of the data cubes, with the places of their declarations in the configuration."""
-        return {definition.cube: definition.path for definition in self._declared.values()}
+        return self._needs
 
     def about(self, cube: str) -> Mapping[str, object]:
         """Return the properties that a cube has as a data cube. Empty if it is not one."""
         found = self._data_cubes.get(cube)
         return {"kind": DATA_CUBE, "application": found.application, "state": found.state} if found else {}
+
+    @override
+    def _check_models(self, models: Sequence[CubeModel], database: Database) -> Sequence[ModelProblem]:
+        problems = [each for model in models for each in check_model(model, database, self._aggregations)]
+        for model in (each for each in models if each.joins.base.parts and each.name in self._needs):
+            text = (
+                f"cube {model.name!r} cannot be a part of a query cube, because its table {model.joins.base.name!r} is"
+                " placed. It answers for all rows under its own name."
+            )
+            problems.append(ModelProblem(self._needs[model.name], "CONFLICTING_KEYS", text, of_key=True))
+        return problems
+
+    @override
+    def _take_over(self, cubes: Sequence[Cube]) -> Mapping[str, Queryable]:
+        placed = {}
+        for cube in (each for each in cubes if each.model.joins.base.parts):
+            placed[cube.name] = self._placed.get(cube.name) or self._create_placed(cube)
+            placed[cube.name].local = cube
+        self._placed = placed
+        return placed
+
+    def _list_lost_copies(self) -> list[str]:
+        """Return a sentence for each placed table with parts that have lost a copy."""
+        copies = [cube.copies for cube in self._placed.values()]
+        return [*{each.table: each.warning for each in copies if each.faults}.values()]
 
     # -- life ----------------------------------------------------------------------------------------------------------
 
@@ -218,6 +256,8 @@ class Distribution(CubeSource):
             problems += check_query_cube(self._query_cubes_declared[name], cube, own, database)
         if problems:
             raise ModelError(problems)
+        for placed in self._placed.values():
+            self._connect_placed(placed)
 
     async def open(self, cluster: str) -> None:
         """Open every cube in a cluster.
@@ -245,9 +285,10 @@ class Distribution(CubeSource):
     async def exchange(self, cubes: Mapping[str, Queryable]) -> None:
         """Replace the data cubes whose model has changed."""
         async with self._changing:
+            await self._exchange_placed()
             for name, old in tuple(self._data_cubes.items()):
                 new = cubes.get(old.name)
-                if new is None or new is old.cube:
+                if new is None or new is old.cube or self._is_placed(name):
                     continue
                 await self._close(name)
                 try:
@@ -324,6 +365,9 @@ class Distribution(CubeSource):
         ]
         # A node that has never joined may start long after this one. Until then queries are refused with its name.
         known = [each for each in nodes.values() if each.cube]
+        if isinstance(cube, PlacedCube):
+            own_state = next((each.state for each in known if each.node == self.node), "")
+            return own_state == "active" and not any(each.state in UNSETTLED for each in known)
         return not any(each.state in UNSETTLED for each in known) and nodes.keys() >= set(own)
 
     # -- internals -----------------------------------------------------------------------------------------------------
@@ -337,12 +381,60 @@ class Distribution(CubeSource):
         declared = self._query_cubes_declared.get(name.partition("/")[0])
         return declared is not None and bool(declared.cubes)
 
+    def _is_placed(self, name: str) -> bool:
+        """Return whether a cube is the query cube or the data cube over a placed table."""
+        return isinstance(self._query_cubes.get(name.partition("/")[0]), PlacedCube)
+
+    def _create_placed(self, local: Cube) -> PlacedCube:
+        assert self._messengers is not None, "the start reports it"
+        return PlacedCube(
+            local,
+            node=self.node,
+            cluster="",
+            messenger=self._messengers.get(""),
+            store=self.store,
+            limits=self.limits,
+            aggregations=self._aggregations,
+            clock=self._clock,
+            rules=self._rules,
+        )
+
+    def _connect_placed(self, cube: PlacedCube) -> None:
+        """Add a cube over a placed table, and its data cube."""
+        name, own = cube.name, f"{cube.name}/{cube.name}"
+        self._query_cubes[name] = cube
+        self._declared[own] = DataCubeDefinition(name, name, path=(*SECTION, cube.local.model.joins.base.name))
+        self._data_cubes[own] = self._data_cube(own, cube.local)
+        self._data_cubes[own]._followed = self._followed
+        cube.cluster, cube._guard = self._find_cluster(name), self._guard
+        cube._connect(cube.local.database, self._data_cubes.values)
+
+    async def _exchange_placed(self) -> None:
+        """Close the cubes over placed tables that were removed or changed, and open the new ones."""
+        placed = self._placed
+        for name in [*filter(self._is_placed, self._query_cubes)]:
+            own = f"{name}/{name}"
+            if placed.get(name) is not self._query_cubes[name] or placed[name].local is not self._data_cubes[own].cube:
+                for each in (name, own):
+                    await self._close(each)
+                    self._troubles.pop(each, None)
+                del self._query_cubes[name], self._data_cubes[own], self._declared[own]
+        for name in sorted(placed.keys() - self._query_cubes.keys()):
+            self._connect_placed(placed[name])
+            if self.cluster:
+                await self._open(f"{name}/{name}")
+                await self._open(name)
+
     def _find_cluster(self, name: str) -> str:
+        if self._is_placed(name):  # declared query cubes, also of earlier releases, must not see these data cubes
+            return f"{self.cluster}/placement"
         if self._is_private(name):
             return f"{self.cluster}/{self.node}/{name.partition('/')[0]}"
         return (self._declared.get(name) or self._query_cubes_declared[name]).cluster or self.cluster
 
     def _find_messenger(self, name: str) -> Messenger:
+        if self._is_placed(name):
+            return self._query_cubes[name.partition("/")[0]].messenger
         if self._is_private(name):
             self._own_messenger = self._own_messenger or Messenger(MemoryNetwork(transcript_max=0).bus(self.node))
             return self._own_messenger

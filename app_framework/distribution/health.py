@@ -29,7 +29,8 @@ class DistributionHealth(HealthIndicator):
     UNKNOWN while one is not, while the consensus store is not available, or while the database cannot read the members
     of a data cube of this node: a restart would not help, and other queries are answered. OUT_OF_SERVICE when a query
     cube was stopped. DOWN when a cube of this node cannot take part as it is declared. It is also UNKNOWN while answers
-    are marked. A data cube that was stopped, or is refused as a whole, is listed and does not change the state.
+    are marked, and while parts of a placed table have lost a copy. A data cube that was stopped, or is refused as a
+    whole, is listed and does not change the state.
     """
 
     reveals_data = True
@@ -46,6 +47,8 @@ class DistributionHealth(HealthIndicator):
             "dataCubes": {name: _data_cube(cube) for name, cube in distribution.data_cubes.items()},
             "queryCubes": {name: _counts(cube, marks[name]) for name, cube in cubes.items()},
         }
+        if placed := distribution._placed:
+            details["placement"] = {name: cube.copies.describe() for name, cube in placed.items()}
         troubles = [f"{name}: {reason}" for name, reason in sorted(distribution.troubles.items())]
         if distribution.troubles.keys() - distribution.waiting:
             return Health.down("; ".join(troubles), **details)
@@ -57,6 +60,8 @@ class DistributionHealth(HealthIndicator):
         missing = sorted({node for cube in distribution.query_cubes.values() for node in _missing(cube)})
         if missing:
             return Health.unknown(reason=f"not discovered: {', '.join(missing)}", **details)
+        if lost := distribution._list_lost_copies():
+            return Health.unknown(reason=" ".join(lost), **details)
         if marked := [
             f"{n}: {describe_mark(e)}" for n, own in marks.items() for e in own if e.get("reason") != REFUSED
         ]:

@@ -103,6 +103,31 @@ class QueryCubeProperties(ConfigProperties):
     )
 
 
+class PlacementProperties(ConfigProperties):
+    """The nodes that share the rows of a table. Each copies its parts from the source of the table."""
+
+    nodes: list[Annotated[str, Field(min_length=1)]] = Field(
+        min_length=1, max_length=256, description="Names of the nodes that store the rows. Other nodes only answer."
+    )
+    copies: int = Field(default=2, ge=1, description="Number of nodes that store each row.")
+    by: str | tuple[str, ...] = Field(
+        default=(), description="Columns whose hash divides the rows. Default: the key, or all columns without one."
+    )
+
+    @model_validator(mode="after")
+    def _check_nodes(self) -> PlacementProperties:
+        if twice := [name for name in self.nodes if self.nodes.count(name) > 1]:
+            raise ValueError(f"names node {twice[0]!r} twice")
+        if self.copies > len(self.nodes):
+            raise ValueError(f"needs {self.copies} nodes for {self.copies} copies. Add `nodes`, or lower `copies`")
+        return self
+
+    @property
+    def columns(self) -> tuple[str, ...]:
+        """The columns of `by`."""
+        return (self.by,) if isinstance(self.by, str) else self.by
+
+
 class DistributionLimitsProperties(ConfigProperties):
     """Sizes that distributed cubes may reach, and times that they wait for each other."""
 
@@ -180,6 +205,9 @@ class DistributionLimitsProperties(ConfigProperties):
 class DistributionProperties(ConfigProperties, prefix="distribution"):
     """Cubes over several nodes."""
 
+    placement: dict[str, PlacementProperties] = Field(
+        default={}, description="Tables whose rows are divided between nodes, by name. Their cubes answer for all rows."
+    )
     data_cubes: dict[str, DataCubeProperties] = Field(
         default={}, description="Cubes of this node that answer for query cubes, by name."
     )

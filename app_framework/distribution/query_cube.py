@@ -497,10 +497,9 @@ class QueryCube:
 
     async def _start(self) -> None:
         from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
-        from app_framework.distribution.discovery.view import Topology
         from app_framework.distribution.protocol.data_cube_client import QueryCubeContext
 
-        topology = Topology.of(self.name, self.applications, data_overlap=self.data_overlap)
+        topology = self._create_topology()
         # The first federated model loads DuckDB. In a thread, the rest of the node does not wait for it.
         federated_model = (
             self._federated_model(topology)
@@ -544,6 +543,11 @@ class QueryCube:
     async def _end(self) -> None:
         self._runner = None
         await self._running.aclose()
+
+    def _create_topology(self) -> Topology:
+        from app_framework.distribution.discovery.view import Topology
+
+        return Topology.of(self.name, self.applications, data_overlap=self.data_overlap)
 
     def _federated_model(self, topology: Topology) -> FederatedModel:
         from app_framework.distribution.model.federated_model import FederatedModel

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from app_framework.database.errors import ModelProblem
 from app_framework.distribution.discovery.view import Topology
 from app_framework.distribution.model.published_model import list_lookup_tables, own_measures
+from app_framework.distribution.placement.tables import refuse_table
 from app_framework.distribution.protocol.contribution import Contribution, Refusal
 from app_framework.errors import near_matches
 
@@ -24,6 +25,9 @@ def check_query_cube(
 ) -> list[ModelProblem]:
     """Return the lookups of tables that the node lacks, and all that keeps its `own` cubes from being one."""
     problems = [*_check_lookups(declared, [*database.tables] if database else [])]
+    if database is not None:
+        placed = [name for name in sorted(cube._looked_up & database.tables.keys()) if database.tables[name].parts]
+        problems += [refuse_table(name, f"query cube {cube.name!r} looks it up") for name in placed]
     if problems or not own:
         return problems
     topology = Topology.of(cube.name, cube.applications)

@@ -105,6 +105,10 @@ class FeedsAutoConfiguration:
         from app_framework.feeds.declaration_checks import find_missing_keys, problems_of
 
         problems = problems_of(properties.feeds, database.tables, messengers)
+        for name, declared in properties.feeds.items():
+            if reason := database._writer.read_only.get(declared.table):
+                text = f"a feed cannot change table {declared.table!r}: {reason}."
+                problems.append(ModelProblem(("feeds", name, "table"), "READ_ONLY_TABLE", text))
         keyless = [name for name, table in database.tables.items() if not table.key]
         problems += find_missing_keys(properties.feeds, keyless, _list_forwarded(environment))
         if messengers is None:

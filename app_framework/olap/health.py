@@ -35,8 +35,10 @@ class AggregatesEndpoint(Endpoint):
             UnknownCubeError: there is no such cube.
         """
         if request.selector is not None:
-            return EndpointResponse(_shown(self._manager.cube(request.selector)))
-        return EndpointResponse({"cubes": {name: _shown(cube) for name, cube in self._manager.cubes.items()}})
+            return EndpointResponse(_shown(self._manager._find_local(self._manager.cube(request.selector).name)))
+        return EndpointResponse(
+            {"cubes": {name: _shown(self._manager._find_local(name)) for name in self._manager.cubes}}
+        )
 
 
 def _shown(cube: object) -> dict[str, object]:

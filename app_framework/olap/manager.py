@@ -22,10 +22,14 @@ from app_framework.olap.errors import QueryError, QueryProblem, TooLargeError, T
 from app_framework.olap.long_queries import is_long
 
 if TYPE_CHECKING:
+    from app_framework.database import Database
     from app_framework.database.commits.commit_listener import CommitListener
+    from app_framework.database.errors import ModelProblem
     from app_framework.olap.cellset import CellSet
+    from app_framework.olap.cube import Cube
     from app_framework.olap.execution.cellstream import CellStream
     from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
+    from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.model.definition import CubeDefinition
     from app_framework.olap.modeler import ModelChange, Modeler
     from app_framework.olap.query import CubeQuery
@@ -161,13 +165,21 @@ class Manager:
         return False
 
     def _tables_behind(self, cube: str) -> set[str]:
-        """Return the tables of this node that have the data of a cube. A query cube has none."""
-        from app_framework.olap.cube import Cube
+        """Return the tables of this node that have the data of a cube. A declared query cube has none."""
         from app_framework.olap.protected_tables import tables_behind
 
-        found = self.cubes.get(cube)
+        found = self._find_local(cube)
         origins = self._modeler.origins if self._modeler is not None else {}
-        return tables_behind(found.model, origins) if isinstance(found, Cube) else set()
+        return tables_behind(found.model, origins) if found is not None else set()
+
+    def _find_local(self, cube: str) -> Cube | None:
+        """Return the cube over the rows of this node. If its table is placed, another one answers in its name."""
+        from app_framework.olap.cube import Cube
+
+        found = self.cubes.get(cube)
+        if found is None or isinstance(found, Cube):
+            return found
+        return next((each for each in self._modeler.cubes if each.name == cube), None) if self._modeler else None
 
     def _is_distributed(self, cube: str) -> bool:
         """Return whether a cube of this node is a part of a larger one."""
@@ -533,4 +545,12 @@ class CubeSource(ABC):
 
     def about(self, cube: str) -> Mapping[str, object]:
         """Return additions to the description of a cube."""
+        return {}
+
+    def _check_models(self, models: Sequence[CubeModel], database: Database) -> Sequence[ModelProblem]:
+        """Return the reasons why this source cannot work with new cubes of the database."""
+        return ()
+
+    def _take_over(self, cubes: Sequence[Cube]) -> Mapping[str, Queryable]:
+        """Return the cubes that answer instead of some cubes of the database, by name."""
         return {}

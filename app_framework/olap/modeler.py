@@ -101,6 +101,7 @@ class Modeler:
         self.cubes: tuple[Cube, ...] = ()
         self.origins = origins or {}
         self._rules = rules
+        self._database = database
         self._build = partial(
             build_cubes,
             database=database,
@@ -178,7 +179,7 @@ class Modeler:
             *catalog_problems(catalogs, [*(cube.name for cube in definitions), *_names(others)]),
         ]
         before = {cube.name: cube for cube in self.cubes}
-        cubes = self._build(definitions, known=problems, replaced=self.cubes, check=self._rule_problems(others))
+        cubes = self._build(definitions, known=problems, replaced=self.cubes, check=partial(self._check_models, others))
         after = {cube.name: cube for cube in cubes}
         change = ModelChange(
             tuple(name for name in after if name not in before),
@@ -189,7 +190,13 @@ class Modeler:
         for name, cube in before.items():
             if after.get(name) is not cube:
                 cube.close()
-        return build_catalogs(catalogs, [*cubes, *others]), change
+        instead = {name: each for source in self._sources for name, each in source._take_over(cubes).items()}
+        return build_catalogs(catalogs, [*(instead.get(cube.name, cube) for cube in cubes), *others]), change
+
+    def _check_models(self, others: Iterable[Queryable], models: Sequence[CubeModel]) -> list[ModelProblem]:
+        assert self._database is not None, "there are no models without one"
+        problems = [each for source in self._sources for each in source._check_models(models, self._database)]
+        return [*problems, *self._rule_problems(others)(models)]
 
     def _rule_problems(self, others: Iterable[Queryable]) -> CheckModels:
         """Return the function that finds the mistakes in the cube rules for new models."""

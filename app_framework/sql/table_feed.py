@@ -105,6 +105,7 @@ class SqlTableFeed(TableFeed):
                 self._report_trouble(trouble)
                 failures = 0
                 self._complete()
+                self._report_caught_up()
             except Exception as error:
                 if self._is_stopping:
                     return

@@ -98,6 +98,8 @@ class KeyedTableFeed(FieldTableFeed):
 
     async def _follow(self) -> AsyncGenerator[None, None]:
         """Take changes and report silent owners. Yield after each step that succeeds."""
+        if self._must_catch_up:
+            await self._catch_up()
         trouble = ""
         # An earlier failure is also over if no change comes, and no owner is reported as silent.
         quiet = asyncio.get_running_loop().call_later(2 * SILENT_S, self._report_trouble, "")
@@ -113,6 +115,19 @@ class KeyedTableFeed(FieldTableFeed):
                     yield
         finally:
             quiet.cancel()
+
+    async def _catch_up(self) -> None:
+        """Take the changes of all partitions up to now. A table that begins again refuses reads until it has them."""
+        record = await self._tables._look_up(self.source.table)
+        if record.id != self._table_id:
+            self._refuse_reads()
+        elif not self._copying:
+            async with aclosing(self._tables.read_all(record.name, dict(self._read))) as changes:
+                async for each in changes:
+                    await self._take(each)
+                    if self._copying:
+                        break
+        self._report_caught_up()
 
     async def _take(self, changes: Mapping[int, PartitionChanges]) -> None:
         """Commit the changes of some partitions."""

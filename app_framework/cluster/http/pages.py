@@ -10,7 +10,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from app_framework.boot import ApplicationContext
-from app_framework.cluster.http.verdict import describe_cluster, verdict
+from app_framework.cluster.http.verdict import describe_cluster, list_lost_copies, verdict
 from app_framework.cluster.service import ClusterService
 from app_framework.web.access import AccessCheck
 from app_framework.web.pages import json_page, render_page
@@ -39,15 +39,15 @@ def cluster_page_router(context: ApplicationContext, find: Callable[[], ClusterS
     async def show_cluster(request: Request, form: Format = "html") -> Response:
         """Return the page, or its content as JSON."""
         service = find()
-        view, decisions = service.view(), service.decisions()
+        view, decisions, lost = service.view(), service.decisions(), list_lost_copies(service)
         if form == "json":
             entries = [decision.as_json() for decision in decisions]
-            return json_page({**describe_node(context), **describe_cluster(view), "decisions": entries})
+            return json_page({**describe_node(context), **describe_cluster(view, lost), "decisions": entries})
         return render_page(
             TEMPLATES / "cluster.html",
             node=describe_node(context),
             view=view,
-            verdict=verdict(view),
+            verdict=verdict(view, lost),
             place=_PLACES.get(view.place, view.place),
             decisions=decisions[:DECISIONS_SHOWN],
             base_url=str(request.base_url).rstrip("/"),
@@ -69,7 +69,7 @@ class ClusterSection(StudioSection):
     async def items(self, base_url: str) -> Sequence[StudioItem]:
         """Return the link to the page with a summary of the cluster's state."""
         view = self._find().view()
-        return [StudioItem(view.cluster_id or "Cluster", PAGE, verdict(view).summary)]
+        return [StudioItem(view.cluster_id or "Cluster", PAGE, verdict(view, list_lost_copies(self._find())).summary)]
 
     def _list_other_nodes(self, access: AccessCheck) -> Mapping[str, str]:
         if not access.may("GET", "/api/cluster"):

@@ -34,14 +34,14 @@ class Verdict:
         return {"health": self.level, "summary": self.summary}
 
 
-def verdict(view: ClusterView) -> Verdict:
+def verdict(view: ClusterView, lost_copies: Sequence[str] = ()) -> Verdict:
     """Return the summary of a view. It contains only what this node knows."""
     if not view.enabled:
         return Verdict("none", f"{view.node_id} runs without a cluster.")
     if view.state == "PASSIVE":
         why = f": {view.reason}." if view.reason else ". Register its URL at one of the members to add it."
         return Verdict("degraded", f"{view.node_id} is not a member of a cluster{why}")
-    obstacles = _obstacles(view)
+    obstacles = _obstacles(view) + "".join(f"{each} " for each in lost_copies)
     if not view.has_quorum and view.broken_links and view.quorum.holds and not view.reason:
         return Verdict("degraded", f"{obstacles}{view.node_id} reaches no leader, so send changes to another node.")
     if view.is_electing and not view.reason:
@@ -62,9 +62,14 @@ def verdict(view: ClusterView) -> Verdict:
     return Verdict("healthy", f"{everyone} are active. {_leads(view)} {_tolerates(view)}")
 
 
-def describe_cluster(view: ClusterView) -> dict[str, object]:
+def list_lost_copies(service: ClusterService) -> Sequence[str]:
+    """Return a sentence for each placed table with parts that have lost a copy."""
+    return getattr(service, "_list_lost_copies", tuple)()
+
+
+def describe_cluster(view: ClusterView, lost_copies: Sequence[str] = ()) -> dict[str, object]:
     """Return a view as endpoints show it, with its summary and how far this node is behind the leader."""
-    return {**view.as_json(), **verdict(view).as_json(), "lag": view.lag, "elections": view.elections}
+    return {**view.as_json(), **verdict(view, lost_copies).as_json(), "lag": view.lag, "elections": view.elections}
 
 
 def alone(node: str) -> ClusterView:

@@ -66,6 +66,7 @@ class LakeFeed(TableFeed):
 
     async def _run(self) -> None:
         self._complete()
+        self._report_caught_up()
         while self._every_s is not None:
             try:
                 await asyncio.to_thread(self._follow)

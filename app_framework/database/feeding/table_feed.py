@@ -94,6 +94,7 @@ class TableFeed(ABC):
         """Read the position of the last commit, and begin to follow the source."""
         if (parts := self._database.tables[self.table].parts) and not parts.own:
             self._complete()  # this node stores none of the rows
+            self._report_caught_up()
             return
         receipts = await self._database.receipts(self._name).wait()
         if receipts and self._continue(json.loads(receipts[-1].digest)):
@@ -142,6 +143,16 @@ class TableFeed(ABC):
         self.state.is_complete = True
         self._completed.set()
         self._database.allow_reads(self.table)
+
+    @property
+    def _must_catch_up(self) -> bool:
+        """Whether parts of placed tables wait until this table has the changes from before the start."""
+        database = self._database
+        return self.table not in database._caught_up and any(each.parts for each in database.tables.values())
+
+    def _report_caught_up(self) -> None:
+        """Record that the table has everything that its source had at the start."""
+        self._database._caught_up.add(self.table)
 
     def _refuse_reads(self) -> None:
         self._database.refuse_reads(self.table, f"{self.followed} are being copied")

@@ -94,4 +94,4 @@ def hash_files(files: Sequence[SourceFile]) -> str:
 
 
 def _describe(parts: TableParts | None) -> list[object] | None:
-    return parts and [len(parts.layout.nodes), [*parts.own], parts.digest]
+    return [len(parts.layout.nodes), [*parts.own], parts.digest] if parts else None

@@ -41,7 +41,7 @@ class AnswerCheck:
     async def check_applications(self, reads: Reads) -> None:
         """Add the marks for the rows and the joined tables of data cubes."""
         view, known = self.view, self.view.topology.applications
-        for cube in view.refused.values():
+        for cube in (each for each in view.refused.values() if not each.edition):  # others have its parts
             cuboids = reads.get(cube.application, ()) if cube.application in known else _list_shared(cube, reads)
             if cuboids:
                 self._add(await UncountedRows(self.reader, view).mark(cube, _list_filters(cuboids)))

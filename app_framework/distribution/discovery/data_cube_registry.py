@@ -58,6 +58,7 @@ from app_framework.distribution.errors import (
     StaleDeltaError,
     TooManyMembersError,
 )
+from app_framework.distribution.placement.copies import find_faults
 from app_framework.distribution.protocol.contribution import (
     DUPLICATE_MEMBER,
     Announcement,
@@ -230,6 +231,9 @@ class DataCubeRegistry:
 
     def why_not(self, data_cube: str) -> str:
         """Return the reason why a data cube cannot be queried now."""
+        if self.view.topology.gate.placement is not None:
+            faults = "; ".join(f"{node} {why}" for node, why in find_faults(self)[1].items())
+            return faults or "a branch of a placed table must be created on each of its nodes"
         peer, record = self.peers.get(data_cube), self.view.required.get(data_cube)
         if record is not None and record.is_awaited:
             ids = [
@@ -312,6 +316,10 @@ class DataCubeRegistry:
         before, self.announced[id_] = self.announced.get(id_), announcement
         if before is not None and before.trouble and not announcement.trouble:
             self._try_again()
+        if self.view.topology.gate.placement is not None:  # a copy that still loads is told from a dead one
+            self.beacon.hear(id_)
+            if not announcement.state:
+                self._apply(id_, Lost())
         if announcement.state:
             self.beacon.hear(id_)
             self._apply(id_, AnnouncementReceived(announcement.stamp))
@@ -340,6 +348,8 @@ class DataCubeRegistry:
             known = self.view.published.get(id_) or self.announced.get(id_)
             if known is not None and is_over(cubes.get(id_), known.turn):
                 self._leave(cubes[id_].node, cubes[id_].cube)
+        if self.view.topology.gate.placement is not None:  # queries need parts, and no particular node
+            return
         for id_ in required:
             self.peers.setdefault(id_, Peer())
         gone = [id_ for id_, peer in self.peers.items() if peer.phase == "required" and id_ not in required]
@@ -666,7 +676,7 @@ class Admission:
             branch_members: BranchMembers = {}
             for each in together:
                 branch_members |= await self._branch_members(each)
-            records = [self._record(each) for each in together]
+            records = [self._record(each) for each in together if not each.contribution.edition]
             for record in records:
                 if self._has_changed(record):
                     await write_requirement(context.store, context.subjects, context.name, record)
@@ -777,11 +787,12 @@ class Admission:
         except ModelError as error:
             return str(error)
         admitted = [Admitted(each, view.published.get(str(each.contribution.id))) for each in several]
+        required = [each for each in admitted if not each.published.contribution.edition]
         self._registry.show(
             topology=topology,
             federated=federated,
             published={**view.published, **{each.id: each.published for each in admitted}},
-            required={**view.required, **{each.id: self._record(each.published, topology) for each in admitted}},
+            required={**view.required, **{each.id: self._record(each.published, topology) for each in required}},
             branch_members={
                 key: held
                 for key, held in view.branch_members.items()

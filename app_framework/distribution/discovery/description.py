@@ -52,7 +52,9 @@ def _read_node(registry: DataCubeRegistry, view: View, id_: str, now_s: float | 
         peer.phase if peer else "required",
         id_ in view.required,
         known.version if known else None,
-        {each.label: len(known.held(each.name)) for each in view.table(known.application).levels} if known else None,
+        {each.label: len(known.held(each.name)) for each in view.table(known.application).levels}
+        if known and not known.edition
+        else None,
         None if heard_s is None or now_s is None else round(now_s - heard_s, 3),
         peer.refused if peer else None,
     )

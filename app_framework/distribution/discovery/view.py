@@ -16,10 +16,12 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
+from app_framework.distribution.discovery.required_data_cubes import RequirementRecord
 from app_framework.distribution.errors import DataNodeUnavailableError
 from app_framework.distribution.model.common_types import in_common_types
 from app_framework.distribution.model.published_model import PublishedModel
 from app_framework.distribution.model.shared_model import SharedModel
+from app_framework.distribution.placement.routing import PartRoutingTable, Placement
 from app_framework.distribution.protocol.contribution import Contribution, ContributionValidator, DataCubeId, Refusal
 from app_framework.distribution.querying.routing import (
     DistributingLevel,
@@ -32,7 +34,6 @@ from app_framework.distribution.querying.routing import (
 from app_framework.olap.query import MemberError, parse_member
 
 if TYPE_CHECKING:
-    from app_framework.distribution.discovery.required_data_cubes import RequirementRecord
     from app_framework.distribution.model.federated_model import FederatedModel
     from app_framework.distribution.serving.contribution_publisher import Published
     from app_framework.olap.partial.paths import Paths
@@ -137,6 +138,10 @@ class View:
             pinned: the members of the data cubes of which it requests an older version.
             named: the nodes in `version`, and those in `min-version`.
         """
+        if (placement := self.topology.gate.placement) and any(named):
+            return self.route_parts(placement, branch, named)
+        if placement:
+            return self.table(application, branch)
         table = self.table_with(application, branch, pinned) if pinned else self.table(application, branch)
         if not table.overlap or (branch == MASTER and not any(named)):
             return table
@@ -144,6 +149,13 @@ class View:
         groups = [{str(each.id) for each in cubes if branch in each.branches}]
         groups += [{id_ for id_, holder in table.holders.items() if holder.node in nodes} for nodes in named]
         return table.prefer(groups, self.table(application))
+
+    def route_parts(
+        self, placement: Placement, branch: str = MASTER, named: Sequence[Collection[str]] = ()
+    ) -> PartRoutingTable:
+        """Return the routing table of a placed table. A copy without the branch may have lost it with its disk."""
+        cubes = [each for each in self.topology.contributions.values() if branch in (MASTER, *each.branches)]
+        return PartRoutingTable(placement, cubes, {*self.unread, *(str(e.id) for e in cubes if e.behind)}, named)
 
     def branch_of(self, data_cube: str, branch: str) -> str:
         """Return the branch from which a data cube answers. It is master if the data cube does not have the branch."""
@@ -163,6 +175,8 @@ class View:
 
     def table_with(self, application: str, branch: str, other: Mapping[str, MembersByLevel]) -> RoutingTable:
         """Return a routing table in which some data cubes have other members than now, or unknown ones."""
+        if placement := self.topology.gate.placement:
+            return self.route_parts(placement, branch)
         known = self.topology.applications.get(application)
         levels = distributing_levels(known, self.topology.gate.applications[application]) if known else ()
         holders = [
@@ -196,6 +210,9 @@ class View:
     @cached_property
     def undiscovered(self) -> tuple[RequirementRecord, ...]:
         """The required data cubes without a contribution since this query cube started."""
+        if placement := self.topology.gate.placement:  # from the first data cube on, routing finds missing parts
+            nodes = () if self.published else placement.edition.layout.nodes
+            return tuple(RequirementRecord(node, placement.cube, placement.cube, 0, "", 0, None) for node in nodes)
         return tuple(record for record in self.required.values() if record.id not in self.published)
 
     def may_know(self, record: RequirementRecord, name: str) -> bool:

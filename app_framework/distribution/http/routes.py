@@ -80,6 +80,7 @@ class CubeDistribution(TypedDict):
     application: NotRequired[Annotated[str, about("Of a data cube.")]]
     masks: NotRequired[Annotated[dict[str, list[Member]], about("Of a data cube: masked members by level.")]]
     data_cubes: NotRequired[Annotated[list[DataCubeState], about("Of a query cube.")]]
+    placement: NotRequired[Annotated[dict[str, object], about("Over a placed table: the nodes with each part.")]]
     trouble: NotRequired[Annotated[str, about("What prevents it from taking part.")]]
 
 

@@ -86,6 +86,7 @@ class FederatedModel:
         differences: Mapping[str, str] | None = None,
         rules: Iterable[CubeRule] = (),
         inherited: Iterable[MeasureDefinition] = (),
+        inherited_dimensions: Iterable[DimensionDefinition] = (),
         tables: Iterable[Table] = (),
     ) -> FederatedModel:
         """Return the federated model of a query cube. The caller closes it.
@@ -102,6 +103,7 @@ class FederatedModel:
             differences: the names that an application lacks because its data cubes differ, each with the reason.
             rules: the cube rules of the query cube. Mistakes in them are problems of the model.
             inherited: the lookups and Python measures of the data cubes on its node, and those built on them.
+            inherited_dimensions: the dimensions with levels from measures of a cube over a placed table.
             tables: the tables of its node that lookups read, without rows.
 
         Raises:
@@ -112,6 +114,7 @@ class FederatedModel:
         problems: list[ModelProblem] = []
         own = _read(measures or {}, (*path, "measures"), cube.merged, problems)
         cube.own = own_dimensions(dimensions or {}, (*path, "dimensions"), problems)
+        cube.own += inherited_dimensions
         cube.definition()
         database = Database.open(tables=[cube.table, *tables], limits=limits, inline=inline)
         refused = {*(measures or {})} - {each.name for each in own}
@@ -341,10 +344,17 @@ class RowlessCube:
         self._taken.clear()
         for column, kind in self.merged.columns.items():
             self._column(column, kind)
+        dimensions = [self._dimension(each) for each in self.merged.dimensions.values()]
+        for each in self.own:  # only some hierarchies of a dimension may come from measures
+            same = next((i for i, known in enumerate(dimensions) if known.name == each.name), None)
+            if same is None:
+                dimensions.append(each)
+            else:
+                dimensions[same] = replace(each, hierarchies=(*dimensions[same].hierarchies, *each.hierarchies))
         return CubeDefinition(
             self.name,
             ROWS,
-            (*(self._dimension(each) for each in self.merged.dimensions.values()), *self.own),
+            tuple(dimensions),
             (*(self._measure(each) for each in self.merged.measures.values()), *own),
             self.path,
             self.path,

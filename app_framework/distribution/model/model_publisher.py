@@ -51,6 +51,7 @@ from app_framework.olap.model.dimension import (
     place_of,
 )
 from app_framework.olap.model.language import LOOKUP, PYTHON, SIGNS
+from app_framework.olap.model.part_level import PART_HIERARCHY
 from app_framework.olap.model.tree import name_parts
 from app_framework.olap.query import member_json
 
@@ -76,9 +77,15 @@ def outline_of(model: CubeModel, concealment: Concealment | None = None) -> Publ
     concealed = _conceal_merged(model, named)
     if problems := list(_undistributable(model, model.definition, concealed)):
         raise ModelError(problems)
+    concealed = conceal_parts(concealed)
     outline = _ModelPublisher(model, model.definition, concealed).outline()
     merged = (each for each in model.definition.measures if each.name in concealed.measures - named.measures)
     return replace(outline, merged_measures={each.name: _digest(each) for each in merged})
+
+
+def conceal_parts(concealed: Concealed) -> Concealed:
+    """Also conceal the parts of a placed table. Requests filter by them, but models and rows do not show them."""
+    return replace(concealed, hierarchies=concealed.hierarchies | {PART_HIERARCHY})
 
 
 def list_merged_measures(model: CubeModel, outline: PublishedModel) -> list[MeasureDefinition]:

@@ -14,6 +14,7 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import TYPE_CHECKING, Literal, TypeVar
 
 from app_framework.database.model.datatype import DataType
+from app_framework.database.model.parts import Layout
 from app_framework.distribution.discovery.liveness import ContributionVersion
 from app_framework.distribution.errors import InvalidContributionError
 from app_framework.distribution.model.common_types import in_common_types
@@ -24,6 +25,8 @@ from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.query import MemberError, member_json, parse_member
 
 if TYPE_CHECKING:
+    from app_framework.database.model.schema import TableSchema
+    from app_framework.distribution.placement.routing import Placement
     from app_framework.olap.partial.paths import PathLevel, Paths
 
 
@@ -51,6 +54,19 @@ class JoinedTable:
     at_start: str = ""  # a digest of its rows when the cube started; empty if there were none
     changed: Whole = 0  # the last version that changed it since then; 0 for none
     is_large: bool = False  # whether it has too many rows to compare them
+
+
+@dataclass(frozen=True, slots=True)
+class Edition:
+    """Everything that decides the rows in the parts of a placed table. Only parts of one edition fit together."""
+
+    layout: Layout
+    digest: str  # see `TableParts.digest`
+
+    @staticmethod
+    def of(table: TableSchema) -> Edition | None:
+        """Return the edition of a table of this node; None if it is not placed."""
+        return Edition(table.parts.layout, f"{table.name} {table.parts.digest}") if table.parts else None
 
 
 TableRole = Literal["facts", "joined", "local"]
@@ -82,6 +98,7 @@ class Contribution:
     unused_columns: tuple[str, ...] | None = None
     # a version in which its tables had the same rows as in `version`; 0 from releases before 0.5
     unchanged_since: int = field(default=0, compare=False)
+    edition: Edition | None = None  # of a placed table. Its rows are not divided by members, so none are published.
 
     def having(self, members: Mapping[str, Paths], version: int) -> Contribution:
         """Return the same contribution with the members of another version."""
@@ -129,6 +146,7 @@ class Contribution:
             **({} if self.joined is None else {"joined": {path: asdict(each) for path, each in self.joined.items()}}),
             **({"tables": dict(self.tables)} if self.tables else {}),
             **({"unchanged_since": self.unchanged_since} if self.unchanged_since else {}),
+            **({"edition": asdict(self.edition)} if self.edition else {}),
             **({"behind": dict(self.behind)} if self.behind else {}),
             **({} if self.unused_columns is None else {"unused_columns": list(self.unused_columns)}),
         }
@@ -188,6 +206,7 @@ class ContributionDocument:
     behind: Mapping[str, str] = field(default_factory=dict)
     unused_columns: tuple[str, ...] | None = None
     unchanged_since: Whole = 0
+    edition: Edition | None = None
 
     def contribution(self, aggregations: Aggregations) -> Contribution:
         """Return the contribution. Its measures may use only these aggregations.
@@ -209,6 +228,7 @@ class ContributionDocument:
             joined=self.joined,
             tables=self.tables,
             behind=self.behind,
+            edition=self.edition,
             unchanged_since=self.unchanged_since,
             unused_columns=self.unused_columns,
         )
@@ -265,6 +285,7 @@ class ContributionValidator:
     # The listed applications, each with its distributing levels as they are configured.
     applications: Mapping[str, Sequence[str]]
     data_overlap: bool = False  # whether several data cubes may hold the same member of a distributing level
+    placement: Placement | None = None  # if the data cubes hold the parts of a placed table
 
     def refused(self, newcomer: Contribution) -> Refusal | None:
         """Return the refusal of a data cube that does not fit on its own."""
@@ -306,6 +327,8 @@ class ContributionValidator:
         newcomer, known = (replace(each, outline=o) for each, o in zip((newcomer, known), outlines, strict=True))
         if newcomer.application != known.application:
             return self._other_meaning(newcomer, known) or self._case(newcomer, known)
+        if self.placement is not None:
+            return self._other_topology(newcomer, known, required=True)
         return self._other_topology(newcomer, known, required=required) or self._same_rows(newcomer, known)
 
     def _wrong_level(self, newcomer: Contribution, name: str) -> Refusal | None:

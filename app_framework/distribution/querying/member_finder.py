@@ -82,7 +82,7 @@ class _MemberSearch:
 
     def _is_published(self, cube: Contribution) -> bool:
         """Return whether the published paths of a data cube tell its members for this query."""
-        if self.gatherer.registry.is_restricted or not self._is_newest(cube):
+        if self.gatherer.registry.is_restricted or cube.edition or not self._is_newest(cube):
             return False
         if self.table.overlap and not all(map(self._is_newest, self._cubes.values())):
             return False

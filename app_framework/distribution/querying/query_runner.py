@@ -317,6 +317,12 @@ def _list_lookups(plan: QueryPlan) -> frozenset[str]:
 
 
 def _find_all_versions(view: View, usable: frozenset[str]) -> dict[str, int]:
+    if placement := view.topology.gate.placement:
+        routes = view.table(placement.cube).route((), usable)
+        if routes.missing:
+            raise DataNodeUnavailableError([missing_of(each.node, {}) for each in routes.missing])
+        cubes = (view.published[each.id].contribution for each in routes.queried)
+        return {each.id.node: each.version for each in cubes}
     missing = [missing_of(each.contribution.id.node, {}) for id_, each in view.published.items() if id_ not in usable]
     missing += map(missing_record, view.undiscovered)
     if missing:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import struct
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from hashlib import blake2b
 from typing import TYPE_CHECKING
@@ -77,6 +77,7 @@ class Publisher:
         model: the model without its concealed parts.
         database: the database with its rows.
         hidden: the concealed branches.
+        uncompared: the joined tables that are not compared with those of other nodes, beside the local ones.
         limits: the bounds.
 
     Attributes:
@@ -92,6 +93,7 @@ class Publisher:
         database: Database,
         *,
         hidden: frozenset[str] = frozenset(),
+        uncompared: Collection[str] = (),
         limits: DistributionLimits,
     ) -> None:
         self.contribution = contribution
@@ -104,7 +106,7 @@ class Publisher:
         self._left_out: dict[str, Mapping[str, int]] = {}
         self._hidden = hidden
         local = [name for name, role in contribution.tables.items() if role == "local"]
-        self.digests = NodeDigests(database, model, limits.compared_rows_max, local)
+        self.digests = NodeDigests(database, model, limits.compared_rows_max, [*local, *uncompared])
         self._members_max = limits.members_max
         self._changes: deque[_Change] = deque(maxlen=limits.deltas_kept)
         self._changes_since = 0
@@ -180,6 +182,10 @@ class Publisher:
         return min(version, max(before.unchanged_since, *(database.changes(name).last for name in self._tables)))
 
     async def _members(self) -> tuple[int, dict[str, Paths]]:
+        if self.contribution.edition is not None:
+            version = self._database.version
+            self._database.require_complete(self._tables)
+            return version, {}
         try:
             return await self._counts.read()
         except TooLargeError as error:

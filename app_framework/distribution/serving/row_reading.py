@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.errors import NoSuchBranchError, VersionGoneError
 from app_framework.database.versions.branches import MASTER
+from app_framework.distribution.model.model_publisher import conceal_parts
 from app_framework.distribution.protocol.json_documents import Text, Whole, read_json, write_json
 from app_framework.olap.access.hidden_fields import Concealed, drillable
 from app_framework.olap.access.restricted_model import drillable_part
@@ -121,7 +122,7 @@ class DataCubeRowReader:
 
     def _plan(self, query: RowsQuery) -> RowPlan:
         bound = bind(drillable(self._whole, self._concealed), PartialCuboid(where=query.where))
-        shown = drillable_part(self._whole, self._concealed, query.hide, query.closed)
+        shown = drillable_part(self._whole, conceal_parts(self._concealed), query.hide, query.closed)
         plan = plan_rows(shown, Drillthrough(columns=query.columns, limit=query.limit))
         # Only the conditions of the query apply. They already contain the defaults of slicing hierarchies.
         joins = self._tree.needed(bound.joins)

@@ -13,7 +13,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING
 
 from app_framework.client.cube_writes import CubeCommit as CubeCommit
-from app_framework.database.errors import InvalidRowsError, UnknownTableError
+from app_framework.database.errors import InvalidRowsError, ReadOnlyTableError, UnknownTableError
 from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.discovery.view import View, check_discovered
@@ -40,6 +40,7 @@ from app_framework.olap.partial.tree_shapes import read_members
 
 if TYPE_CHECKING:
     from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.placement.routing import Placement
 
 STEP_S = 60.0
 """The time in which a node that sends heartbeats must carry out a step."""
@@ -68,6 +69,8 @@ class CubeWriter:
                 "Cube rules show you only a part of this cube, so you cannot change it.", "FORBIDDEN"
             )
         view = self.registry.view.newest
+        if placement := view.topology.gate.placement:
+            _check_placed(view, placement, write, node)
         targets = self._find_targets(view, write.table, node)
         if write.format is None:
             parts = [_Part(each, write) for each in _pick_by_node(targets).values() if node in (None, each.id.node)]
@@ -115,6 +118,8 @@ class CubeWriter:
                 raise NoOwnerError(f"new rows of the local table {write.table!r}")
             return [_Part(by_node[node], write)]
         divided = [each for each in targets if each.role == "facts" and view.table(each.application).levels]
+        if view.topology.gate.placement is not None:  # each node picks the rows of its parts
+            divided = []
         if node is not None and not divided and len(by_node) > 1:
             raise WriteRefusedError(f"Every node with table {write.table!r} gets its rows. Leave out `node`.")
         parts = [_Part(each, write) for name, each in by_node.items() if all(name != one.id.node for one in divided)]
@@ -204,6 +209,17 @@ class CubeWriter:
                 problems = tuple(replace(each, row=each.row and part.positions[each.row - 1] + 1) for each in problems)
             raise InvalidRowsError(part.write.table, problems)
         return reply
+
+
+def _check_placed(view: View, placement: Placement, write: TableWrite, node: str | None) -> None:
+    """Refuse a write that belongs into a source, or that some nodes of a placed table would miss."""
+    if write.branch == MASTER and write.table in placement.read_only:
+        raise ReadOnlyTableError(write.table, placement.read_only[write.table])
+    if node is not None:
+        raise WriteRefusedError(f"Every node with table {write.table!r} gets its changes. Leave out `node`.")
+    for name in placement.edition.layout.nodes:
+        if placement.name_copy(name) not in view.published:
+            raise WriteUnavailableError(name, "it has not offered its parts yet")
 
 
 def _write_rows(rows: Table) -> bytes:

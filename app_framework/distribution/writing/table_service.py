@@ -18,6 +18,7 @@ from app_framework.database.errors import InvalidRowsError, UnknownTableError
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.model.changes import Change, Insert
 from app_framework.database.model.quoting import names, quote
+from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
 from app_framework.distribution.protocol.data_cube_requests import ANSWERS
 from app_framework.distribution.writing.table_write import MATCHED, TableWrite, WriteReply, read_message, write_message
@@ -81,10 +82,13 @@ class TableService:
         return pieces
 
     async def _commit(self, write: TableWrite, timeout_s: float) -> WriteReply:
+        # Every node gets a write to the branch of a placed table, and keeps the rows of its parts.
+        is_copied = write.branch != MASTER and self.database.tables[write.table].parts
+        submit = self.database._submit_copy if is_copied else self.database.submit_commit
         with ExitStack() as stack:
             is_long = len(write.body) > LONG_BYTES or write.format not in (None, "json", "arrow")
             change = await run_aside(lambda: stack.enter_context(self._read_change(write)), if_long=is_long)
-            commit = await self.database.submit_commit([change], branch=write.branch, timeout_s=timeout_s).wait()
+            commit = await submit([change], branch=write.branch, timeout_s=timeout_s).wait()
         return WriteReply(commit.rows[0], commit.version)
 
     async def _try(self, write: TableWrite, timeout_s: float) -> WriteReply:
@@ -119,7 +123,7 @@ class TableService:
 
     @contextmanager
     def _read_change(self, write: TableWrite) -> Iterator[Change]:
-        table = self.database.tables[write.table]
+        table = self.database.tables[write.table]._of_source
         if write.format is None:
             yield delete_where(table, json.loads(write.body, parse_float=Decimal))
         elif is_row_format(write.format, table.settings):

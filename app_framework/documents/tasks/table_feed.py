@@ -146,6 +146,7 @@ class DocumentTableFeed(FieldTableFeed):
         self._cursors: Mapping[str, int] = {}
         self._seen = EMPTY
         self._database_id = ""
+        self._awaited: dict[str, ChangeVector] = {}  # the changes that each replica had when it was first asked
 
     @property
     @override
@@ -179,12 +180,25 @@ class DocumentTableFeed(FieldTableFeed):
                 try:
                     while await self._take_page():
                         pass
+                    if self._must_catch_up:
+                        await self._compare_with_replicas()
                     self._report_trouble("")
                     failures = 0
                 except Exception as error:
                     failures += 1
                     self._handle(error, failures)
                 await wait_briefly(news, RETRY_S if failures else CHECK_S)
+
+    async def _compare_with_replicas(self) -> None:
+        """Report when the table has the changes of all replicas that answer. That of this node may have missed some."""
+        record = self._databases.record(self.source.database)
+        nodes = [member.node for member in record.members if member.exists]
+        known = await asyncio.gather(*(self._databases._known_on(node, record) for node in nodes))
+        self._awaited = {
+            n: self._awaited.get(n, each) for n, each in zip(nodes, known, strict=True) if each is not None
+        }
+        if all(map(self._seen.covers, self._awaited.values())):
+            self._report_caught_up()
 
     def _handle(self, error: Exception, failures: int) -> None:
         """Record a failure, and begin again if the position is too old."""
@@ -194,7 +208,7 @@ class DocumentTableFeed(FieldTableFeed):
 
     def _begin_again(self) -> None:
         """Copy everything again. The table keeps its rows until the new ones begin to replace them."""
-        self._cursors, self._seen = {}, EMPTY
+        self._cursors, self._seen, self._awaited = {}, EMPTY, {}
 
     async def _take_page(self) -> bool:
         """Commit all changes since the position. Returns whether there were any."""

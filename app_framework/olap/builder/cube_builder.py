@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 from app_framework.database.expressions.parser import Expression, column_text
 from app_framework.database.model.datatype import BIGINT, VARCHAR, DataType
 from app_framework.database.model.model_constraint import FunctionalDependency, ModelConstraint
+from app_framework.database.model.parts import PART
 from app_framework.database.model.schema import Column, Reference, TableSchema
 from app_framework.errors import near_matches
 from app_framework.olap.calendars.membership import CalendarFinder
@@ -49,6 +50,7 @@ from app_framework.olap.model.dimension import (
 )
 from app_framework.olap.model.expressions import ExpressionReader, RowReader, RowValue
 from app_framework.olap.model.language import SIGNS
+from app_framework.olap.model.part_level import add_part_level
 from app_framework.olap.model.tree import Tree, find_owner
 from app_framework.olap.query import Member, MemberError, member_fits, parse_member
 
@@ -104,7 +106,8 @@ class ModelBuilder:
                 self._reader.add(cube.path, "DUPLICATE_CUBE", text, of_key=True)
             names.add(cube.name)
             if table := self._database.tables.get(cube.base):
-                whole = derive_cube(cube, table, self._database.references) if cube.auto else cube
+                whole = derive_cube(cube, table._of_source, self._database.references) if cube.auto else cube
+                whole = add_part_level(whole) if table.parts else whole
                 rows, trees = self._with_trees(whole, self._rows_of(table))
                 built.append(_CubeBuilder(whole, self._database, self._aggregations, self._reader, rows, trees).build())
             else:
@@ -284,6 +287,8 @@ class _CubeBuilder:
 
     def _check_names(self) -> None:
         levels = {level.name: level.path for level in self.cube.levels}
+        if self.database.tables[self.cube.base].parts:
+            del levels[PART]
         measures = {measure.name: measure.path[:-1] for measure in self.cube.measures}
         self._refuse_same(levels, measures)
         for name, path in [*levels.items(), *measures.items()]:

@@ -258,6 +258,7 @@ class Cube(Described):
     measures: list[Measure]
     application: NotRequired[Annotated[str, about("Of a data cube.")]]
     state: NotRequired[Annotated[str, about("Of a data cube: `joined` or `stopped`.")]]
+    placement: NotRequired[Annotated[dict[str, Any], about("Over a placed table: the nodes with each part.")]]
     applications: NotRequired[
         Annotated[
             list[dict[str, Any]],

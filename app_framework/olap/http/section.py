@@ -77,13 +77,16 @@ def _cube_item(name: str, cube: Mapping[str, Any], base_url: str, url: str) -> S
     others = list(_data_cubes(cube))
     counts = f"{_count(len(dimensions), 'dimension')} · {_count(len(measures), 'measure')}"
     away = [node for application in cube.get("applications", ()) for node in _away(application)]
+    warning = f"Away now: {', '.join(away)}" if away else ""
+    if "placement" in cube:
+        warning = cube["placement"].get("warning", "")
     return StudioItem(
         name=name,
         url=url,
         text=" · ".join([counts, *_part(cube)]),
         summary=str(cube.get("description") or counts),
         caption=str(cube.get("caption") or name),
-        warning=f"Away now: {', '.join(away)}" if away else "",
+        warning=warning,
         folded="Data cubes of this node" if cube.get("kind") == "data cube" else "",
         parts={"Dimensions": dimensions, "Measures": measures, **({"Data cubes": others} if others else {})},
         example=_example(name, list(_levels(cube)), measures, base_url),
@@ -94,6 +97,8 @@ def _part(cube: Mapping[str, Any]) -> Iterator[str]:
     """Yield the role of a cube in distributed cubes, such as ``data cube of flights, joined``."""
     if cube.get("kind") == "data cube":
         yield f"data cube of {cube['application']}, {cube['state']}"
+    elif placement := cube.get("placement"):
+        yield f"{placement['table']} in {_count(len(placement['parts']), 'part')}"
     elif cube.get("kind") == "query cube":
         yield f"query cube of {', '.join(str(each['name']) for each in cube['applications'])}, {cube['state']}"
 

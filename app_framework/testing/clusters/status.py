@@ -33,7 +33,12 @@ def read_status(context: ApplicationContext) -> NodeStatus:
             known = [f"{data.node}/{data.cube}" for data in each.nodes if data.state in ("active", "refused")]
             query_cubes += [(name, each.cluster, [*each.applications], known)] if each.state == "started" else []
     members = [each.id for each in node.view().nodes if each.status == "ACTIVE"]
-    waiting = [*_membership_work(context, node), *_table_work(context), *_document_work(context)]
+    waiting = [
+        *_membership_work(context, node),
+        *_table_work(context),
+        *_document_work(context),
+        *_placement_work(context, members),
+    ]
     return NodeStatus(node.led_term(), members, waiting, data_cubes, query_cubes, bool(node._links().unreliable))
 
 
@@ -83,6 +88,16 @@ def _table_work(context: ApplicationContext) -> Iterator[str]:
         is_placed = all(each.owner[0] == each.nodes[0] for each in record.partitions)
         if record.moving or not is_placed or record.placed(nodes) != record or not tables._owned.is_serving(record):
             yield f"waits for the copies of table {name!r}"
+
+
+def _placement_work(context: ApplicationContext, members: Sequence[str]) -> Iterator[str]:
+    if (distribution := _component(context, "distribution")) is None:
+        return
+    from app_framework.distribution.placement.copies import ABSENT, LOADING
+
+    for copies in (cube.copies for cube in distribution._placed.values() if cube.state != "stopped"):
+        for node in (node for node in members if copies.faults.get(node) in (ABSENT, LOADING)):
+            yield f"waits for the parts of table {copies.table!r} on {node}"
 
 
 def _document_work(context: ApplicationContext) -> Iterator[str]:

@@ -1,0 +1,144 @@
+"""Chooses one copy of each part of a placed table.
+
+The parts are declared, so an empty one is needed too, and nothing has to be recorded in the consensus store. Only the
+copies of one edition are combined. While nodes restart with another layout or other files, there are several.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence, Set
+from dataclasses import dataclass, field
+
+from typing_extensions import override
+
+from app_framework.distribution.protocol.contribution import Contribution, DataCubeId, Edition
+from app_framework.distribution.querying.routing import (
+    DistributingLevel,
+    Holder,
+    MissingDataCube,
+    NamedFilter,
+    RoutedDataCube,
+    Routing,
+    RoutingTable,
+)
+from app_framework.olap.model.part_level import PART_HIERARCHY, PART_LEVEL
+from app_framework.olap.query import In
+
+_LEVEL = DistributingLevel(PART_LEVEL, PART_HIERARCHY, 0, "part")
+_Choice = Mapping[int, str | None]
+"""The data cube that answers for each part; None if there is none."""
+
+
+@dataclass(frozen=True, eq=False)
+class Placement:
+    """The placed table of a query cube."""
+
+    cube: str  # the name of the query cube, and of its data cubes
+    edition: Edition  # that of this node
+    read_only: Mapping[str, str]  # the tables that only their source changes, each with the reason
+    # The copies that have answered last. Another one may be older by one look, so changing would make totals flicker.
+    chosen: dict[int, str | None] = field(default_factory=dict)
+
+    def name_copy(self, node: str) -> str:
+        """Return the id of the data cube of a node."""
+        return str(DataCubeId(node, self.cube))
+
+
+class PartRoutingTable(RoutingTable):
+    """The copies of all parts, as they are known at one moment.
+
+    Args:
+        placement: the placed table.
+        cubes: the data cubes that have the branch of the query.
+        behind: the ids of those that cannot follow their source.
+        named: groups of nodes that the query names. If one has a part, the other copies are not used.
+    """
+
+    def __init__(
+        self,
+        placement: Placement,
+        cubes: Iterable[Contribution],
+        behind: Set[str],
+        named: Sequence[Collection[str]] = (),
+    ) -> None:
+        self._placement = placement
+        self._behind = behind
+        self._named = named
+        self._editions: dict[str, Edition] = {}
+        holders = []
+        for cube in cubes:
+            if cube.edition is not None and (parts := cube.edition.layout.list_parts(cube.id.node)):
+                self._editions[str(cube.id)] = cube.edition
+                holders.append(Holder(str(cube.id), cube.id.node, {PART_LEVEL: frozenset(parts)}))
+        super().__init__([_LEVEL], holders, overlap=True)
+
+    @override
+    def route(
+        self, where: Sequence[NamedFilter], usable: Set[str], loads: Mapping[str, int] | None = None, turn: int = 0
+    ) -> Routing:
+        edition = self.choose_edition(usable)
+        return self._assign(edition, edition.layout.parts, usable)
+
+    @override
+    def reroute(
+        self, failed: RoutedDataCube, usable: Set[str], loads: Mapping[str, int] | None = None, turn: int = 0
+    ) -> Routing:
+        edition = self._editions[failed.id]
+        parts = [part for part in edition.layout.parts if part in failed.members[PART_LEVEL]]
+        return self._assign(edition, parts, usable - {failed.id})
+
+    def choose_edition(self, usable: Set[str]) -> Edition:
+        """Return the edition that lacks the fewest parts. Nodes that see the same copies choose the same one."""
+        offered = [edition for id_, edition in self._editions.items() if id_ in usable]
+        if len({*offered}) < 2:
+            return offered[0] if offered else self._placement.edition
+        pinned = {self._editions.get(self._placement.name_copy(node)) for nodes in self._named for node in nodes}
+
+        def rank(edition: Edition) -> tuple[bool, float, bool, int, str]:
+            ids = [*self._choose_copies(edition, edition.layout.parts, usable).values()]
+            is_behind = not self._behind.isdisjoint(ids)
+            return edition not in pinned, ids.count(None) / len(ids), is_behind, -offered.count(edition), repr(edition)
+
+        return min({*offered}, key=rank)
+
+    def _list_nodes(self, edition: Edition, part: int) -> Sequence[str]:
+        nodes: Sequence[str] = edition.layout.list_nodes(part)
+        for group in self._named:
+            nodes = [node for node in nodes if node in group] or nodes
+        return nodes
+
+    def _choose_copies(self, edition: Edition, parts: Iterable[int], usable: Set[str]) -> _Choice:
+        def choose(part: int) -> str | None:
+            ids = map(self._placement.name_copy, self._list_nodes(edition, part))
+            able = (id_ for id_ in ids if id_ in usable and self._editions.get(id_) == edition)
+            last = self._placement.chosen.get(part)
+            return min(able, key=lambda id_: (id_ in self._behind, id_ != last), default=None)
+
+        return {part: choose(part) for part in parts}
+
+    def _assign(self, edition: Edition, parts: Iterable[int], usable: Set[str]) -> Routing:
+        choice = self._choose_copies(edition, parts, usable)
+        queried: dict[str, list[int]] = {}
+        missing: dict[str, list[int]] = {}
+        for part, id_ in choice.items():
+            if id_ is not None:
+                queried.setdefault(id_, []).append(part)
+            else:
+                for node in self._list_nodes(edition, part):
+                    missing.setdefault(node, []).append(part)
+        if not missing and not any(self._named):
+            self._placement.chosen.update(choice)
+        return Routing(
+            tuple(
+                RoutedDataCube(
+                    id_,
+                    {PART_LEVEL: frozenset(own)},
+                    ((PART_LEVEL, In(tuple(own))),) if len(own) < edition.layout.copies else (),
+                )
+                for id_, own in sorted(queried.items())
+            ),
+            tuple(
+                MissingDataCube(self._placement.name_copy(node), node, {PART_LEVEL: frozenset(own)})
+                for node, own in sorted(missing.items())
+            ),
+        )

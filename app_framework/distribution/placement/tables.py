@@ -1,0 +1,110 @@
+"""Turns `distribution.placement` into the parts that this node stores, and finds its mistakes."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from hashlib import blake2b
+from typing import TYPE_CHECKING
+
+from typing_extensions import override
+
+from app_framework.database.errors import ModelError, ModelProblem
+from app_framework.database.files.formats import LAKES
+from app_framework.database.model.parts import Layout, TableParts, TablePlacer
+from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table
+from app_framework.errors import near_matches
+
+if TYPE_CHECKING:
+    from app_framework.database.properties import DatabaseProperties, SourceProperties
+    from app_framework.distribution.properties import PlacementProperties
+
+SECTION = ("distribution", "placement")
+
+
+def refuse_table(table: str, reason: str, *keys: str) -> ModelProblem:
+    """Return the problem of a table that cannot be placed."""
+    text = f"table {table!r} cannot be placed: {reason}."
+    return ModelProblem((*SECTION, table, *keys), "NOT_PLACEABLE", text, of_key=not keys)
+
+
+@dataclass(frozen=True)
+class DeclaredPlacement(TablePlacer):
+    """The placement of the configuration, for one node."""
+
+    placement: Mapping[str, PlacementProperties]
+    database: DatabaseProperties
+    node: str
+
+    @override
+    def place(self, tables: Sequence[Table]) -> Sequence[Table]:
+        if problems := [*self.find_problems(tables)]:
+            raise ModelError(problems)
+        return [replace(each, parts=self._find_parts(each)) if each.name in self.placement else each for each in tables]
+
+    def find_problems(self, tables: Sequence[Table]) -> Iterator[ModelProblem]:
+        """Yield the mistakes that can be found without reading rows."""
+        by_name = {table.name: table for table in tables}
+        for name in self.placement:
+            if name in by_name:
+                yield from self._check_table(by_name[name])
+            else:
+                text, near = f"there is no table {name!r}.", near_matches(name, by_name)
+                yield ModelProblem((*SECTION, name), "UNKNOWN_TABLE", text, near, of_key=True)
+        for written in self.database.references:
+            with suppress(ReferenceSyntaxError):  # the database reports it
+                if (target := Reference.parse(written).target) in self.placement:
+                    yield refuse_table(target, f"`{written}` needs all of its rows on every node. Place the facts")
+
+    def _check_table(self, table: Table) -> Iterator[ModelProblem]:
+        followed = self._find_followed(table)
+        if followed is None:
+            if table.source is None:
+                yield refuse_table(
+                    table.name,
+                    "it has no source from which a node could copy it again. Keep its rows in a relational database"
+                    " (`source.sql`) or in a keyed table (`source.table`)",
+                )
+        elif followed.engine:
+            yield refuse_table(table.name, "its engine keeps the rows, so every node answers for all of them already")
+        elif not (key := self._find_key(table)):
+            yield refuse_table(table.name, "it follows its source, so it needs a `key` that keeps each row in its part")
+        elif other := [name for name in self.placement[table.name].columns if name not in key]:
+            yield refuse_table(
+                table.name,
+                f"{other[0]!r} is not in its key ({', '.join(key)}), so a corrected row would move to another part and"
+                " could be counted twice. Remove `by`, or name columns of the key",
+                "by",
+            )
+
+    def _find_parts(self, table: Table) -> TableParts:
+        declared, followed, files = self.placement[table.name], self._find_followed(table), table.source
+        layout = Layout(tuple(sorted(declared.nodes)), declared.copies)
+        by = declared.columns or self._find_key(table)
+        decisive: list[object] = [sorted(by), sorted(table.key)]
+        if files is not None:
+            source = f"its {files.format.title()} table" if files.format in LAKES else f"its {files.format} files"
+            decisive += [files.format, files.where]
+        else:
+            assert followed is not None, "`find_problems` reports it"
+            source = _describe_source(followed)
+            decisive += [source, " ".join(followed.sql.split()), followed.where, followed.rows]
+        digest = blake2b(json.dumps(decisive).encode(), digest_size=12).hexdigest()
+        return TableParts(layout, layout.list_parts(self.node), by, source, followed is not None, digest)
+
+    def _find_followed(self, table: Table) -> SourceProperties | None:
+        declared = self.database.tables.get(table.name)
+        return declared.source if declared and declared.source and declared.source._is_mirrored else None
+
+    def _find_key(self, table: Table) -> tuple[str, ...]:
+        """Return the key. The rows from the list of one document have none, but its id never changes either."""
+        followed = self._find_followed(table)
+        return tuple(table.key) or ((followed.followed_by,) if followed and followed.followed_by else ())
+
+
+def _describe_source(source: SourceProperties) -> str:
+    if source.sql:
+        return f"the relational database of `{f'sql.databases.{source.database}' if source.database else 'sql.url'}`"
+    return f"the documents of {source.documents}" if source.documents else f"the keyed table {source.table!r}"

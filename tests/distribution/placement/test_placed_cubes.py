@@ -1,0 +1,304 @@
+"""Cubes over a placed table answer like those of one node, also while a node is away."""
+
+import sqlite3
+from contextlib import closing
+
+import pytest
+import yaml
+
+from app_framework import Application
+from app_framework.database import Database
+from app_framework.olap import Manager
+from app_framework.testing import NodeStartError
+from app_framework.testing.distribution_helper import UnsettledError
+from tests.docs.conftest import announce
+
+pytestmark = pytest.mark.slow
+
+SHOP = """
+management: {endpoint: {health: {show-details: always}}}
+database:
+  path: cubes.duckdb
+  tables:
+    orders: {key: id}
+schemas:
+  Shop:
+    base: orders
+    cubes:
+      sales:
+        dimensions: {Region: [region], Customer: [customer]}
+        measures: {revenue: {sum: amount}, orders: {count: "*"}}
+distribution:
+  placement:
+    orders: {nodes: [a, b, c], copies: 2}
+"""
+ORDERS = [(n, ["north", "south", ""][n % 3], n % 7, n, f"2025-{n % 12 + 1:02}-05") for n in range(1, 41)]
+TOTAL = [[820, 40]]
+
+
+def write_orders(path, rows=ORDERS):
+    path.write_text("id,region,customer,amount,day\n" + "".join(",".join(map(str, row)) + "\n" for row in rows))
+    return str(path)
+
+
+@pytest.fixture
+def shop(tmp_path):
+    properties = yaml.safe_load(SHOP)
+    properties["database"]["tables"]["orders"]["source"] = {"csv": write_orders(tmp_path / "orders.csv")}
+    return properties
+
+
+@pytest.fixture
+def sql(shop, tmp_path, monkeypatch):
+    announce(tmp_path / "starters", "sql", monkeypatch)
+    with closing(sqlite3.connect(tmp_path / "shop.db", isolation_level=None, check_same_thread=False)) as connection:
+        connection.execute("PRAGMA journal_mode=WAL")
+        connection.execute("CREATE TABLE orders (id INT PRIMARY KEY, region TEXT, customer INT, amount INT, day TEXT)")
+        connection.executemany("INSERT INTO orders VALUES (?, ?, ?, ?, ?)", ORDERS)
+        shop["sql"] = {"url": f"sqlite:///{tmp_path / 'shop.db'}"}
+        shop["database"]["tables"]["orders"]["source"] = {"sql": "select * from orders", "every": "20s"}
+        yield connection
+
+
+def ask(node, cube="sales", **query):
+    return node.client.post(f"/cubes/{cube}/query", json={"measures": ["revenue", "orders"], **query}).json()
+
+
+def rows(node, cube="sales", **query):
+    answer = ask(node, cube, **query)
+    assert answer.get("partial") is False, answer
+    return answer["rows"]
+
+
+def count_stored(node):
+    return node.run(lambda: node[Database].query("SELECT count(*) FROM orders"))[0][0]
+
+
+def summarize(node):
+    return node.client.get("/api/cluster").json()["summary"]
+
+
+RICH = """
+caption: Our sales
+aggregates: [[region]]
+dimensions:
+  Region: [region]
+  Customer: [customer]
+  Order: [id]
+  Date: {date: day, levels: [year, month]}
+  Frequency: {levels: {orders_made: {per: [customer], of: orders}}}
+measures:
+  target: {lookup: targets.goal, by: {region: region}}
+  revenue: {sum: amount}
+  orders: {count: "*"}
+  buyers: {count_distinct: customer}
+  middle: {median: amount}
+  reached: {formula: revenue / target}
+  to_date: {cumulative: revenue, level: month}
+"""
+
+
+def test_a_placed_cube_equals_the_cube_over_the_whole_table(distribution, shop, tmp_path):
+    (tmp_path / "targets.csv").write_text("region,goal\nnorth,100\nsouth,200\n")
+    tables = shop["database"]["tables"]
+    del tables["orders"]["key"]
+    tables |= {"whole": tables["orders"], "targets": {"key": "region", "source": {"csv": f"{tmp_path}/targets.csv"}}}
+    cube = yaml.safe_load(RICH)
+    shop["schemas"] = {
+        "Shop": {"base": "orders", "cubes": {"sales": cube, "derived": {"auto": True}}},
+        "One": {"base": "whole", "cubes": {"one": cube}},
+    }
+    shop["distribution"]["limits"] = {"members": 5}
+    a, b, c, d = distribution.cluster(Application("shop"), nodes=4, properties=shop)
+    assert sum(map(count_stored, (a, b, c))) == 80
+    assert count_stored(d) == 0
+
+    def read(cube):
+        described = d.client.get(f"/cubes/{cube}").json()
+        cell = d.client.post(f"/cubes/{cube}/drillthrough", json={"coordinates": {"region": "north"}}).json()
+        return [
+            [described["caption"], *(each["name"] for each in described["dimensions"] + described["measures"])],
+            rows(d, cube, measures=["revenue", "buyers", "middle", "reached"], levels=["region"], totals="grand"),
+            rows(d, cube, measures=["to_date"], levels=["year", "month"]),
+            rows(d, cube, levels=["orders_made"]),
+            rows(d, cube, levels=["id"], order=[{"by": "revenue", "descending": True}], limit=3),
+            d.run(d[Manager].members(cube, "id")),
+            (cell["columns"], sorted(cell["rows"])),
+        ]
+
+    expected = read("one")
+    assert read("sales") == expected
+    assert "#part" not in d.client.get("/cubes").text
+    assert ask(d, levels=["#part"])["code"] == "UNKNOWN_LEVEL"
+    distribution.kill(b)
+    assert read("sales") == expected
+
+    distribution.advance("5s")
+    warning = "Table 'orders' has 1 of 2 copies of parts 1, 2: b does not answer."
+    assert warning in summarize(a)
+    assert warning in a.client.get("/actuator/health").text
+    for page in ("/studio", "/studio/cluster"):
+        assert "1 of 2 copies of parts 1, 2" in a.client.get(page, follow_redirects=True).text
+
+    distribution.kill(c)
+    assert "node 'b' for part 2; node 'c' for part 2" in ask(d)["detail"]
+    partial = ask(d, unavailable="partial")
+    assert (partial["partial"], partial["rows"][0][1]) == (True, count_stored(a))
+
+
+def test_an_old_disk_is_not_used_before_it_has_caught_up(distribution, shop, sql):
+    a, b, c = distribution.cluster(Application("shop"), properties=shop)
+    assert rows(a) == TOTAL
+    old = distribution.snapshot(b)
+    sql.execute("UPDATE orders SET amount = 1, region = 'west'")
+    distribution.advance("21s")
+    assert rows(a, levels=["region"]) == [["west", 40, 40]]
+
+    sql.execute("UPDATE orders SET amount = 'unreadable'")
+    distribution.restore(b, old)
+    with pytest.raises(UnsettledError, match="waits for the parts of table 'orders' on b"):
+        distribution.restart(b)
+    assert "a cannot follow the source; b has not caught up with the source yet" in summarize(a)
+    answer = ask(b)
+    assert (answer["rows"], {each["reason"] for each in answer["missing"]}) == ([[40, 40]], {"behind"})
+
+    sql.execute("UPDATE orders SET amount = 2")
+    distribution.until(lambda: "copies" not in summarize(a))
+    assert rows(a) == rows(b) == rows(c) == [[80, 40]]
+
+
+def test_queries_stay_with_a_healthy_copy(distribution, shop, sql):
+    a, b, _ = distribution.cluster(Application("shop"), properties=shop)
+    assert [*ask(a)["versions"]] == ["a", "b", "c"]
+    distribution.kill(b)
+    assert rows(a, limit=1) == TOTAL
+    distribution.restart(b)
+    assert [[*ask(a, limit=n)["versions"]] for n in range(1, 5)] == [["a", "c"]] * 4
+
+
+def test_copies_of_other_files_are_not_combined(distribution, shop, tmp_path):
+    def reading(path):
+        return {"database.tables.orders.source.csv": path}
+
+    same, other = write_orders(tmp_path / "same.csv"), write_orders(tmp_path / "other.csv", ORDERS[:20])
+    nodes = {"a": {}, "b": reading(same), "c": reading(other)}
+    a, b, c = distribution.cluster(Application("shop"), nodes, properties=shop)
+    assert rows(a) == rows(c) == TOTAL
+    assert "c has loaded other files" in summarize(c)
+    distribution.kill(b)
+    assert ask(a, limit=1)["code"] == ask(c, limit=1)["code"] == "SERVICE_UNAVAILABLE"
+
+
+def test_an_empty_part_is_needed_too(distribution, shop, sql):
+    sql.execute("DELETE FROM orders")
+    shop["distribution"]["placement"]["orders"]["copies"] = 1
+    a, b, _ = distribution.cluster(Application("shop"), properties=shop)
+    distribution.kill(b)
+    assert "node 'b' for part 2" in ask(a)["detail"]
+
+
+@pytest.mark.parametrize("kind", ["documents", "table"])
+def test_documents_and_entries_outlive_a_node(distribution, shop, kind):
+    columns = {"region": "varchar", "customer": "int", "amount": "int"}
+    source = {kind: "Shop/Orders" if kind == "documents" else "entries"}
+    shop["database"]["tables"]["orders"] = {"columns": columns, "source": source}
+    shop |= {"tables": {"entries": {"partitions": 4}}, "documents": {"databases": {"Shop": {"replication-factor": 3}}}}
+    a, b, c = distribution.cluster(Application("shop"), properties=shop)
+
+    def write(amount):
+        for n in range(9):
+            path, body = f"/tables/entries/entries/{n}", {"value": {"amount": amount}}
+            if kind == "documents":
+                path, body = f"/databases/Shop/docs/{n}", {"amount": amount, "@metadata": {"@collection": "Orders"}}
+            distribution.until(lambda path=path, body=body: a.client.put(path, json=body).is_success)
+        distribution.advance("7s")
+        assert rows(a) == [[9 * amount, 9]]
+
+    write(1)
+    assert sum(map(count_stored, (a, b, c))) == 18
+    distribution.kill(b)
+    write(2)
+    distribution.restart(b)
+    assert (rows(b), [*ask(b)["versions"]]) == ([[18, 9]], ["a", "b", "c"])
+
+
+def test_a_lake_table_is_followed_in_parts(distribution, shop, tmp_path):
+    import pyarrow as pa
+    from deltalake import write_deltalake
+
+    def append(orders):
+        columns = dict(zip(("id", "region", "customer", "amount"), zip(*orders, strict=True), strict=False))
+        write_deltalake(tmp_path / "lake", pa.table(columns), mode="append")
+
+    append(ORDERS[:10])
+    shop["database"]["tables"]["orders"]["source"] = {"delta": str(tmp_path / "lake"), "every": "10s"}
+    nodes = distribution.cluster(Application("shop"), properties=shop)
+    assert rows(nodes[0]) == [[55, 10]]
+    append(ORDERS[10:])
+    distribution.advance("11s")
+    assert (rows(nodes[0]), sum(map(count_stored, nodes))) == (TOTAL, 80)
+
+
+def test_only_branches_are_written_directly(distribution, shop):
+    a, b, c = distribution.cluster(Application("shop"), properties=shop)
+    changed = [{"id": n, "amount": 0} for n in range(2, 43)]
+    for path in ("/cubes/sales/tables/orders", "/database/tables/orders"):
+        for end, body in (("rows", changed), ("delete", {"where": {"id": 1}})):
+            assert "Write to its source: its csv files" in a.client.post(f"{path}/{end}", json=body).json()["detail"]
+
+    a.client.post("/database/branches", json={"name": "plan"}).raise_for_status()
+    assert "must be created on each" in ask(a, branch="plan")["detail"]
+    for node in (b, c):
+        node.client.post("/database/branches", json={"name": "plan"}).raise_for_status()
+    assert a.client.post("/database/tables/orders/rows?branch=plan", json=changed).status_code == 409
+    assert a.client.post("/cubes/sales/tables/orders/rows?branch=plan", json=changed).json()["rows"] == 41
+    assert "Write to its source" in a.client.post("/database/branches/plan/fast-forward", json={}).text
+    distribution.kill(c)
+    assert (rows(a, branch="plan"), rows(a)) == ([[1, 42]], TOTAL)
+
+
+def test_cube_rules_and_changes_of_the_model_apply(distribution, shop):
+    users = {"nora": {"password": "a long password", "roles": "reader", "groups": ["north"]}}
+    rules = [{"cube": "sales", "groups": ["north"], "where": {"region": ["north"]}, "hide": ["customer"]}]
+    shop["security"] = {"users": users, "cube-rules": rules}
+    nodes = distribution.cluster(Application("shop"), properties=shop)
+    a = nodes[0]
+    a.client.auth = ("nora", "a long password")
+    assert rows(a) == [[273, 13]]
+    cell = a.client.post("/cubes/sales/drillthrough", json={}).json()
+    assert (len(cell["rows"]), [each["name"] for each in cell["columns"]]) == (13, ["region", "amount"])
+
+    shop["schemas"]["Shop"]["cubes"]["sales"]["measures"]["largest"] = {"max": "amount"}
+    for node in nodes:
+        node.run(node[Manager].apply(shop["schemas"]))
+    distribution.advance("2s")
+    assert rows(a, measures=["largest"]) == [[39]]
+
+
+def test_a_cube_that_is_added_later_answers_for_all_rows(distribution, shop):
+    nodes = distribution.cluster(Application("shop"), properties=shop)
+    cubes = shop["schemas"]["Shop"]["cubes"]
+    cubes["later"] = cubes.pop("sales")
+    for node in nodes:
+        node.run(node[Manager].apply(shop["schemas"]))
+    distribution.advance("2s")
+    assert (rows(nodes[0], "later"), ask(nodes[0])["code"]) == (TOTAL, "UNKNOWN_CUBE")
+
+
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        ("distribution.placement.orders.copies: 4", "needs 4 nodes"),
+        ("distribution.placement.orders.by: region", "'region' is not in its key"),
+        ("distribution.placement.order: {nodes: [a, b]}", "there is no table 'order'"),
+        ("{database.tables.t.columns.x: int, distribution.placement.t.nodes: [a, b]}", "source.sql"),
+        ("{database.tables.t.columns.x: int, database.references: [t.x -> orders.id]}", "all of its rows on every"),
+        ("schemas.Shop.cubes.sales.measures.m: {lookup: orders.amount, by: {customer: id}}", "looks it up"),
+        ("distribution.query-cubes.all.cubes: [sales]", "cannot be a part of a query cube"),
+        ("feeds.new: {table: orders, subject: new}", "a feed cannot change table 'orders'"),
+    ],
+)
+def test_a_placement_that_cannot_work_is_refused_at_the_start(distribution, shop, sql, change, message):
+    with pytest.raises(NodeStartError) as refused:
+        distribution.cluster(Application("shop"), {"a": yaml.safe_load(change)}, properties=shop)
+    assert message in " ".join(str(refused.value).split())
