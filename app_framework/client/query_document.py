@@ -81,7 +81,7 @@ def query_document(
         if not isinstance(where, Mapping):
             raise TypeError(f"`where` maps levels to members, such as {{'month': 3}}, and is not {where!r}")
         document["where"] = json_value(where)
-    if terms := _terms(order):
+    if terms := read_order(order):
         document["order"] = terms
     for name, value in more.items():
         if value is not None:
@@ -173,7 +173,8 @@ def _refuse(value: object, reason: str = "") -> NoReturn:
     raise TypeError(f"a request cannot contain {shown}" + (f": {reason}" if reason else ""))
 
 
-def _terms(order: Order) -> list[dict[str, Any]]:
+def read_order(order: Order) -> list[dict[str, Any]]:
+    """Return an order in the long form of a query."""
     given = [order] if isinstance(order, str | Mapping) else order
     return [
         {"by": each.removeprefix("-"), "descending": each.startswith("-")} if isinstance(each, str) else dict(each)

@@ -16,6 +16,7 @@ from decimal import Decimal
 from functools import cached_property
 from importlib.util import find_spec
 from io import BytesIO
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NoReturn, Self
 
 from app_framework._internal import json_text
@@ -266,12 +267,16 @@ class Followers:
             await self.queries.close()
 
 
-async def _convert_cells(cells: CellSet) -> Answer:
-    def convert() -> Answer:
-        document = cells.to_dict() | {"missing": to_json_value(cells.missing, Decimal) if cells.partial else ()}
-        return Answer._of_values(document, _convert_rows(cells.rows, [each.type for each in cells.columns]))
+def to_answer(cells: CellSet) -> Answer:
+    """Return cells as the answer that a client reads from their JSON."""
+    document = cells.to_dict()
+    if cells.partial:
+        document["missing"] = to_json_value(cells.missing, Decimal)
+    return Answer._of_values(document, _convert_rows(cells.rows, [each.type for each in cells.columns]))
 
-    return convert() if len(cells) <= ROWS_IN_LOOP_MAX else await asyncio.to_thread(convert)
+
+async def _convert_cells(cells: CellSet) -> Answer:
+    return to_answer(cells) if len(cells) <= ROWS_IN_LOOP_MAX else await asyncio.to_thread(to_answer, cells)
 
 
 def _convert_row_set(rows: RowSet) -> CellRows:
@@ -286,14 +291,14 @@ def _convert_rows(rows: Sequence[Sequence[Any]], types: Sequence[str]) -> Iterab
         at
         for at, kind in enumerate(types)
         if not kind.startswith(_UNCHANGED)
-        and not (kind == "double" and math.isfinite(sum([row[at] or 0.0 for row in rows])))
+        and not (kind == "double" and math.isfinite(sum(filter(None, map(itemgetter(at), rows)))))
     ]
     if not changed or not rows:
         return rows
     columns: list[Iterable[Any]] = [*zip(*rows, strict=True)]
     for at in changed:
         if types[at] == "date":
-            texts = {day: to_json_value(day) for day in set(columns[at])}
+            texts = {day: day and day.isoformat() for day in set(columns[at])}
             columns[at] = map(texts.__getitem__, columns[at])
         else:
             columns[at] = map(to_json_value, columns[at])

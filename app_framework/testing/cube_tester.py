@@ -165,9 +165,11 @@ class CubeTester(Asking):
         """The versions of the data that can be queried, the newest last."""
         return self.database.versions
 
-    def add(self, table: str, rows: Rows, *, branch: str = MASTER) -> Commit:
+    def insert(self, table: str, rows: Rows, *, branch: str = MASTER) -> Commit:
         """Insert rows into a table in one commit. If the table has a key, a row replaces the one with the same key."""
         return self.commit([Insert(table, row_list(rows))], branch=branch)
+
+    add = insert
 
     def delete(self, table: str, where: Mapping[str, object] | None = None, *, branch: str = MASTER) -> Commit:
         """Delete the rows of a table that match all filters in one commit. Without filters, all rows are deleted."""

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from itertools import takewhile
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
+from app_framework.client.query_document import Names
 from app_framework.database.database import Database
 from app_framework.database.model.changes import Change, Commit
 from app_framework.database.versions.branches import MASTER
@@ -24,7 +25,7 @@ from app_framework.messaging.memory import MemoryNetwork, TranscriptEntry
 from app_framework.olap.cube import Cube
 from app_framework.olap.model.definition import CubeDefinition
 from app_framework.olap.query import CubeQuery
-from app_framework.testing.results import Asking, CubeResult
+from app_framework.testing.results import Asking, CubeResult, build_query
 from app_framework.testing.rows import Rows, row_list
 from app_framework.testing.simulated_node import NodeIsDownError, SimulatedNode
 
@@ -173,9 +174,11 @@ class DataNode(DistributedNode[DataCube]):
         """Mask some members and unmask others in one step."""
         return self._wait(self.distributed.roll_over(level, mask=mask, unmask=unmask))
 
-    def add(self, table: str, rows: Rows, *, branch: str = MASTER, wait: bool = True) -> Commit:
+    def insert(self, table: str, rows: Rows, *, branch: str = MASTER, wait: bool = True) -> Commit:
         """Insert rows into a table, see `DistributionTestHelper.commit`."""
         return self._helper.commit(self, table, rows, branch=branch, wait=wait)
+
+    add = insert
 
     def delete(
         self, table: str, where: Mapping[str, object] | None = None, *, branch: str = MASTER, wait: bool = True
@@ -264,20 +267,22 @@ class QueryNode(DistributedNode[QueryCube]):
 
     def plan(
         self,
-        measures: Sequence[str],
-        levels: Sequence[str] = (),
+        measures: Names,
+        levels: Names = (),
         where: Mapping[str, object] | None = None,
         **more: Any,
     ) -> Plan:
         """Return the nodes that get a query, with their members and the cost."""
         return Plan(self.explain(measures, levels, where, **more))
 
-    def add(self, table: str, rows: Rows, *, node: DataNode | str | None = None, branch: str = MASTER) -> CubeCommit:
+    def insert(self, table: str, rows: Rows, *, node: DataNode | str | None = None, branch: str = MASTER) -> CubeCommit:
         """Insert rows on the nodes where they belong, see `QueryCube.insert`."""
         name = None if node is None else str(node)
         done = self._wait(self.distributed.insert(table, row_list(rows), node=name, branch=branch))
         self._helper.run_ready()
         return done
+
+    add = insert
 
     def delete(
         self,
@@ -295,8 +300,8 @@ class QueryNode(DistributedNode[QueryCube]):
 
     def begin(
         self,
-        measures: Sequence[str],
-        levels: Sequence[str] = (),
+        measures: Names,
+        levels: Names = (),
         where: Mapping[str, object] | None = None,
         **more: Any,
     ) -> RunningQuestion:
@@ -304,7 +309,7 @@ class QueryNode(DistributedNode[QueryCube]):
 
         Messages that are held or delayed on the network can keep the query from being answered.
         """
-        return self._begin(CubeQuery(measures, levels, where or {}, **more))
+        return self._begin(build_query(measures, levels, where, more))
 
     def _begin(self, query: CubeQuery) -> RunningQuestion:
         self._helper.note_question(self)

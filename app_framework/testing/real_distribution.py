@@ -374,9 +374,11 @@ class RealQueryNode(RealNode, QueryNode):
         """Refuse, because the network is not recorded."""
         raise NotOnRealNodesError("recording the traffic of a query")
 
-    def add(self, table: str, rows: Rows, *, node: DataNode | str | None = None, branch: str = MASTER) -> NoReturn:
+    def insert(self, table: str, rows: Rows, *, node: DataNode | str | None = None, branch: str = MASTER) -> NoReturn:
         """Refuse, because the test could not keep its copy of each node's rows. Nodes of `cluster` accept writes."""
         raise NotOnRealNodesError("writing through a query node")
+
+    add = insert
 
     def delete(
         self,

@@ -9,16 +9,18 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Coroutine, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date
 from typing import Any, TypedDict, TypeVar, Unpack
 
+from app_framework.client.query_document import Names, json_value, names, read_order
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import did_you_mean, near_matches
 from app_framework.olap.cellset import CellColumn, CellSet, same_value
 from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
 from app_framework.olap.manager import Queryable
+from app_framework.olap.node_cubes import to_answer
 from app_framework.olap.query import CubeQuery, Order, Top, Totals, Unavailable
 
 DIFFERENCES_SHOWN_MAX = 20
@@ -141,6 +143,18 @@ class CubeResult:
             KeyError: if there is no column with this name.
         """
         return self.cells.column(name)
+
+    def to_dicts(self) -> list[dict[str, Any]]:
+        """Return each row as a dictionary, as `Answer.to_dicts` does."""
+        return to_answer(self.cells).to_dicts()
+
+    def to_objects(self, kind: Callable[..., T]) -> list[T]:
+        """Return each row as a dataclass or pydantic model, as `Answer.to_objects` does."""
+        return to_answer(self.cells).to_objects(kind)
+
+    def __getitem__(self, index: int | str) -> Any:
+        """Return a row by its number, or the values of a column by its name."""
+        return self.column(index) if isinstance(index, str) else self.rows[index]
 
     def cell(
         self, coordinates: Mapping[str, object] | None = None, /, *, measure: str | None = None, **levels: object
@@ -392,7 +406,13 @@ class More(TypedDict, total=False):
     """Further arguments of a query beside measures, levels and filters, as in `CubeQuery`."""
 
     totals: Totals
-    order: Sequence[Order | Mapping[str, object]]
+    order: str | Mapping[str, object] | Sequence[str | Order | Mapping[str, object]]
+    having: Mapping[str, object]
+    any: Sequence[Mapping[str, object]]
+    define: Mapping[str, object]
+    all_members: Names
+    time_zone: str | None
+    min_version: Mapping[str, int]
     top: Top | Mapping[str, object] | None
     limit: int | None
     offset: int
@@ -400,6 +420,22 @@ class More(TypedDict, total=False):
     version: int | Mapping[str, int] | None
     timeout: float | str
     unavailable: Unavailable
+
+
+def build_query(
+    measures: Names, levels: Names, where: Mapping[str, object] | None, more: Mapping[str, Any]
+) -> CubeQuery:
+    """Return a query whose arguments may have the short spellings of the client, such as ``order="-revenue"``."""
+    fields = {name: value for name, value in more.items() if value is not None}
+    order = fields.get("order", ())
+    terms = [order] if isinstance(order, str | Mapping) else order
+    fields["order"] = [read_order(each)[0] if isinstance(each, str) else each for each in terms]
+    fields["all_members"] = names(fields.get("all_members", ()))
+    filters = {
+        name: json_value(each) if isinstance(each, range | set | frozenset) or hasattr(each, "__array__") else each
+        for name, each in (where or {}).items()
+    }
+    return CubeQuery(names(measures), names(levels), filters, **fields)
 
 
 @dataclass(frozen=True, slots=True)
@@ -442,13 +478,13 @@ class Asking(ABC):
 
     def query(
         self,
-        measures: Sequence[str],
-        levels: Sequence[str] = (),
+        measures: Names,
+        levels: Names = (),
         where: Mapping[str, object] | None = None,
         **more: Unpack[More],
     ) -> CubeResult:
-        """Return the answer to a query with the arguments of `CubeQuery`. Errors are raised as in the product."""
-        return self.ask(CubeQuery(measures, levels, where or {}, **more))
+        """Return the answer to a query with the arguments of `Cube.query` or of `CubeQuery`."""
+        return self.ask(build_query(measures, levels, where, more))
 
     def ask(self, query: CubeQuery) -> CubeResult:
         """Return the answer to a query."""
@@ -456,8 +492,8 @@ class Asking(ABC):
 
     def error(
         self,
-        measures: Sequence[str],
-        levels: Sequence[str] = (),
+        measures: Names,
+        levels: Names = (),
         where: Mapping[str, object] | None = None,
         **more: Unpack[More],
     ) -> Exception:
@@ -474,25 +510,25 @@ class Asking(ABC):
 
     def explain(
         self,
-        measures: Sequence[str],
-        levels: Sequence[str] = (),
+        measures: Names,
+        levels: Names = (),
         where: Mapping[str, object] | None = None,
         **more: Unpack[More],
     ) -> dict[str, object]:
         """Return how a query is answered: plan, SQL, nodes, bytes."""
-        return self._explain(CubeQuery(measures, levels, where or {}, **more))
+        return self._explain(build_query(measures, levels, where, more))
 
     def drillthrough(
         self,
         coordinates: Mapping[str, object] | None = None,
-        columns: Sequence[str] = (),
+        columns: Names = (),
         *,
         where: Mapping[str, object] | None = None,
         limit: int | None = None,
         branch: str = MASTER,
     ) -> RowsResult:
         """Return the rows that a cell counts."""
-        request = Drillthrough(coordinates or {}, columns, where or {}, limit, branch)
+        request = Drillthrough(coordinates or {}, names(columns), where or {}, limit, branch)
         return self._drill_through(request)
 
     def members(

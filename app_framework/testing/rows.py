@@ -10,14 +10,16 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime, time
 from decimal import Decimal
+from enum import Enum
 from typing import Any, cast
 from uuid import UUID
 
+from app_framework._internal.row_json import include_index, list_rows
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.rows import ArrowStream
 
-Rows = Iterable[Mapping[str, object]] | ArrowStream
-"""Mappings of columns to values, or a table of pyarrow, polars or pandas."""
+Rows = Iterable[object] | ArrowStream
+"""Mappings, dataclasses or pydantic models, or a table of pyarrow, polars or pandas."""
 
 DECIMAL_WIDTH = 18
 INTEGERS = range(-(2**63), 2**63)
@@ -42,10 +44,13 @@ def row_list(rows: Rows) -> list[Mapping[str, object]]:
     >>> row_list(({"x": n} for n in range(2)))
     [{'x': 0}, {'x': 1}]
     """
+    rows = include_index(rows)
     for method, arguments in (("to_pylist", ()), ("to_dicts", ()), ("to_dict", ("records",))):
         if not isinstance(rows, Mapping) and (read := getattr(rows, method, None)) is not None:
             return cast("list[Mapping[str, object]]", read(*arguments))
-    return list(cast("Iterable[Mapping[str, object]]", rows))
+    return [
+        {name: each.value if isinstance(each, Enum) else each for name, each in row.items()} for row in list_rows(rows)
+    ]
 
 
 def column_types(
