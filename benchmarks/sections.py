@@ -18,6 +18,7 @@ from benchmarks.applications.routes import compare_with_frameworks
 from benchmarks.applications.studio import time_first_page
 from benchmarks.calendar_table import compare_with_sums
 from benchmarks.comparison import Case
+from benchmarks.component_queries import component_queries
 from benchmarks.concurrency import dashboard, kept_answers, many_clients
 from benchmarks.configuration import large_configuration
 from benchmarks.covered import kept_aggregates
@@ -148,6 +149,7 @@ that reads Parquet files, and needs Java 17.""",
             "kept": Comparison(kept_answers),
             "covered": Comparison(covered_queries),
             "cube-rules": Comparison(restricted_queries),
+            "component-query": Comparison(lambda _: component_queries()),
             "answers": Comparison(large_answers, 20),
             "sql": Comparison(sql_over_the_wire),
             "clickhouse": Comparison(lambda _: engine_queries()),
