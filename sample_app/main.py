@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
-from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from datetime import date
-from typing import Annotated, Literal, cast
+from typing import Annotated, Literal
 
 from fastapi import APIRouter, Query
 from pydantic import BaseModel, Field
 
-from app_framework import Application, Autowired, ConfigProperties, component, distribution, on_profile, scheduled
-from app_framework.database import Database, Insert
+from app_framework import Application, Autowired, ConfigProperties, component, scheduled
+from app_framework.client import AsyncCubes
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.messaging import Messages, message, on_message
-from app_framework.olap import CubeQuery, Manager
 
 
 class OpsProperties(ConfigProperties, prefix="ops"):
@@ -42,41 +39,7 @@ class FlightReported(BaseModel, extra="forbid"):
 
     def to_row(self) -> dict[str, object]:
         """Return the flight as a row of the table `flights`."""
-        return self.model_dump() | {"year": self.day.year, "month": self.day.month, "day": self.day.day}
-
-
-class FlightStore(ABC):
-    """The place of the flights. The profile decides which of the two implementations is injected."""
-
-    @abstractmethod
-    async def add(self, flight: FlightReported) -> None:
-        """Add a flight to the cube."""
-
-
-@component(on_profile("!three-nodes"))
-@dataclass
-class LocalFlightStore(FlightStore):
-    """One node has all flights."""
-
-    database: Database
-
-    async def add(self, flight: FlightReported) -> None:
-        """Commit the flight here."""
-        await asyncio.to_thread(self.database.commit, [Insert("flights", [flight.to_row()])])
-
-
-@component(on_profile("three-nodes"))
-@dataclass
-class ClusterFlightStore(FlightStore):
-    """Each node has the flights out of one airport."""
-
-    manager: Manager
-    ops: OpsProperties
-
-    async def add(self, flight: FlightReported) -> None:
-        """Let the query cube send the flight to the node of its origin."""
-        cube = cast("distribution.QueryCube", self.manager.cube(self.ops.cube))
-        await cube.insert("flights", [flight.to_row()])
+        return {**self.model_dump(), "year": self.day.year, "month": self.day.month, "day": self.day.day}
 
 
 @component
@@ -84,9 +47,9 @@ class FlightRecorder:
     """Listens for flights. One node of the cluster gets each message."""
 
     @on_message
-    async def record(self, flight: FlightReported, store: FlightStore) -> FlightReported:
+    async def record(self, flight: FlightReported, cubes: AsyncCubes, ops: OpsProperties) -> FlightReported:
         """Store a flight. The answer tells the sender that it is stored."""
-        await store.add(flight)
+        await cubes[ops.cube].insert("flights", [flight.to_row()])
         return flight
 
 
@@ -113,23 +76,21 @@ class NoFlightsError(UserError):
 class Delays:
     """Answers questions about delays, with the same code on one node and on three."""
 
-    manager: Manager
+    cubes: AsyncCubes
     ops: OpsProperties
 
     async def find_worst_origin(self, **filters: int | str | None) -> OriginReport:
         """Return the airport with the highest average departure delay."""
-        query = CubeQuery(
+        answer = await self.cubes[self.ops.cube].query(
             measures=["flights", "avg_dep_delay", "cancelled_pct"],
-            levels=["origin"],
+            levels="origin",
             where={level: member for level, member in filters.items() if member is not None},
-            order=[{"by": "avg_dep_delay", "descending": True}],
+            order="-avg_dep_delay",
             limit=1,
         )
-        answer = await self.manager.query(self.ops.cube, query)
         if not answer.rows:
             raise NoFlightsError("No flight left in that month with that carrier.")
-        names = (column.name for column in answer.columns)
-        return OriginReport.model_validate(dict(zip(names, answer.rows[0], strict=True)))
+        return answer.to_objects(OriginReport)[0]
 
 
 @component
@@ -183,9 +144,7 @@ async def worst_origin(
     return await delays.find_worst_origin(month=month, carrier=carrier)
 
 
-app = Application(
-    name="nyc-ops", sources=[LocalFlightStore, ClusterFlightStore, FlightRecorder, Delays, Pager, DelayWatch, router]
-)
+app = Application(name="nyc-ops", sources=[FlightRecorder, Delays, Pager, DelayWatch, router])
 
 if __name__ == "__main__":
     raise SystemExit(app.run())

@@ -340,7 +340,7 @@ class Answer(Rows):
         """Return a pandas data frame with the members of a level, or of several, as columns.
 
         With ``totals``, it has the totals of its rows and of its columns. The cube computes those that the answer
-        lacks, from the same version of the data.
+        lacks, from the same version of the data. This blocks, so a coroutine of a node uses `asyncio.to_thread`.
 
         Args:
             columns: the levels that become columns. The other levels are the index.
