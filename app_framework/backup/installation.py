@@ -66,7 +66,8 @@ class NodeInstallation:
                     found = Installation.parse(self._cluster.read() or await self._cluster.propose(own.to_bytes()))
                 found = replace(found, is_upgraded=found.is_upgraded or own.is_upgraded)
             if found != stored and not found.is_restoring:
-                self.remember(found)  # once in the life of a node
+                with suppress(OSError):  # a node with a full disk still makes backups, and tries again
+                    self.remember(found)
             return found
 
     def remember(self, installation: Installation) -> None:
