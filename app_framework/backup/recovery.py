@@ -28,7 +28,7 @@ from app_framework.backup.installation import Installation, create_id
 from app_framework.backup.node import NodeBackups
 from app_framework.backup.repository import NODES, REPLICATED, Backup, BackupRepository, total, write_file
 from app_framework.backup.source import INSTALLATION_FILE, RESTORE_FILE
-from app_framework.backup.storage import open_storage
+from app_framework.backup.storage import check_reachable, open_storage
 from app_framework.errors import ServiceUnavailableError, UserError
 
 _logger = logging.getLogger(__name__)
@@ -74,6 +74,7 @@ def prepare_recovery(folder: Path, node: str, address: str, installation: str) -
         raise RecoveryError(f"The restore into {folder} is not finished.", "Start with --restore-from again.")
     if state is not None and installation not in ("", state.source):
         raise RecoveryError(f"{folder} has a part of installation {state.source}, not of {installation}.", _BEGIN_AGAIN)
+    check_reachable(address)
     repository = BackupRepository(open_storage(address))
     chosen = choose_installation(repository, state.source if state else installation)
     repository = repository._select(chosen.lineage)

@@ -29,6 +29,7 @@ UNFINISHED = ".unfinished"
 UNFINISHED_KEPT_S = 24 * 3600.0
 """The time after the last change of an unfinished backup until it is removed. The storage's own times have to agree, so
 that a node with a wrong clock does not remove what another one is writing."""
+PROBE_ATTEMPTS = 3
 PIECE_BYTES = 4 << 20
 OBJECT_BYTES_MAX = 9_000 * (10 << 20)
 """The largest object of a bucket, because pyarrow uploads at most 10,000 parts of 10 MiB. Larger files have several."""
@@ -83,6 +84,12 @@ def open_storage(address: str, spool: Path | None = None) -> Storage:
     if "://" in address:
         raise BackupAddressError(address, "write a folder, or s3://BUCKET/PREFIX")
     return FolderStorage(Path(address))
+
+
+def check_reachable(address: str) -> None:
+    """Raise `BackupAddressError` soon if a bucket does not answer. Its usual attempts take more than a minute."""
+    if address.startswith("s3://"):
+        BucketStorage(address, attempts=PROBE_ATTEMPTS).folders("")
 
 
 class FolderStorage(Storage):
@@ -167,7 +174,7 @@ class FolderStorage(Storage):
 class BucketStorage(Storage):
     """Backups in a bucket."""
 
-    def __init__(self, address: str, spool: Path | None = None) -> None:
+    def __init__(self, address: str, spool: Path | None = None, *, attempts: int | None = None) -> None:
         place, question, options = address.removeprefix("s3://").partition("?")
         bucket, _, prefix = place.strip("/").partition("/")
         self.address = f"s3://{place.rpartition('@')[2]}"
@@ -181,7 +188,7 @@ class BucketStorage(Storage):
         # Many servers with the protocol of S3 refuse the additional checksums. The manifest has one of its own.
         os.environ.setdefault("AWS_REQUEST_CHECKSUM_CALCULATION", "when_required")
         try:
-            self._files = open_bucket(f"s3://{bucket}{question}{options}")
+            self._files = open_bucket(f"s3://{bucket}{question}{options}", attempts)
         except (OSError, ValueError) as error:
             raise BackupAddressError(self.address, str(error)) from None
         self._fs = fs

@@ -111,7 +111,7 @@ def _on_web_server(address: str) -> RemoteFile:
     return file
 
 
-def open_bucket(address: str) -> S3FileSystem:
+def open_bucket(address: str, attempts: int | None = None) -> S3FileSystem:
     """Return the files at an address of S3 with the options of its query, through the proxy of the environment.
 
     A server that is overloaded (``SlowDown``) gets more time with each attempt.
@@ -132,7 +132,7 @@ def open_bucket(address: str) -> S3FileSystem:
     host = options.get("endpoint_override") or "s3.amazonaws.com"
     if (proxy := getproxies().get(options.get("scheme", "https"))) and not proxy_bypass(host.partition(":")[0]):
         options["proxy_options"] = proxy
-    retries = fs.AwsStandardS3RetryStrategy(max_attempts=ATTEMPTS_MAX)
+    retries = fs.AwsStandardS3RetryStrategy(max_attempts=attempts or ATTEMPTS_MAX)
     return fs.S3FileSystem(**{**options, "region": known.region, "retry_strategy": retries})
 
 
