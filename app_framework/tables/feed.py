@@ -81,7 +81,8 @@ class KeyedTableFeed(FieldTableFeed):
         self._table_id, self._is_empty = position["table"], False
         self._committed = {number: FeedPosition(*numbers) for number, *numbers in position["positions"]}
         self._read, self._copying = dict(self._committed), set(position["copying"])
-        return not self._copying
+        record = self._tables.records.get(self.source.table)
+        return not self._copying and (record is None or record.id == self._table_id)  # a restored one is copied again
 
     async def _run(self) -> None:
         failures = 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import shutil
 import subprocess
@@ -19,11 +20,13 @@ from click.testing import CliRunner
 from app_framework import Application
 from app_framework.backup import BackupRepository, open_storage
 from app_framework.backup.node import NodeBackups
+from app_framework.boot import Started, component, on_event
 from app_framework.cli.program import program
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.testing import ContextRunner, DistributionTestHelper
 from tests.acceptance.trouble import free_port
 from tests.backup.test_everything import run
+from tests.web.document_nodes import until
 
 pytestmark = pytest.mark.slow
 
@@ -127,6 +130,39 @@ def test_the_backups_of_a_new_machine_hide_nothing(backups: Path, tmp_path: Path
         assert read(http) == [2, 2, 2, 3]
 
 
+def test_an_upgraded_node_continues_the_backups_of_its_analytic_database(tmp_path: Path) -> None:
+    only_rows = {"documents.databases": {}, "tables": {}}
+    with node(tmp_path / "data", **only_rows) as http:
+        back_up(http, tmp_path / "backups")
+    for unknown_to_earlier_releases in (*tmp_path.rglob("label.json"), tmp_path / "data" / "installation.json"):
+        unknown_to_earlier_releases.unlink()
+    with node(tmp_path / "data", **only_rows) as http:
+        back_up(http, tmp_path / "backups")
+    assert "-incremental" in run(
+        "restore", str(tmp_path / "backups"), "--node", "shop", "--into", str(tmp_path / "file")
+    )
+
+
+@pytest.mark.parametrize("source", [{"documents": "Shop/Orders"}, {"table": "prices"}], ids=["documents", "entries"])
+def test_a_table_follows_its_restored_source(tmp_path: Path, source: dict[str, str]) -> None:
+    table = {"columns": {"city": "varchar", "amount": "integer"}}
+    following = {"database.tables": {"sales": table | {"source": source}}, "tables": {"prices": table}}
+
+    def sell(http: httpx.Client, amount: int) -> None:
+        row = {"city": "Oslo", "amount": amount}
+        http.put(f"{PATHS[0]}{amount}", json=row).raise_for_status()
+        http.put(f"{PATHS[1]}{amount}", json={"value": row}).raise_for_status()
+
+    with node(tmp_path / "lost", **following) as http:
+        sell(http, 1)
+        until(lambda: read(http)[-1] == 1, "the table has the row")
+        back_up(http, tmp_path / "backups")
+    with node(tmp_path / "new", tmp_path / "backups", **following) as http:
+        assert read(http)[-1] == 1
+        sell(http, 2)
+        until(lambda: read(http)[-1] == 3, "the table has both rows")
+
+
 def test_an_existing_file_is_not_overwritten(backups: Path, tmp_path: Path) -> None:
     with node(tmp_path / "new") as http:
         fill(http, 9)
@@ -212,11 +248,34 @@ def test_a_cluster_that_was_founded_without_the_option_gets_no_shared_data(lost_
         assert read(b.client) == [None, None, None, 2]
 
 
+def test_nodes_without_the_option_wait_for_the_founder(lost_cluster: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    restore, events = NodeBackups.restore, []
+
+    async def restore_slowly(*arguments: Any) -> list[str]:
+        await asyncio.sleep(3)
+        events.append("restore")
+        return await restore(*arguments)
+
+    @component
+    class Starts:
+        @on_event
+        def note(self, _: Started) -> None:
+            events.append("started")
+
+    monkeypatch.setattr(NodeBackups, "restore", restore_slowly)
+    with DistributionTestHelper(seed=5) as d:
+        nodes = {"a": {"backup.restore-from": lost_cluster}, "b": {}}
+        _, b = d.cluster(Application("shop", sources=[Starts]), nodes, properties=SHOP)
+        assert events[-3:] == ["restore", "started", "started"]
+        assert read(b.client)[:3] == [4, 4, 4]
+
+
 def test_the_founder_refuses_totals_without_the_other_nodes(lost_cluster: str, tmp_path: Path) -> None:
     founder = {"cluster.node.name": "a", "messaging.type": "in-memory", "database.path": str(tmp_path / "a.duckdb")}
     settings = CLUSTER | founder | {"distribution.join-timeout": "100ms"}
     with node(tmp_path / "a", Path(lost_cluster), **settings) as http:
         assert read(http) == [4, 4, 4, 1]
+        assert http.get("/databases/Shop").json()["replicationFactor"] == 3  # for the nodes that join later
         assert http.get("/cubes/world/query?measures=amount").status_code == 503
     with node(
         tmp_path / "a", **settings, **{"distribution.query-cubes.world.applications.shop.required-nodes": ["a"]}

@@ -170,7 +170,8 @@ class DocumentTableFeed(FieldTableFeed):
         self._database_id, self._cursors = position["database"], position["cursors"]
         self._seen = ChangeVector.parse(position["seen"])
         self.state.in_conflict = set(position["conflicts"])
-        return True
+        record = self._databases.records.get(self.source.database)
+        return record is None or record.is_deleted or record.id == self._database_id  # a restored one is copied again
 
     async def _run(self) -> None:
         failures = 0
