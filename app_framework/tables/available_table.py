@@ -33,7 +33,7 @@ from app_framework.documents.subjects import subject_of
 from app_framework.messaging.errors import MessengerError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
-from app_framework.tables.changes import Changes
+from app_framework.tables.changes import ANSWER_BYTES_MAX, Changes
 from app_framework.tables.engine import Keys
 from app_framework.tables.errors import PartitionUnavailableError, UnfinishedPurgeError, UnstableTableError
 from app_framework.tables.forwarding import READS, TIMEOUT_S, ForwardingEngine
@@ -316,13 +316,15 @@ class AvailableTables(ForwardingEngine):
     def _changed_rows(self, name: str, items: Iterator[Item], number: int) -> tuple[list[Row], bool]:
         """Return the next changed entries, and whether these were the last ones."""
         strategies = self._databases.settings(name).strategy
-        rows = list[Row]()
-        changed = list(itertools.islice(items, CHANGES_AT_ONCE))
-        for item in changed:
+        rows, size = list[Row](), 0
+        for count, item in enumerate(items, 1):
             if isinstance(item, ChangedDocument) and not item.key.startswith(REQUEST_MARK):
                 version = resolve(item.versions, strategies).version if item.versions else None
                 rows.append(Row(item.key, number, version.body if version is not None else None))
-        return rows, len(changed) < CHANGES_AT_ONCE
+                size += len(rows[-1].value or "")
+            if count >= CHANGES_AT_ONCE or size >= ANSWER_BYTES_MAX:
+                return rows, False
+        return rows, True
 
     # -- reading -------------------------------------------------------------------------------------------------------
 

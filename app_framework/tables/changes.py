@@ -27,6 +27,8 @@ SILENT_S = 5.0
 """The time after which an owner without an answer is reported."""
 TIMEOUT_S = 30.0
 RETRY_S = 0.5
+REFUSED_S = 0.05
+"""The pause before partitions are read again that have refused it."""
 ANSWER_BYTES_MAX = 8 << 20
 PARTITIONS_AT_ONCE = 16
 CHUNK_BYTES = 256 << 10
@@ -203,7 +205,9 @@ class TableChanges:
                             if outcome == "ok" and (all_ or changes.rows or changes.position != after[number]):
                                 found[number] = changes
                                 size += sum(len(row.value or "") for row in changes.rows)
-                    if not found:
+                    if not found and changed:  # a read in vain is a transaction, too, so there would be news at once
+                        await asyncio.sleep(REFUSED_S)
+                    elif not found:
                         await news.wait()
         if not found and (unknown := after.keys() - replicas.ends().keys()):
             raise PartitionUnavailableError(table, min(unknown), self._node)

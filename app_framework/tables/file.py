@@ -322,17 +322,17 @@ class PartitionRows:
             if value is not None and '"expires":' in value and (expires_ms := EntryRow(value).expires_ms) is not None:
                 run(_EXPIRES, (number, key, sequence, expires_ms))
 
-    def after(self, sequence: int, limit: int) -> list[Row]:
+    def after(self, sequence: int, limit: int) -> Iterator[Row]:
         """Return the rows with larger numbers, in their order."""
         return self._log.after(self._number, sequence, limit)
 
-    def page(self, after_key: str, limit: int) -> list[Row]:
+    def page(self, after_key: str, limit: int) -> Iterator[Row]:
         """Return the rows with larger keys, in their order."""
         rows = self._connection.execute(
             "SELECT key, sequence, value FROM rows WHERE partition=? AND key>? ORDER BY key LIMIT ?",
             (self._number, after_key, limit),
         )
-        return [Row(*row) for row in rows]
+        return (Row(*row) for row in rows)
 
     def keys(self, after_key: str, limit: int) -> list[str]:
         """Return the larger keys of rows that are not removed, in their order."""

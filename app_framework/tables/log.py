@@ -6,8 +6,11 @@ them are then sorted into the log at once, which touches each place once.
 
 from __future__ import annotations
 
+import heapq
+import itertools
 import sqlite3
 from collections import defaultdict
+from collections.abc import Iterator
 
 from app_framework.tables.partition import Row
 
@@ -100,22 +103,21 @@ class ChangeLog:
             self._sorted[partition] = found
         return found
 
-    def after(self, partition: int, sequence: int, limit: int) -> list[Row]:
-        """Return the rows whose last change has a larger number, in their order; all of them with the limit -1."""
-        found: list[Row] = []
+    def after(self, partition: int, sequence: int, limit: int) -> Iterator[Row]:
+        """Return the rows whose last change has a larger number, in their order; all of them with the limit -1.
+
+        They are read one by one, because they may be large.
+        """
+        recent = sorted({change for change in self._recent.get(partition, ()) if change[0] > sequence})
+        found: Iterator[Row] = filter(None, (self._row(partition, number, key) for number, key in recent))
         if sequence < self._last_sorted(partition):
             rows = self._connection.execute(
                 f"SELECT r.key, r.sequence, r.value {_CURRENT} ORDER BY l.sequence LIMIT ?",
                 (partition, sequence, limit),
             )
-            found = [Row(*row) for row in rows]
-        recent = {change for change in self._recent.get(partition, ()) if change[0] > sequence}
-        if recent:
-            for number, key in sorted(recent):
-                if (row := self._row(partition, number, key)) is not None:
-                    found.append(row)
-            found = list({row.key: row for row in sorted(found, key=lambda row: row.sequence)}.values())
-        return found if limit < 0 else found[:limit]
+            both = heapq.merge(itertools.starmap(Row, rows), found, key=lambda row: row.sequence)
+            found = (row for row, _ in itertools.groupby(both))  # a change may be in both parts of the log
+        return found if limit < 0 else itertools.islice(found, limit)
 
     def top(self, partition: int) -> int:
         """Return the largest number of a row; 0 without rows."""

@@ -19,10 +19,11 @@ from __future__ import annotations
 import math
 import secrets
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple, Protocol
 
+from app_framework.tables.copy_window import CopyWindow
 from app_framework.tables.history import Epochs, Restart, fate_after, restarts_after
 
 LEASE_S = 1.0
@@ -30,8 +31,8 @@ LEASE_S = 1.0
 SILENCE_S = 2.5
 """An owner removes an active replica that has not pulled for this time."""
 PULL_AGAIN_S = 0.6
-"""The time after which a follower repeats a request. It is doubled once, because only the last request counts, and an
-overloaded owner may need longer."""
+"""The time after which a follower repeats a request. It is doubled once, because an overloaded owner may need
+longer."""
 NEW_OWNER_WAITS_S = 1.2
 """A new owner gives the other replicas this time for their first pull, because the former owner is probably dead."""
 REQUEST_TIMEOUT_S = 4.0
@@ -48,7 +49,7 @@ TRACES_KEPT_S = 300.0
 PAGE_ROWS = 1_000
 """The number of rows in one message."""
 PAGE_BYTES_MAX = 1 << 20
-"""About the largest page of changes for a feed."""
+"""The size after which a page ends, unless it is for an active replica."""
 EPOCHS_MAX = 1_000
 """The number of epochs with changes that a log remembers. Feeds that have read less begin again."""
 EPOCHS_LEFT_OUT = 1 << 20
@@ -136,10 +137,10 @@ class RowStore(Protocol):
     def put(self, rows: Iterable[Row]) -> None:
         """Write rows with their numbers."""
 
-    def after(self, sequence: int, limit: int) -> list[Row]:
+    def after(self, sequence: int, limit: int) -> Iterator[Row]:
         """Return the rows with larger numbers, in their order."""
 
-    def page(self, after_key: str, limit: int) -> list[Row]:
+    def page(self, after_key: str, limit: int) -> Iterator[Row]:
         """Return the rows with larger keys, in their order."""
 
     def keys(self, after_key: str, limit: int) -> list[str]:
@@ -362,6 +363,7 @@ class PartitionReplica:
             replica that were acknowledged.
         announced_s: returns the time at which the node of another replica last announced it. Without announcements,
             only a partition with one replica rests.
+        window: limits the pages for replicas that copy. All partitions of a table share it.
 
     Attributes:
         used_s: the time of the last request or new record.
@@ -378,7 +380,9 @@ class PartitionReplica:
         numbers_after: int = 0,
         is_ahead: bool = False,
         announced_s: Callable[[ReplicaId], float] = lambda replica: -math.inf,
+        window: CopyWindow | None = None,
     ) -> None:
+        self._window = window or CopyWindow()
         self.is_ahead = is_ahead
         self.used_s = now_s
         self._announced_s = announced_s
@@ -415,6 +419,8 @@ class PartitionReplica:
         """The replicas with which this one has exchanged changes since its start. An owner does not write before it has
         met the other active ones, and itself: by beginning an epoch, or by following an owner that has done so."""
         self._request = secrets.randbits(40)
+        self._repeats = 0
+        """The number of requests before the last one that asked for the same. A late page for one of them counts."""
         self._requested_s = now_s - 10
         self._answered_within_s = PULL_AGAIN_S
         self._repair: tuple[str, ...] = ()
@@ -559,6 +565,7 @@ class PartitionReplica:
         state.restarts, state.is_older = (), False
         state.forgotten = state.acknowledged = self._acknowledged = 0
         self._repair, self._back_to = (), None
+        self._repeats = 0
         self._request += 1  # the answer to an earlier request would continue rows that are gone
 
     def execute(self, request: int, work: Work, now_s: float) -> list[Effect]:
@@ -590,13 +597,7 @@ class PartitionReplica:
         )
         if begins_again or not after.sequence:
             after = FeedPosition(complete_to=state.end)
-        rows, size = [], 0
-        for row in self.rows.after(after.sequence, PAGE_ROWS):
-            rows.append(row)
-            size += len(row.key) + len(row.value or "")
-            if size > PAGE_BYTES_MAX:
-                break
-        is_whole = len(rows) < PAGE_ROWS and size <= PAGE_BYTES_MAX
+        rows, is_whole = _take_page(self.rows.after(after.sequence, PAGE_ROWS + 1))
         end = state.end if is_whole else rows[-1].sequence
         position = FeedPosition(_epoch_at(state.epochs, end)[0], end, max(end, after.complete_to))
         result = PartitionChanges(begins_again, position, is_whole, rows)
@@ -638,7 +639,7 @@ class PartitionReplica:
             if now_s - self._requested_s < self._answered_within_s or self.rests(now_s):
                 return effects
             self._answered_within_s = 2 * PULL_AGAIN_S
-            return effects + self._pull(now_s)
+            return effects + self._pull(now_s, is_repeated=True)
         effects += self._change_active(state.record, now_s)
         needed = [number for other, number in self._needs_traces.items() if now_s - self._heard(other) < SILENCE_S]
         until = min([self._committed_before(now_s), *needed])
@@ -733,7 +734,7 @@ class PartitionReplica:
 
     # -- followers -----------------------------------------------------------------------------------------------------
 
-    def _pull(self, now_s: float) -> list[Effect]:
+    def _pull(self, now_s: float, *, is_repeated: bool = False) -> list[Effect]:
         """Request the owner's changes. The request confirms everything up to `end`."""
         state = self.state
         assert state.record is not None
@@ -742,6 +743,7 @@ class PartitionReplica:
             self.rests_until_s = math.inf if not self._waiting else -math.inf  # the partition is on other nodes
             return []
         self._request += 1
+        self._repeats = self._repeats + 1 if is_repeated else 0
         self._requested_s = now_s
         end = state.end if self._back_to is None else min(state.end, self._back_to)
         knows = (
@@ -801,9 +803,10 @@ class PartitionReplica:
             self._discard(same if self.me in state.record.active else -1)  # an active one may become the owner
             return self._pull(now_s)
         self._requested_s = now_s + SILENCE_S  # a repeated request would begin again
-        rows = self.rows.page(after, PAGE_ROWS + 1)
-        until = rows[PAGE_ROWS - 1].key if len(rows) > PAGE_ROWS else None
-        listed = [(key, sequence, value if sequence > same else None) for key, sequence, value in rows[:PAGE_ROWS]]
+        self._repeats = 0
+        rows, is_last = _take_page(self.rows.page(after, PAGE_ROWS + 1))
+        until = None if is_last else rows[-1].key
+        listed = [(key, sequence, value if sequence > same else None) for key, sequence, value in rows]
         offer = ("offer", self.me, request, epoch, same, after, until, max(state.end, self.rows.top()), listed)
         return [Send(state.record.owner[0], offer), *self._give_up(lambda each: True)]
 
@@ -814,7 +817,8 @@ class PartitionReplica:
     ) -> list[Effect]:  # fmt: skip
         """Take over a page of the owner."""
         state = self.state
-        if request != self._request or epoch != state.epoch or self.is_owner:
+        oldest = self._request - (self._repeats if rows else 0)  # rows may take longer than the pause between requests
+        if not oldest <= request <= self._request or epoch != state.epoch or self.is_owner:
             return []
         self._received_s, self._answered_within_s = now_s, PULL_AGAIN_S
         if state.record is not None:
@@ -936,8 +940,8 @@ class PartitionReplica:
         if not self.is_owner or epoch != state.epoch or (other := (follower[0], follower[1])) not in self._diverged:
             return []
         self._heard_s[other] = now_s
-        page = self.rows.page(after, PAGE_ROWS)
-        ends = ([until] if until is not None else []) + ([page[-1].key] if len(page) == PAGE_ROWS else [])
+        page, is_last = _take_page(self.rows.page(after, PAGE_ROWS + 1))
+        ends = ([until] if until is not None else []) + ([] if is_last else [page[-1].key])
         end = min(ends, default=None)
         ours = {row.key: row for row in page if end is None or row.key <= end}
         theirs = {row.key: row for row in (Row(*each) for each in listed) if end is None or row.key <= end}
@@ -975,6 +979,8 @@ class PartitionReplica:
         self._waiting = waiting
         is_unused = not waiting and now_s - self.used_s >= REST_AFTER_S
         for follower, (request, end, copying, repair) in tuple(self._parked.items()):
+            if follower not in self._others and not self._window.admits(follower, id(self), (end, copying), now_s):
+                continue
             # One that is not active may lack the present record, and confirms nothing until it has it.
             last_s = self._confirmed_s if follower in self._others else self._sent_s
             is_old = now_s - last_s.get(follower, -10.0) > LEASE_S / 3
@@ -995,23 +1001,23 @@ class PartitionReplica:
         return is_complete and follower in self._may_rest and self._is_announced(follower, now_s)
 
     def _answer(self, follower: ReplicaId, now_s: float) -> Send:
-        state, limit = self.state, PAGE_ROWS
+        state = self.state
         request, end, copying, repair = self._parked.pop(follower)
+        position = end, copying
         if follower in self._resting:
             self._heard_s[follower] = self._heard(follower)
             self._resting.discard(follower)
         if copying is not None:  # a first copy goes by key, which is quicker to write
-            rows = self.rows.page(copying, limit + 1)
-            copying = rows[limit - 1].key if len(rows) > limit else None
-            rows, last, is_whole = rows[:limit], 0, False
+            rows, is_last = _take_page(self.rows.page(copying, PAGE_ROWS + 1))
+            copying, last, is_whole = None if is_last else rows[-1].key, 0, False
+        elif follower in self._others:  # it gets everything in one page, so that it never has half a transaction
+            rows, last, is_whole = [*self.rows.after(end, -1)], state.end, True
         else:
-            # An active replica gets everything in one page, so that it never has half a transaction.
-            rows = self.rows.after(end, -1 if follower in self._others else limit + 1)
-            last, is_whole = state.end, True
-            if len(rows) > limit and follower not in self._others:
-                rows, is_whole = rows[:limit], False
-                last = rows[-1].sequence
+            rows, is_whole = _take_page(self.rows.after(end, PAGE_ROWS + 1))
+            last = state.end if is_whole else rows[-1].sequence
         rows += [row for key in repair if (row := self.rows.get(key)) is not None]
+        if follower not in self._others:
+            self._window.add(follower, id(self), position, sum(map(_size_of, rows)), now_s)
         listed = [(row.key, row.sequence, row.value) for row in rows]
         log = (state.end, state.epochs, state.forgotten)
         page = ("page", request, state.epoch, listed, last, copying, is_whole, *log, now_s)
@@ -1063,6 +1069,21 @@ def without_older_copy(record: PartitionRecord, node: str, file: str) -> Partiti
         return record
     active = others or ((node, file),)
     return (record.change if active[0] == record.owner else record.leap)(active=active)
+
+
+def _take_page(rows: Iterable[Row]) -> tuple[list[Row], bool]:
+    """Return the rows of one page, and whether these are all. A page has at least one row, however large."""
+    page, size = list[Row](), 0
+    for row in rows:
+        if len(page) >= PAGE_ROWS or size >= PAGE_BYTES_MAX:
+            return page, False
+        page.append(row)
+        size += _size_of(row)
+    return page, True
+
+
+def _size_of(row: Row) -> int:
+    return len(row.key) + len(row.value or "")
 
 
 def _end_of_rest(now_s: float, rest_s: float) -> float:

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.disk import disk_trouble
 from app_framework.documents.errors import DatabaseWriteError, TooManyWritesError
+from app_framework.tables.copy_window import CopyWindow
 from app_framework.tables.file import TableFile
 from app_framework.tables.partition import (
     ANNOUNCED_S,
@@ -85,7 +86,7 @@ class StoredPartitions:
 
     def _replicas(self, partitions: int, now_s: float, **options: Any) -> list[PartitionReplica]:
         """Return replicas with the state that the file has."""
-        file, stored = self.file, self.file.states()
+        file, stored, window = self.file, self.file.states(), CopyWindow()
         return [
             PartitionReplica(
                 self.id,
@@ -93,6 +94,7 @@ class StoredPartitions:
                 stored.get(number) or PartitionState(),
                 now_s,
                 numbers_after=file.numbers_after,
+                window=window,
                 **options,
             )
             for number in range(partitions)

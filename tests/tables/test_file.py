@@ -76,7 +76,7 @@ def test_the_log_has_exactly_the_committed_changes_after_a_start(tmp_path: Path,
         with closing(TableFile(path, is_durable=False, recent_max=recent_max)) as file:
             for number, rows in enumerate(committed):
                 expected = sorted(rows.values(), key=lambda row: row.sequence)
-                assert file.rows(number).after(0, -1) == expected
+                assert [*file.rows(number).after(0, -1)] == expected
                 assert file.log.last(number) == (expected[-1].sequence if expected else 0)
             for _ in range(3):
                 changed = [dict(rows) for rows in committed]

@@ -15,7 +15,7 @@ from typing import IO
 from app_framework._internal.background import BackgroundTasks, wait_briefly
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.errors import OutdatedReplicaError
-from app_framework.documents.replication.wire import BrokenPageError, pull_bytes, read_page
+from app_framework.documents.replication.wire import CHUNK_BYTES, BrokenPageError, pull_bytes, read_page
 from app_framework.documents.storage.attachments import hashes_in
 from app_framework.documents.storage.database_file import Page, Pull
 from app_framework.documents.storage.number_gaps import NO_GAPS, NumberGaps
@@ -198,9 +198,8 @@ async def received_page(
                 async for chunk in chunks:
                     spool.write(chunk)
         if hashes is not None:
-            spool.seek(0)
-            for line in spool:
-                hashes.update(hashes_in(line))
+            is_large = spool.tell() > CHUNK_BYTES  # reading it would hold up heartbeats
+            hashes |= await asyncio.to_thread(_find_hashes, spool) if is_large else _find_hashes(spool)
         spool.seek(0)
         yield read_page(_lines(spool))
 
@@ -212,6 +211,11 @@ async def _first_of(chunks: AsyncGenerator[bytes, None]) -> bytes:
             return await anext(chunks, b"")
     except TimeoutError:
         raise BrokenPageError(f"no answer for {IDLE_S:g} s") from None
+
+
+def _find_hashes(spool: IO[bytes]) -> set[str]:
+    spool.seek(0)
+    return {digest for line in spool for digest in hashes_in(line)}
 
 
 def _lines(spool: IO[bytes]) -> Iterator[bytes]:
