@@ -9,6 +9,7 @@ from app_framework.cluster.identity import NodeFolder, NodeIdentity
 from app_framework.cluster.membership.store_repair import open_store
 from app_framework.cluster.state.registry import COMMANDS, KEY, Member, Registry
 from app_framework.cluster.state.view import NodeType
+from app_framework.cluster.store.deletions import PREFIX as DELETIONS
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 
 CUBES = "distribution"
@@ -81,4 +82,4 @@ async def is_fresh(store: LocalConsensusStore) -> bool:
 
 def _is_own(key: str) -> bool:
     """Return whether an entry has no user content: the membership service owns it, or it will be written again."""
-    return key == KEY or key.startswith((f"{COMMANDS}.", f"{CUBES}.", f"{FOLDERS}."))
+    return key == KEY or key.startswith((f"{COMMANDS}.", f"{CUBES}.", f"{FOLDERS}.", f"{DELETIONS}."))

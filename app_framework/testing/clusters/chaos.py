@@ -27,6 +27,7 @@ import httpx
 from app_framework._internal.background import wait_briefly
 from app_framework.errors import did_you_mean, near_matches
 from app_framework.testing.clusters.cluster import DiskSnapshot
+from app_framework.testing.clusters.scratch_data import ScratchData
 from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
 from app_framework.testing.clusters.timeline import node_of_caller
 from app_framework.testing.network_faults import NetworkFaults
@@ -50,6 +51,8 @@ SHIFTS_S = (90, 9 * 3_600, 365 * 86_400)
 """The errors of clocks, in both directions: a drift, a wrong time zone and a wrong year."""
 APART_S = 30.0
 """The time for which restored nodes go on without the one that is split off. Keyed tables wait 18 s for it."""
+COMPARED_S = 20.0
+"""The time in which nodes that meet again compare their decisions and files."""
 ROUND_TRIPS_S = 0.012
 """About the time that a replicated write takes. An aimed fault that does not strike at once does so within it."""
 
@@ -115,6 +118,8 @@ class Chaos:
         self._due: list[_Fault] = []
         self._present: asyncio.Task[None] | None = None
         self._over = asyncio.Event()
+        self._scratch = ScratchData(cluster)
+        self._changing: asyncio.Task[None] | None = None
 
     def run(self, seconds: float, clients: Sequence[Callable[[], object]]) -> None:
         """Cause faults and call the clients for some time. End with all nodes running and connected."""
@@ -130,6 +135,8 @@ class Chaos:
                 age_s = self._chance(fault, node).uniform(*SNAPSHOT_AGE_S)
                 timers.append(loop.call_at(fault.from_s - age_s, self._take_snapshot, fault, node))
         timers.append(loop.call_at(end_s, self._end))
+        if "restore" in self._kinds:
+            self._changing = loop.create_task(self._scratch.run(self._over), name="scratch data")
         times_s = list(self._draw_times(end_s))
         loop.on_step, machine.threads.on_wait = self._watch_task, self._watch_thread
         try:
@@ -139,10 +146,18 @@ class Chaos:
             elif work:
                 machine.run_together(work)
             machine.wait(self._recover())
+            self._check_scratch_data()
         finally:
             self._end()
             for timer in timers:
                 timer.cancel()
+
+    def _check_scratch_data(self) -> None:
+        """Check and delete the data that chaos has written itself."""
+        if self._changing is not None:
+            self._cluster.machine.wait(asyncio.sleep(COMPARED_S))
+            self._scratch.finish()
+            self._cluster.machine.wait(asyncio.sleep(RECOVERY_S))
 
     def _draw_faults(self, end_s: float) -> Iterator[_Fault]:
         draw, names = self._random, list(self._cluster.nodes)
@@ -191,6 +206,8 @@ class Chaos:
         await self._over.wait()
         if self._present is not None:
             await self._present
+        if self._changing is not None:
+            await self._changing
 
     def _end(self) -> None:
         self._loop.on_step = self._cluster.machine.threads.on_wait = None
@@ -271,7 +288,8 @@ class Chaos:
             ending = self._strike(fault, node, site)
         await asyncio.gather(*ending.stops)
         for name in ending.restored:
-            cluster.restore(self._snapshots[fault, name])
+            with self._scratch.restoring():
+                cluster.restore(self._snapshots[fault, name])
         await wait_briefly(self._over, fault.lasts_s)
         if ending.clock_s is not None:
             cluster.shift_clock(node, ending.clock_s)
