@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +13,9 @@ import pytest
 from click.testing import CliRunner, Result
 
 from app_framework.cli.program import program
+from app_framework.tables.file import TableFile
+from app_framework.tables.operations import REQUEST_MARK
+from app_framework.tables.partition import Row
 from tests.web.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
 
 PHOTO, LETTER = b"photo" * 200_000, b"letter" * 100_000
@@ -208,3 +212,32 @@ def test_mistakes_in_names_and_addresses_are_explained(nodes: DocumentCluster, t
         assert refused.exit_code != 0, arguments
         assert text in " ".join(refused.stderr.split()), (arguments, refused.stderr)
     assert "Traceback" not in refused.stderr
+
+
+@pytest.mark.slow
+def test_the_file_of_a_database_is_restored_under_a_new_name(nodes: DocumentCluster, tmp_path: Path) -> None:
+    a = nodes["a"]
+    nodes.create("Kept", "a", settings={"revisions": {"users": 3}})
+    for number in range(2):
+        put(a, "Kept/users/1", {"Number": number, "@metadata": {"@collection": "users"}})
+    attach(a, "Kept", "users/1", PHOTO)
+    file = a.databases["Kept"].file.path
+    shutil.copy(f"{file}-wal", tmp_path)
+    kept = shutil.copy(file, tmp_path)
+    assert "--as NAME" in af(a, "restore", kept).stderr
+    assert "another name: --as Kept-restored" in af(a, "restore", kept, "--as", "Kept").stderr
+    done(a, "restore", kept, "--as", "Kept-recovered")
+    assert everything(a, "Kept-recovered") == everything(a, "Kept")
+    for content in (b"", b"no database" * 100):
+        (other := tmp_path / "other.db").write_bytes(content)
+        assert "cannot be read as the file" in af(a, "restore", str(other), "--as", "Other").stderr
+
+
+@pytest.mark.slow
+def test_the_file_of_a_table_is_restored_under_a_new_name(nodes: DocumentCluster, tmp_path: Path) -> None:
+    with closing(TableFile(tmp_path / "prices.db")) as file, file.transaction():
+        file.rows(0).put([Row("tea", 1, '{"value":3.20,"tags":["hot"]}'), Row("removed", 2, None)])
+        file.rows(1).put([Row("milk", 1, '{"value":1}'), Row(f"{REQUEST_MARK}request", 2, "{}")])
+    assert "2 entries" in done(nodes["a"], "restore", str(file.path), "--as", "prices-recovered")
+    tea = nodes["b"].http.get("/tables/prices-recovered/entries/tea").json()
+    assert (tea["value"], tea["tags"]) == (3.2, ["hot"])

@@ -47,9 +47,19 @@ def command(
 
     Existing data is never overwritten. A restored database is a new one: other nodes copy it, and no replica
     of the former one takes part in it. After the loss of all machines, use `af run --restore-from` instead.
+    ADDRESS may also be a .db file that a node has kept, which its health names.
     """
     from app_framework.cli.backups import of_name
 
+    if new_name is not None and not re.fullmatch("[A-Za-z0-9_-]+", new_name):
+        raise CommandError(f"{new_name!r} is not a valid database name.", "Use letters, digits, '-' and '_'.")
+    if address and Path(address).suffix in (".db", ".renamed") and Path(address).is_file():
+        if new_name is None or any((wanted, at, node, into, installation)):
+            raise CommandError(
+                f"{address} is a single file, which needs only a name.", "Write af restore FILE --as NAME."
+            )
+        _restore_kept_file(connection, Path(address), new_name)
+        return
     repository, until = open_repository(address, "ADDRESS", connection), time_of(at)
     if node is not None or into is not None:
         if node is None or into is None:
@@ -58,10 +68,23 @@ def command(
         return
     if new_name is not None and wanted is None:
         raise CommandError("--as requires --database.", "Add --database NAME.")
-    if new_name is not None and not re.fullmatch("[A-Za-z0-9_-]+", new_name):
-        raise CommandError(f"{new_name!r} is not a valid database name.", "Use letters, digits, '-' and '_'.")
     items = None if wanted is None else of_name(repository.names(), wanted)
     _restore(connection, _choose_backups(repository, installation, items, until, connection), wanted, new_name, until)
+
+
+def _restore_kept_file(connection: Connection, path: Path, name: str) -> None:
+    import sqlite3
+
+    from app_framework.backup.kept_files import open_as_repository
+
+    try:
+        with open_as_repository(path, name) as repository:
+            _restore(connection, repository, name, None, None, is_file=True)
+    except sqlite3.DatabaseError as error:
+        raise CommandError(
+            f"{path} cannot be read as the file of a database or keyed table: {error}.",
+            "Use a file that /actuator/health/documents names.",
+        ) from None
 
 
 def _choose_backups(
@@ -94,6 +117,8 @@ def _restore(
     wanted: str | None,
     new_name: str | None,
     until: datetime | None,
+    *,
+    is_file: bool = False,
 ) -> None:
     from app_framework.cli.backups import is_free, of_name, restore, target_of, things_of
     from app_framework.client import UnreachableError
@@ -136,7 +161,8 @@ def _restore(
     if existing:
         name = existing[0].partition("/")[2]
         descriptions.append(f"Not restored, because they exist and have content: {', '.join(existing)}.")
-        actions.append(f"Restore under another name: --database {name} --as {name}-restored. Or delete it first.")
+        which = "" if is_file else f"--database {name} "
+        actions.append(f"Restore under another name: {which}--as {name}-restored. Or delete it first.")
     if failed:
         descriptions.append("\n".join(["Not restored, because of errors:", *failed]))
         actions.append("Fix the problem and run the command again. It restores only what is missing.")
