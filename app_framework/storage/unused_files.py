@@ -19,7 +19,7 @@ from pathlib import Path
 from app_framework._internal.data_files import Evidence, delete_data
 from app_framework.cluster.store.deletions import REVOKED, deletion_key
 from app_framework.cluster.store.interface import ConsensusStore
-from app_framework.errors import FrameworkError, ServiceUnavailableError
+from app_framework.errors import FrameworkError
 
 _logger = logging.getLogger("app_framework.storage.deletion")
 
@@ -103,7 +103,7 @@ class UnusedFiles:
                 for (name, id_), paths in items.items():
                     if self._is_unused(id_):
                         await self._delete_or_keep(name, id_, paths)
-            except (FrameworkError, ServiceUnavailableError, OSError) as error:
+            except (FrameworkError, OSError) as error:
                 _logger.debug("unused files in %s are checked later: %s", self._folder, error)
                 self.check_soon()
                 return False
@@ -121,7 +121,8 @@ class UnusedFiles:
         return id_ not in self.pending and id_ not in self._used()
 
     async def _delete_or_keep(self, name: str, id_: str, paths: Sequence[Path]) -> None:
-        files = await asyncio.to_thread(self._find_data, paths)
+        has_rows = await asyncio.to_thread(self._inspect, paths)
+        files = [file for file in has_rows if has_rows[file]]
         entry, deletion = await self._store().read([f"{self._prefix}.{name}", deletion_key(id_)])
         record = json.loads(entry.value) if entry is not None else {}
         has_record, is_live = record.get("id") == id_, bool(record) and not record.get("is_deleted")
@@ -131,7 +132,7 @@ class UnusedFiles:
         evidence = None
         if deletion.value != REVOKED if deletion is not None else has_record or id_ in self._deleted:
             evidence = Evidence("deleted", id_)
-        elif not files and (is_live or deletion is not None):  # otherwise, its record may still be on its way
+        elif has_rows and not files and (is_live or deletion is not None):  # otherwise, its record may still come
             evidence = Evidence("empty", id_)
         if evidence is not None:
             self._kept.pop(id_, None)
@@ -141,10 +142,10 @@ class UnusedFiles:
             self._kept[id_] = files
             _logger.warning("%s", self.describe())
 
-    def _find_data(self, paths: Sequence[Path]) -> list[Path]:
-        """Return the SQLite files that may have data."""
+    def _inspect(self, paths: Sequence[Path]) -> dict[Path, bool]:
+        """Return for each SQLite file whether it may have data."""
         files = (file for path in paths for file in (sorted(path.iterdir()) if path.is_dir() else [path]))
-        return [file for file in files if file.suffix in (".db", ".renamed") and self._has_rows(file)]
+        return {file: self._has_rows(file) for file in files if file.suffix in (".db", ".renamed")}
 
     def _has_rows(self, file: Path) -> bool:
         try:

@@ -375,6 +375,7 @@ class DistributionTestHelper(NetworkFaults):
         """Cause faults that follow from the seed, one at a time, while clients work. Then let the cluster recover.
 
         Some faults come at a random time. Others wait until a node is at a certain line of the application.
+        With ``restore``, it also creates, checks and deletes a database and a keyed table named ``af-chaos``.
 
         Args:
             for_: the virtual time with faults.

@@ -217,17 +217,17 @@ def test_mistakes_in_names_and_addresses_are_explained(nodes: DocumentCluster, t
 @pytest.mark.slow
 def test_the_file_of_a_database_is_restored_under_a_new_name(nodes: DocumentCluster, tmp_path: Path) -> None:
     a = nodes["a"]
-    nodes.create("Kept", "a", settings={"revisions": {"users": 3}})
+    nodes.create("Unlisted", "a", settings={"revisions": {"users": 3}})
     for number in range(2):
-        put(a, "Kept/users/1", {"Number": number, "@metadata": {"@collection": "users"}})
-    attach(a, "Kept", "users/1", PHOTO)
-    file = a.databases["Kept"].file.path
+        put(a, "Unlisted/users/1", {"Number": number, "@metadata": {"@collection": "users"}})
+    attach(a, "Unlisted", "users/1", PHOTO)
+    file = a.databases["Unlisted"].file.path
     shutil.copy(f"{file}-wal", tmp_path)
     kept = shutil.copy(file, tmp_path)
     assert "--as NAME" in af(a, "restore", kept).stderr
-    assert "another name: --as Kept-restored" in af(a, "restore", kept, "--as", "Kept").stderr
-    done(a, "restore", kept, "--as", "Kept-recovered")
-    assert everything(a, "Kept-recovered") == everything(a, "Kept")
+    assert "another name: --as Unlisted-restored" in af(a, "restore", kept, "--as", "Unlisted").stderr
+    done(a, "restore", kept, "--as", "Unlisted-recovered")
+    assert everything(a, "Unlisted-recovered") == everything(a, "Unlisted")
     for content in (b"", b"no database" * 100):
         (other := tmp_path / "other.db").write_bytes(content)
         assert "cannot be read as the file" in af(a, "restore", str(other), "--as", "Other").stderr

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 
 import pytest
 
+from app_framework._internal.data_files import Evidence, delete_data
 from app_framework.cluster.errors import ConflictError
+from app_framework.cluster.store import deletions
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
 from app_framework.storage.deletion import confirm_deletion, write_new
@@ -32,5 +35,25 @@ def test_a_confirmation_at_the_same_moment_does_not_refuse_a_new_record(kind: st
         assert (entry.revision, written.id) == (written.revision, "2")
         with pytest.raises(ConflictError):
             await write_new(store, founded("3"), deleted, [])
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("evidence", [None, Evidence("deleted", "77aa"), Evidence("deleted", "")])
+def test_a_file_stays_without_evidence_for_its_id(tmp_path: Path, evidence: Evidence | None) -> None:
+    (file := tmp_path / "prices-3f2a.db").touch()
+    assert (delete_data(file, evidence), file.exists()) == (False, True)
+    assert (delete_data(file, Evidence("deleted", "3f2a")), file.exists()) == (True, False)
+
+
+def test_only_the_newest_deletions_are_remembered(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(deletions, "DELETIONS_KEPT", 2)
+
+    async def main() -> None:
+        store = LocalConsensusStore(None)
+        for id_ in "cbaa":
+            await deletions.record_deletion(store, id_)
+        assert [await deletions.is_gone(store, "documents.tables.prices", id_) for id_ in "abc"] == [True, True, False]
+        await store.close()
 
     asyncio.run(main())

@@ -172,7 +172,7 @@ def test_a_replication_that_has_stopped_shows_in_health() -> None:
         assert not warnings()
 
 
-IN_CI = (0,)
+IN_CI = (0, 1)
 """Seeds in which a name is created again while the node with its only file is away."""
 
 
