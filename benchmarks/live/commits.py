@@ -63,6 +63,8 @@ def compare_commits(ground: Ground) -> Iterator[Sequence[Case]]:
                 Target(1.3),
             ),
         ]
+        for each in (ours, tenth, theirs):
+            each.check_rows()  # only now, because a node answers repeated queries by building aggregates
 
 
 def _open_node(stack: ExitStack, file: Path, rows: int) -> _Writers:
@@ -93,6 +95,10 @@ class _Writers:
     def measure_all(self) -> float:
         return self._measure_ms(WRITERS, COMMITS_EACH)
 
+    def check_rows(self) -> None:
+        if (found := self._count_rows()) != self._expected:
+            raise RuntimeError(f"the table has {found} rows instead of {self._expected}")
+
     def _measure_ms(self, writers: int, commits: int) -> float:
         def write(upsert: Callable[[Sale], None], sales: Sequence[Sale]) -> None:
             for sale in sales:
@@ -104,6 +110,4 @@ class _Writers:
             list(threads.map(write, self._upserts, shares))
         used = read_processor_time_s(self._pid) - before
         self._expected += writers * commits // 2
-        if (found := self._count_rows()) != self._expected:
-            raise RuntimeError(f"the table has {found} rows instead of {self._expected}")
         return 1000 * used / (writers * commits)
