@@ -438,8 +438,11 @@ class DatabaseRegistry:
             self._check_cluster()
             if self.age.is_ahead:  # it gives out revisions again
                 self._known.records = {name: replace(each, revision=0) for name, each in self.records.items()}
+            listed = set[str]()
+            with suppress(ServiceUnavailableError):  # then each one is looked up
+                listed = {entry.key for entry in await self.store.entries(PREFIX)}
             for record in tuple(self.records.values()):  # an earlier disk may have some whose records are gone
-                if not record.is_deleted and not self.store.known(record.key):
+                if not record.is_deleted and record.key not in listed:
                     await self._forget_if_deleted(record)
         while True:
             self._check_cluster()
