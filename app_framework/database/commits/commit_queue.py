@@ -11,8 +11,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from typing_extensions import override
-
 from app_framework._internal.daemon_threads import DaemonTimer
 from app_framework.database.commits.request import CommitRequest
 from app_framework.database.commits.writer import Writer
@@ -58,8 +56,8 @@ class CommitQueue(QueryPool):
         self._worked_s = 0.0
         self._idle_timer: DaemonTimer | None = None
 
-    @override
     def submit(self, job: Callable[[Cursor], T], timeout_s: float, *, own_cursor: bool = False) -> PendingResult[T]:
+        """Put a job into the queue that shares no transaction."""
         assert not own_cursor
         return self._enqueue(job, timeout_s, None)
 
@@ -67,8 +65,8 @@ class CommitQueue(QueryPool):
         """Put a commit into the queue."""
         return self._enqueue(lambda cursor: self._writer.commit(cursor, [request])[0], timeout_s, request)
 
-    @override
     def close(self) -> None:
+        """Stop the jobs, and the wait for an idle moment."""
         super().close()
         if self._idle_timer is not None:
             self._idle_timer.cancel()
