@@ -40,7 +40,7 @@ class AnswerSource:
             UserError: if the node refuses, for example because it no longer has this version.
             ServiceUnavailableError: if it cannot answer now, or its data has changed.
         """
-        query = {key: value for key, value in self.query.items() if key not in OF_DETAILS}
+        query = {key: value for key, value in self.query.items() if key not in (*OF_DETAILS, "fresh")}
         query["levels"] = [self.query["levels"][at] for at in kept]
         query |= {} if answer.partial else {"version": dict(answer.versions)}
         totals = complete(self._blocking._access.query(self.cube.name, query))

@@ -164,7 +164,7 @@ class AsyncCube:
             order: a measure or level to sort by, or several, the most important first. ``"-flights"`` is descending.
             limit: the most rows without totals.
             **more: further fields of a query: ``having``, ``any``, ``define``, ``all_members``, ``time_zone``, ``top``,
-                ``offset``, ``branch``, ``version``, ``min_version``, ``timeout``, ``unavailable``.
+                ``offset``, ``branch``, ``version``, ``min_version``, ``fresh``, ``timeout``, ``unavailable``.
 
         Raises:
             ProblemError: if the query has mistakes. The attribute ``errors`` lists all of them.

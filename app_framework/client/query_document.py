@@ -33,6 +33,7 @@ class ReadOptions(TypedDict, total=False):
     branch: str | None
     version: int | Mapping[str, int] | None
     min_version: Mapping[str, int] | None
+    fresh: bool | None
     timeout: float | str | None
 
 

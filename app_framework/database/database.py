@@ -55,6 +55,7 @@ from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
+    from app_framework.database.feeding.refresh import RefreshQueue
     from app_framework.database.files.formats import FileFormat
     from app_framework.database.reading.file_table import FileReader
 
@@ -159,6 +160,7 @@ class Database:
         self._catalog_lock = threading.Lock()
         self._reopened: list[Callable[[], None]] = []
         self._caught_up: set[str] = set()  # the tables that have had all rows of their source since the start
+        self._refresh_queues: dict[str, RefreshQueue] = {}  # of the tables that follow a source now
         self._incomplete: dict[str, str] = {}
         self._source_ages: dict[str, Callable[[], float]] = {}  # by table, the seconds since its last success
         self.left_out: dict[str, Mapping[str, int]] = {}

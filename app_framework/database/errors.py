@@ -25,6 +25,7 @@ FrameworkError
     └── EngineError            a statement failed
         └── EngineLostError    SERVICE_UNAVAILABLE  the engine stopped working and opens the file again
 ServiceUnavailableError
+├── StaleTableError        a table cannot be refreshed for a query with `fresh`
 └── IncompleteTableError   a table has only a part of its rows
 """
 
@@ -409,6 +410,17 @@ class IncompleteTableError(ServiceUnavailableError):
 
     def __str__(self) -> str:
         return f"table {self.table!r} is not complete yet: {self.reason}"
+
+
+@dataclass(eq=False)
+class StaleTableError(ServiceUnavailableError):
+    """Raised when a query with `fresh` needs a table that may lack changes of its source."""
+
+    table: str  # the name of the table
+    reason: str  # the cause
+
+    def __str__(self) -> str:
+        return f"Table {self.table!r} cannot be refreshed for a query with `fresh`: {self.reason}."
 
 
 @dataclass(eq=False)

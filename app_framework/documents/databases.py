@@ -462,6 +462,19 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
             known.append(found)
         return known
 
+    async def _read_known(self, name: str, *, needs_all: bool = True) -> list[ChangeVector]:
+        """Return the changes that each replica of any database of the cluster knows now.
+
+        Raises:
+            DatabaseUnavailableError: all are needed, and one does not answer.
+        """
+        record = self.record(name)
+        nodes = [member.node for member in record.members if member.exists]
+        known = await asyncio.gather(*(self._known_on(node, record) for node in nodes))
+        if needs_all and None in known:
+            raise DatabaseUnavailableError(name, f"its copy on {nodes[known.index(None)]} does not answer")
+        return [each for each in known if each is not None]
+
     async def _known_on(self, node: str, record: DatabaseRecord) -> ChangeVector | None:
         """Return the changes that the replica of a node knows; None if the node has no file, or does not answer."""
         if node == self.node and record.name in self.local.all:

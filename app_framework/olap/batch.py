@@ -11,7 +11,7 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from math import ceil
 from typing import TYPE_CHECKING, Protocol
@@ -113,7 +113,7 @@ async def _sharing(
     manager: Manager, questions: Sequence[Question]
 ) -> AsyncIterator[tuple[list[Question], Callable[[str, CubeQuery], Awaitable[_SharedAnswer | None]]]]:
     """Yield the queries with their days pinned, and the function that answers one of them unless it runs alone."""
-    questions = [*questions]
+    questions = await _refresh_together(manager, questions)
     groups: dict[Hashable, _QueryGroup] = {}
     found: dict[tuple[str, int], _QueryGroup] = {}
     asked = Counter(question[0] for question in questions if not isinstance(question, Exception))
@@ -146,6 +146,24 @@ async def _sharing(
     finally:
         for group in groups.values():
             group.cancel()
+
+
+async def _refresh_together(manager: Manager, questions: Sequence[Question]) -> list[Question]:
+    """Let the queries with `fresh` share one refresh of each source, and return them as ordinary ones."""
+    found = [*questions]
+
+    async def refresh(position: int, name: str, query: CubeQuery) -> None:
+        try:
+            if isinstance(cube := manager.cube(name), Cube):
+                # Only queries with the same time limit share scans.
+                found[position] = name, replace(await cube._prepare(query), timeout=query.timeout)
+        except Exception as error:  # queries fail independently; the caller judges the errors
+            found[position] = error
+
+    await asyncio.gather(
+        *(refresh(at, *each) for at, each in enumerate(found) if not isinstance(each, Exception) and each[1].fresh)
+    )
+    return found
 
 
 def _may_share(cube: Cube) -> bool:

@@ -17,6 +17,7 @@ from app_framework._internal.deprecation import deprecated
 from app_framework._internal.features import ClusterFeatures
 from app_framework._internal.marks import BEHIND, Mark
 from app_framework.database.errors import EngineError, ResultTooLargeError, VersionGoneError
+from app_framework.database.feeding.refresh import refresh_tables, refresh_tables_sync
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import ServiceUnavailableError, near_matches
 from app_framework.olap.errors import (
@@ -349,14 +350,14 @@ class Cube:
                 busy.
         """
         started = time.perf_counter()
-        query = await self._dates.pin(query)
+        query = await self._prepare(query)
         plan = await self._plan_aside(query)
         return self._annotated(await self._submitted(plan, query, started).wait(), query)
 
     def query_sync(self, query: CubeQuery) -> CellSet:
         """Answer a query and block this thread until then. See `query`."""
         started = time.perf_counter()
-        query = self._dates.pin_sync(query)
+        query = self._prepare_sync(query)
         plan = self.plan(query)
         return self._annotated(self._submitted(plan, query, started).result(), query)
 
@@ -365,7 +366,7 @@ class Cube:
         from app_framework.olap.execution.arrow import ArrowCellSet
 
         started = time.perf_counter()
-        query = await self._dates.pin(query)
+        query = await self._prepare(query)
         plan = await self._plan_aside(query)
 
         def answer(cursor: Cursor) -> CellSet:
@@ -389,7 +390,7 @@ class Cube:
         from app_framework.olap.planner.bitmaps import hindered_by
 
         started = time.perf_counter()
-        query = await self._dates.pin(query)
+        query = await self._prepare(query)
         plan = await self._plan_aside(query)
         if plan.has_functions:
             from app_framework.olap.execution.arrow import cell_stream
@@ -454,7 +455,7 @@ class Cube:
     async def explain(self, query: CubeQuery) -> dict[str, object]:
         """Run a query and return how it was answered."""
         started = time.perf_counter()
-        query = await self._dates.pin(query)
+        query = await self._prepare(query)
         plan = await self._plan_aside(query)
         reading = await self.database.submit_job(
             lambda cursor: self._read(cursor, plan, query, cursor.rows), query.timeout_s
@@ -528,13 +529,13 @@ class Cube:
         """
         from app_framework.olap.execution.drillthrough import delivered
 
-        drillthrough = drillthrough._with_filters(await self._dates.pin(drillthrough.query))
+        drillthrough = drillthrough._with_filters(await self._prepare(drillthrough.query))
         plan = await run_aside(partial(self._row_plan, drillthrough), if_long=is_long(drillthrough.query))
         return await delivered(self._opened(plan, drillthrough))
 
     def drillthrough_sync(self, drillthrough: Drillthrough) -> RowSet:
         """Return the rows of a cell and block this thread until then. See `drillthrough`."""
-        drillthrough = drillthrough._with_filters(self._dates.pin_sync(drillthrough.query))
+        drillthrough = drillthrough._with_filters(self._prepare_sync(drillthrough.query))
         return self._opened(self._row_plan(drillthrough), drillthrough).result()
 
     def check_drillthrough(
@@ -611,6 +612,32 @@ class Cube:
         model, mistakes = self._model_for(plain.query)
         problems = (*known, *plain.problems, *mistakes, *self._state_problems(query))
         return plan_query(model, plain.query, problems)
+
+    async def _prepare(self, query: CubeQuery) -> CubeQuery:
+        """Wait for the changes that a query must see, and return it with dates in its relative periods."""
+        if query.fresh:
+            began_s = self.database._clock.monotonic_s()
+            await refresh_tables(self.database, self._list_reachable(query), query.timeout_s)
+            query = self._end_refresh(query, began_s)
+        return await self._dates.pin(query)
+
+    def _prepare_sync(self, query: CubeQuery) -> CubeQuery:
+        if query.fresh:
+            began_s = self.database._clock.monotonic_s()
+            refresh_tables_sync(self.database, self._list_reachable(query), query.timeout_s)
+            query = self._end_refresh(query, began_s)
+        return self._dates.pin_sync(query)
+
+    def _list_reachable(self, query: CubeQuery) -> set[str]:
+        """Return the tables that a query may read. Its plan would tell more, but needs them to be complete."""
+        from app_framework.olap.protected_tables import tables_behind
+
+        return tables_behind(self._model_for(self._dates.expand(query).query)[0], {})
+
+    def _end_refresh(self, query: CubeQuery, began_s: float) -> CubeQuery:
+        """Return an ordinary query with the time that is left."""
+        waited_s = self.database._clock.monotonic_s() - began_s
+        return replace(query, fresh=False, timeout=max(0.001, round(query.timeout_s - waited_s, 3)))
 
     async def _plan_aside(self, query: CubeQuery) -> QueryPlan:
         """Return the plan of a query without blocking the event loop."""

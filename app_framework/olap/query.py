@@ -95,6 +95,7 @@ class CubeQuery:
         time_zone: the time zone in which times with a zone are grouped, filtered and shown, such as ``Europe/Vienna``;
             by default UTC. It is ``time-zone`` in JSON.
         min_version: the `versions` of a write that the answer must include; ``min-version`` in JSON.
+        fresh: whether tables read their sources first, so that the answer has everything that was committed there.
 
     >>> CubeQuery(measures=["lines"], levels=["year"], where={"year": [1993, 1994]}).where["year"]
     In(members=(1993, 1994))
@@ -118,6 +119,7 @@ class CubeQuery:
     all_members: Sequence[str] = ()
     time_zone: str | None = None
     min_version: Mapping[str, int] = field(default_factory=dict)
+    fresh: bool = False
 
     def __post_init__(self) -> None:
         problems = ProblemList()
@@ -199,7 +201,7 @@ class CubeQuery:
             document["order"] = [{"by": order.by, "descending": order.descending} for order in self.orders]
         if self.best is not None:
             document["top"] = {"count": self.best.count, "per": list(self.best.per)}
-        for name, default in (("totals", "none"), ("limit", None), ("offset", 0), ("branch", MASTER)):
+        for name, default in (("totals", "none"), ("limit", None), ("offset", 0), ("branch", MASTER), ("fresh", False)):
             if getattr(self, name) != default:
                 document[name] = getattr(self, name)
         if self.all_members:
@@ -289,9 +291,15 @@ def _read(given: Mapping[str, object], problems: list[QueryProblem]) -> dict[str
         "branch": read.text("branch", given["branch"], MASTER),
         "version": read.version(given["version"]),
         "min_version": read.versions("min-version", given["min_version"], "maps nodes to numbers") or {},
+        "fresh": read.flag("fresh", given["fresh"]),
         "timeout": read.duration("timeout", given["timeout"]),
         "unavailable": read.choice("unavailable", given["unavailable"], get_args(Unavailable)),
     }
+    if values["fresh"] and (values["version"] is not None or values["branch"] != MASTER):
+        other, values["fresh"] = "branch" if values["version"] is None else "version", False
+        problems.append(
+            QueryProblem(INVALID_QUERY, "fresh", f"a {other} follows no source. Leave out `fresh` or `{other}`.")
+        )
     if not values["measures"] and not any(problem.concerns("measures") for problem in problems):
         problems.append(QueryProblem(INVALID_QUERY, "measures", "a query names at least one measure."))
     return values
@@ -457,6 +465,11 @@ class _QueryReader:
         text = f"`{field_}` is one of {', '.join(choices)}."
         self._problems.append(QueryProblem(INVALID_QUERY, field_, text, near))
         return choices[0]
+
+    def flag(self, field_: str, value: object) -> bool:
+        if not isinstance(value, bool):
+            self._problems.append(QueryProblem(INVALID_QUERY, field_, f"`{field_}` is true or false."))
+        return value is True
 
     def count(self, field_: str, value: object) -> int:
         if isinstance(value, int) and not isinstance(value, bool) and 0 <= value < 2**63:

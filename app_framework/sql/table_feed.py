@@ -99,10 +99,11 @@ class SqlTableFeed(TableFeed):
         failures = 0
         while True:
             try:
-                trouble = await in_thread(self._take_from_valid_snapshot, copy_context(), self._name)
-                if trouble and trouble != self.state.trouble:
-                    _logger.warning("table %r may lack changes: %s", self.table, trouble)
-                self._report_trouble(trouble)
+                with self._refreshes.refreshing(lambda: bool(self.state.trouble)):
+                    trouble = await in_thread(self._take_from_valid_snapshot, copy_context(), self._name)
+                    if trouble and trouble != self.state.trouble:
+                        _logger.warning("table %r may lack changes: %s", self.table, trouble)
+                    self._report_trouble(trouble)
                 failures = 0
                 self._complete()
                 self._report_caught_up()
@@ -111,7 +112,9 @@ class SqlTableFeed(TableFeed):
                     return
                 failures += 1
                 self._handle(error, failures + FAILURES_LOGGED)
-            await asyncio.sleep(min(RETRY_S * 2 ** min(failures, 16), RETRY_MAX_S) if failures else self._pause_s())
+            await self._refreshes.pause(
+                min(RETRY_S * 2 ** min(failures, 16), RETRY_MAX_S) if failures else self._pause_s()
+            )
 
     def _pause_s(self) -> float:
         """Return the time until the next look."""

@@ -34,7 +34,7 @@ from app_framework.messaging.errors import MessengerError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
 from app_framework.tables.changes import ANSWER_BYTES_MAX, Changes
-from app_framework.tables.engine import Keys
+from app_framework.tables.engine import EndCheck, Keys
 from app_framework.tables.errors import PartitionUnavailableError, UnfinishedPurgeError, UnstableTableError
 from app_framework.tables.forwarding import READS, TIMEOUT_S, ForwardingEngine
 from app_framework.tables.nodes import TableNodes
@@ -279,6 +279,14 @@ class AvailableTables(ForwardingEngine):
                 yield key, list(zip(by, found.versions, strict=True))
 
     # -- changes -------------------------------------------------------------------------------------------------------
+
+    async def find_end(
+        self, record: TableRecord, positions: Mapping[int, FeedPosition], *, needs_all: bool
+    ) -> EndCheck:
+        """Return the check for all changes that the copies have now."""
+        name = database_of(record.name)
+        id_, known = self._databases.record(name).id, await self._databases._read_known(name, needs_all=needs_all)
+        return lambda now: all(map(_cursors_of(now.get(0, FeedPosition()).mark, id_)[1].covers, known))
 
     async def follow(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
         """Yield the changes of a table as they happen; see `TableChanges.follow`.

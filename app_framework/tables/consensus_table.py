@@ -20,7 +20,7 @@ from app_framework.cluster.store.interface import VALUE_BYTES_MAX, ConsensusStor
 from app_framework.cluster.store.records import KnownEntries, write_record
 from app_framework.storage.local_decisions import copy_decisions
 from app_framework.tables.changes import Changes
-from app_framework.tables.engine import Keys, TableEngine
+from app_framework.tables.engine import EndCheck, Keys, TableEngine
 from app_framework.tables.errors import TableFullError, UnclearOutcomeError
 from app_framework.tables.nodes import TableNodes
 from app_framework.tables.operations import matching, result_of, work_of
@@ -164,6 +164,14 @@ class ConsensusTables(TableEngine):
     ) -> AsyncGenerator[Changes, None]:
         """Yield all entries. The store does not know what was removed, so they begin again."""
         yield {0: PartitionChanges(bool(positions), FeedPosition(0, 1), True, await self._rows(record))}
+
+    async def find_end(
+        self, record: TableRecord, positions: Mapping[int, FeedPosition], *, needs_all: bool
+    ) -> EndCheck:
+        """Return the check for all changes that the store has now."""
+        entries = await self._store().entries(f"{PREFIX}.{record.id}")
+        ends = {int(entry.key.rpartition(".")[2]): PartitionValue(entry.value).end for entry in entries}
+        return lambda now: all(now.get(number, FeedPosition()).sequence >= end for number, end in ends.items())
 
     async def follow(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
         """Yield the changes of a table as they happen; see `TableChanges.follow`.

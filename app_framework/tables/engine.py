@@ -10,7 +10,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from contextlib import aclosing
 from typing import Any
 
 from app_framework.errors import ServiceUnavailableError
@@ -22,6 +23,9 @@ from app_framework.tables.partition import FeedPosition, Row
 from app_framework.tables.record import TableRecord, TableSettings
 from app_framework.tables.replicas import Outcome
 from app_framework.tables.requests import TableRequest
+
+EndCheck = Callable[[Mapping[int, FeedPosition]], bool]
+"""Tells whether a feed with these positions has all changes up to some moment."""
 
 PURGES_AT_ONCE = 8
 """The number of partitions that are purged at the same time."""
@@ -155,6 +159,27 @@ class TableEngine:
     def read_all(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
         """Yield the changes of a table after some positions, up to now; see `TableChanges.read_all`."""
         raise NotImplementedError
+
+    async def find_end(
+        self, record: TableRecord, positions: Mapping[int, FeedPosition], *, needs_all: bool
+    ) -> EndCheck:
+        """Return the check for all changes that are acknowledged now.
+
+        Args:
+            record: the table.
+            positions: the present positions of the feed.
+            needs_all: whether every copy that accepts writes of its own must answer.
+        """
+        ends: dict[int, FeedPosition] = {}
+        void: dict[int, FeedPosition | None] = {}  # the positions that their partitions do not know
+        async with aclosing(self.read_all(record, positions)) as changes:
+            async for found in changes:
+                ends |= {number: each.position for number, each in found.items() if each.rows}
+                void |= {number: positions.get(number) for number, each in found.items() if each.begins_again}
+        return lambda now: (
+            all(now.get(number) != each for number, each in void.items())
+            and all(now.get(number, FeedPosition()).sequence >= end.sequence for number, end in ends.items())
+        )
 
     def ends(self, record: TableRecord) -> Mapping[int, int]:
         """Return the number of the last change of each partition that this node owns."""

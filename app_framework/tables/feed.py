@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Iterable, Mapping
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import astuple, dataclass, field
 from typing import Any
 
@@ -15,7 +15,7 @@ from app_framework.database.feeding.table_feed import RETRY_S
 from app_framework.database.model.changes import Condition, IncomingRow
 from app_framework.database.properties import ENTRY_KEY
 from app_framework.documents.tasks.table_feed import FieldTableFeed
-from app_framework.tables.changes import SILENT_S, SilentOwners
+from app_framework.tables.changes import SILENT_S, TIMEOUT_S, SilentOwners
 from app_framework.tables.keyed_tables import DEFAULT, KeyedTables
 from app_framework.tables.operations import REQUEST_MARK, EntryRow
 from app_framework.tables.partition import FeedPosition, PartitionChanges, Row
@@ -85,6 +85,8 @@ class KeyedTableFeed(FieldTableFeed):
         return not self._copying and (record is None or record.id == self._table_id)  # a restored one is copied again
 
     async def _run(self) -> None:
+        self._tasks.start(self._refreshes.serve(self._await_end, self.expected), "refreshes")
+        self._tasks.start(self._catch_up(), "catching up")
         failures = 0
         while True:
             try:
@@ -99,8 +101,6 @@ class KeyedTableFeed(FieldTableFeed):
 
     async def _follow(self) -> AsyncGenerator[None, None]:
         """Take changes and report silent owners. Yield after each step that succeeds."""
-        if self._must_catch_up:
-            await self._catch_up()
         trouble = ""
         # An earlier failure is also over if no change comes, and no owner is reported as silent.
         quiet = asyncio.get_running_loop().call_later(2 * SILENT_S, self._report_trouble, "")
@@ -118,17 +118,20 @@ class KeyedTableFeed(FieldTableFeed):
             quiet.cancel()
 
     async def _catch_up(self) -> None:
-        """Take the changes of all partitions up to now. A table that begins again refuses reads until it has them."""
+        """Report when the table has the changes from before the start. `_run` reports what prevents it."""
+        while self._must_catch_up:
+            with suppress(TimeoutError, *self.expected):
+                async with asyncio.timeout(TIMEOUT_S):
+                    await self._await_end(needs_all=False)
+                self._report_caught_up()
+            await asyncio.sleep(RETRY_S)
+
+    async def _await_end(self, *, needs_all: bool = True) -> None:
+        """Wait until the table has all changes that are acknowledged now; see `TableEngine.find_end`."""
         record = await self._tables._look_up(self.source.table)
-        if record.id != self._table_id:
-            self._refuse_reads()
-        elif not self._copying:
-            async with aclosing(self._tables.read_all(record.name, dict(self._read))) as changes:
-                async for each in changes:
-                    await self._take(each)
-                    if self._copying:
-                        break
-        self._report_caught_up()
+        await self._wait_until(lambda: self._table_id == record.id and not self._copying)
+        is_reached = await self._tables._engine_of(record).find_end(record, dict(self._committed), needs_all=needs_all)
+        await self._wait_until(lambda: not self._copying and is_reached(self._committed))
 
     async def _take(self, changes: Mapping[int, PartitionChanges]) -> None:
         """Commit the changes of some partitions."""

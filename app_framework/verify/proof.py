@@ -105,6 +105,8 @@ def prove(cube: Queryable, query: CubeQuery, coordinates: Mapping[str, object]) 
     """
     if query.time_zone and OFFSET.search(json.dumps(query.to_dict(), default=str)):
         raise NoProofError("With a time zone, a proof needs filters with times of this zone, without an offset.")
+    if query.fresh:  # first, because relative periods may depend on the new rows
+        query = replace(query, fresh=False, min_version=cube.query_sync(query).versions)
     query = resolve_periods(cube, query)
     answer = cube.query_sync(query)
     if answer.partial:

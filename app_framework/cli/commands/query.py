@@ -110,6 +110,7 @@ EXAMPLE = "Example: af query flights --by carrier --measure flights,delay --wher
 )
 @click.option("--time-zone", metavar="ZONE", help="Time zone for timestamps, such as Europe/Vienna. Default: UTC.")
 @click.option("--branch", metavar="NAME", help="The branch of the data to read. Default: master.")
+@click.option("--fresh", is_flag=True, help="Read the followed sources first, to see everything committed there.")
 @click.option("--totals", type=click.Choice(["none", "grand", "all"]), default="none", help="Which totals to show.")
 @click.option(
     "--order",
@@ -153,6 +154,7 @@ def command(
     all_members: tuple[str, ...],
     time_zone: str | None,
     branch: str | None,
+    fresh: bool,
     totals: str,
     order: tuple[str, ...],
     limit: int | None,
@@ -175,6 +177,8 @@ def command(
             f"Write it to a file: af query … -o {output} > answer.{output}",
         )
     connection = use_configured_node(connection, click.get_current_context().params)
+    if fresh and (sql is not None or follow):
+        raise CommandError("--fresh is for a single query of a cube.", "Omit either --fresh, or --sql and --follow.")
     if sql is not None:
         _answer_sql(connection, sql, time_zone, timeout, output, partial=partial)
         return
@@ -198,6 +202,7 @@ def command(
     query |= {"all-members": names(all_members)} if all_members else {}
     query |= {"time-zone": time_zone} if time_zone is not None else {}
     query |= {"branch": branch} if branch is not None else {}
+    query |= {"fresh": True} if fresh else {}
     with cluster_call(), connection.client() as client:
         target = client.cubes[cube]
         if not query["measures"]:

@@ -36,6 +36,7 @@ class LakeFeed(TableFeed):
         super().__init__(table, f"its {source.format.title()} table", name_feed(table), database)
         self._source = source
         self._every_s = every_s
+        self._is_following = every_s is not None
         self._position: list[str] = []
         self._files: Set[str] | None = None  # the files whose rows the table has, if new ones can be added to them
         self._changed = database.changes(table).last
@@ -69,12 +70,13 @@ class LakeFeed(TableFeed):
         self._report_caught_up()
         while self._every_s is not None:
             try:
-                await asyncio.to_thread(self._follow)
+                with self._refreshes.refreshing():
+                    await asyncio.to_thread(self._follow)
             except Exception as error:
                 self._handle(error, FAILURES_LOGGED)  # at once, because the next look may be hours away
             else:
                 self._report_trouble("")
-            await asyncio.sleep(self._every_s)
+            await self._refreshes.pause(self._every_s)
 
     def _follow(self) -> None:
         snapshot = open_snapshot(self._source)

@@ -6,7 +6,7 @@ import asyncio
 import json
 import logging
 from abc import ABC, abstractmethod
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, ClassVar
@@ -14,6 +14,7 @@ from typing import Any, ClassVar
 from app_framework._internal.background import BackgroundTasks, wait_briefly
 from app_framework.database.database import Database
 from app_framework.database.errors import DatabaseError
+from app_framework.database.feeding.refresh import RefreshQueue
 from app_framework.database.model.changes import Commit
 from app_framework.database.versions.receipt import Receipt
 from app_framework.errors import ServiceUnavailableError, UserError
@@ -56,6 +57,9 @@ class TableFeed(ABC):
     """The errors that end when their cause does, so that they are reported without a traceback."""
     _is_pushed: ClassVar[bool] = False
     """Whether the source sends its changes, so that the table is current until trouble is reported."""
+    _is_following = True
+    """Whether the table takes the changes of its source while the node runs."""
+    _refreshes: RefreshQueue
 
     def __init__(self, table: str, followed: str, name: str, database: Database) -> None:
         self.table = table
@@ -65,6 +69,7 @@ class TableFeed(ABC):
         self._database = database
         self._tasks = BackgroundTasks(name)
         self._completed = asyncio.Event()
+        self._advanced = asyncio.Event()
         self._succeeded_s = database._clock.monotonic_s()
 
     @property
@@ -96,6 +101,11 @@ class TableFeed(ABC):
             self._complete()  # this node stores none of the rows
             self._report_caught_up()
             return
+        self._refreshes = RefreshQueue(self.table)
+        if self._is_following:
+            self._database._refresh_queues[self.table] = self._refreshes
+            reason = f"it follows {self.followed}, which would undo the change. Write to this source, or to a branch"
+            self._database._writer.read_only.setdefault(self.table, reason)
         receipts = await self._database.receipts(self._name).wait()
         if receipts and self._continue(json.loads(receipts[-1].digest)):
             self._complete()
@@ -107,6 +117,10 @@ class TableFeed(ABC):
     async def stop(self) -> None:
         """Stop after the current commit."""
         await self._tasks.stop()
+        if queue := self._database._refresh_queues.pop(self.table, None):
+            queue.close()
+            if not self._database.tables[self.table].parts:
+                del self._database._writer.read_only[self.table]
         self._database._source_ages.pop(self.table, None)
         self._database._report_behind(self.table, is_behind=False)
 
@@ -143,6 +157,13 @@ class TableFeed(ABC):
         self.state.is_complete = True
         self._completed.set()
         self._database.allow_reads(self.table)
+        self._advanced.set()
+
+    async def _wait_until(self, has_arrived: Callable[[], bool]) -> None:
+        """Wait for a condition on the position. It is checked whenever the table is complete after a step."""
+        while not has_arrived():
+            self._advanced.clear()
+            await self._advanced.wait()
 
     @property
     def _must_catch_up(self) -> bool:

@@ -99,6 +99,7 @@ class Contribution:
     # a version in which its tables had the same rows as in `version`; 0 from releases before 0.5
     unchanged_since: int = field(default=0, compare=False)
     edition: Edition | None = None  # of a placed table. Its rows are not divided by members, so none are published.
+    followed: tuple[str, ...] | None = None  # the tables that follow a source; None from releases before 0.5
 
     def having(self, members: Mapping[str, Paths], version: int) -> Contribution:
         """Return the same contribution with the members of another version."""
@@ -147,6 +148,7 @@ class Contribution:
             **({"tables": dict(self.tables)} if self.tables else {}),
             **({"unchanged_since": self.unchanged_since} if self.unchanged_since else {}),
             **({"edition": asdict(self.edition)} if self.edition else {}),
+            **({} if self.followed is None else {"followed": list(self.followed)}),
             **({"behind": dict(self.behind)} if self.behind else {}),
             **({} if self.unused_columns is None else {"unused_columns": list(self.unused_columns)}),
         }
@@ -207,6 +209,7 @@ class ContributionDocument:
     unused_columns: tuple[str, ...] | None = None
     unchanged_since: Whole = 0
     edition: Edition | None = None
+    followed: tuple[str, ...] | None = None
 
     def contribution(self, aggregations: Aggregations) -> Contribution:
         """Return the contribution. Its measures may use only these aggregations.
@@ -229,6 +232,7 @@ class ContributionDocument:
             tables=self.tables,
             behind=self.behind,
             edition=self.edition,
+            followed=self.followed,
             unchanged_since=self.unchanged_since,
             unused_columns=self.unused_columns,
         )

@@ -12,8 +12,14 @@ from app_framework.database.errors import QueryTimeoutError
 from app_framework.distribution.discovery.liveness import ContributionVersion
 from app_framework.distribution.errors import InvalidContributionError, PartTooLargeError
 from app_framework.distribution.protocol.contribution import path_levels
-from app_framework.distribution.protocol.data_cube_requests import ANSWERS, HAS_RULES, INCARNATION, ContributionRequest
-from app_framework.distribution.protocol.json_documents import write_json
+from app_framework.distribution.protocol.data_cube_requests import (
+    ANSWERS,
+    HAS_RULES,
+    INCARNATION,
+    REFRESH,
+    ContributionRequest,
+)
+from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.distribution.protocol.query_spans import BYTES, ROWS, VERSION, answer_attributes, request_span
 from app_framework.distribution.serving.contribution_publisher import Published, read_published
 from app_framework.messaging.errors import (
@@ -145,6 +151,21 @@ class DataCubeClient:
             size = sum(len(piece) for piece in pieces)
             span.note({ROWS: len(rows), VERSION: rows.versions.get("", 0), BYTES: size})
         return rows
+
+    async def refresh(self, contribution: Contribution, timeout_s: float) -> int:
+        """Let a data cube read its sources, and return a version with their changes.
+
+        Raises:
+            DataCubeFailedError: it has not read them.
+        """
+        if contribution.followed is None:
+            raise DataCubeFailedError(contribution.id.node, "it runs a release without `fresh`")
+        try:
+            return read_json(
+                int, b"".join(await self._fetch_answer(contribution, REFRESH, b"", timeout_s)), "a version"
+            )
+        except QueryTimeoutError as error:
+            raise DataCubeFailedError(contribution.id.node, "it has not read its sources in time") from error
 
     def fail_queries(self, data_cube: str) -> None:
         """Let the running queries to a data cube fail, because no answer can be expected any more."""

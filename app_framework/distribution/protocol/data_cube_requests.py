@@ -18,6 +18,8 @@ HAS_RULES = "Af-Cube-Rules"
 """The header of a query cube that has cube rules. Data cubes with rules refuse all others."""
 ANSWERS = Packing(ticket=b"\1", inline=b"\0")
 ENDPOINTS = ("contribution", "partial", "rows", "told")
+REFRESH = "refresh"
+"""The endpoint that reads the sources of a data cube, and answers with its version. It is new in release 0.5."""
 
 
 @dataclass(frozen=True, slots=True)

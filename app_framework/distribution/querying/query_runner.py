@@ -11,6 +11,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Literal, TypeVar
 
+from app_framework._internal.background import loop_time_s
+from app_framework.database.feeding.refresh import refresh_tables
 from app_framework.distribution.checks.answer_check import AnswerCheck
 from app_framework.distribution.checks.digest_reader import DigestReader
 from app_framework.distribution.discovery.view import View, missing_of, missing_record, why_undiscovered
@@ -28,6 +30,7 @@ from app_framework.distribution.querying.scatter_gather import (
     list_reads,
     requested_versions,
 )
+from app_framework.distribution.querying.source_refresh import SourceRefresh
 from app_framework.distribution.querying.view_choice import ViewChoice
 from app_framework.olap.errors import IncompleteAnswerError, QueryProblem
 from app_framework.olap.freshness import mark_members
@@ -128,7 +131,18 @@ class QueryRunner:
         """Wait for the commits that a query must see, and return it with dates in its relative periods."""
         with self.hiding():
             await self.views.catch_up(query)
+            if query.fresh:
+                query = await self._refresh(query)
             return await self.dates.pin(query)
+
+    async def _refresh(self, query: CubeQuery) -> CubeQuery:
+        """Let all nodes read their sources, this one also those of the tables that it looks up after the merge."""
+        if self.own and (tables := list_looked_up(self.registry.view.federated.model.measures.values())):
+            deadline_s = loop_time_s() + query.timeout_s
+            await refresh_tables(self.own.database, tables, query.timeout_s)
+            await self.views.catch_up(query)
+            query = replace(query, timeout=left_s(deadline_s, query.timeout_s))
+        return await SourceRefresh(self.registry, query).run()
 
     async def answer(self, query: CubeQuery, *, arrow: bool = False) -> MergedAnswer:
         """Answer a query."""

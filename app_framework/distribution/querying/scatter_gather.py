@@ -206,6 +206,8 @@ class ScatterGather:
         shares: list[Share] = []
         missing: dict[str, MissingDataCube] = {}
         usable = self.registry.usable & view.published.keys()
+        if query.fresh and query.min_version:  # see `SourceRefresh`
+            usable = frozenset(id_ for id_ in usable if view.published[id_].contribution.id.node in query.min_version)
         behind = {id_ for id_ in usable if id_ in view.unread or view.published[id_].contribution.behind}
         for number, cuboid in enumerate(cuboids):
             if cuboid is None:

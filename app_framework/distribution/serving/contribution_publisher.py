@@ -137,8 +137,9 @@ class Publisher:
         contribution = replace(self.contribution.having(members, version), branches=branches, masks=dict(masks))
         parts = [turn, masks_version, self._members_version, sorted(branches.items()), contribution.priority]
         since = self._find_last_change(before, version)
-        contribution = replace(contribution, joined=joined, behind=behind, unchanged_since=since)
-        parts += [behind, [each.changed for each in joined.values()]]
+        followed = tuple(sorted(self._tables & self._database._refresh_queues.keys()))
+        contribution = replace(contribution, joined=joined, behind=behind, unchanged_since=since, followed=followed)
+        parts += [behind, followed, [each.changed for each in joined.values()]]
         text = json.dumps([*parts, contribution.outline.digest, contribution.application])
         state = blake2b(text.encode(), digest_size=12).hexdigest()
         self.current = Published(contribution, turn, state, masks_version)

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from app_framework._internal.trace import TRACEPARENT
+from app_framework.database.feeding.refresh import refresh_tables
 from app_framework.distribution.checks.digests import is_digest_request
 from app_framework.distribution.errors import OtherIncarnationError, PartTooLargeError, RulesMissingError
 from app_framework.distribution.protocol.data_cube_requests import (
@@ -15,6 +16,7 @@ from app_framework.distribution.protocol.data_cube_requests import (
     ENDPOINTS,
     HAS_RULES,
     INCARNATION,
+    REFRESH,
     AdmissionReport,
     ContributionRequest,
 )
@@ -101,8 +103,15 @@ class DataCubeService:
 
     async def open(self, subjects: SubjectNames) -> None:
         """Begin to answer requests."""
-        handlers = (self._contribution, self._partial, self._rows, self._receive_report, self._writes.answer)
-        for endpoint, handler in zip((*ENDPOINTS, WRITE), handlers, strict=True):
+        handlers = (
+            self._contribution,
+            self._partial,
+            self._rows,
+            self._receive_report,
+            self._writes.answer,
+            self._refresh,
+        )
+        for endpoint, handler in zip((*ENDPOINTS, WRITE, REFRESH), handlers, strict=True):
             subject = subjects.of_data(self._id.node, self._id.cube, endpoint)
             self._services.append(await self._messenger.serve(subject, handler))
 
@@ -158,6 +167,11 @@ class DataCubeService:
         span.note({ROWS: count, VERSION: rows.versions.get("", 0)})
         with rows:
             return await asyncio.to_thread(lambda: list(row_pieces(rows)))
+
+    async def _refresh(self, call: Call) -> bytes:
+        self._check(call)
+        await refresh_tables(self._database, self._publisher.contribution.tables, call.remaining_s)
+        return await ANSWERS.pack(self._messenger, [b"%d" % self._database.version])
 
     async def _receive_report(self, call: Call) -> bytes:
         report = read_json(AdmissionReport, call.data, "a report of a query cube")

@@ -61,6 +61,8 @@ class TableService:
             raise UnknownTableError(write.table, ())
         if write.branch in self.concealed_branches:
             raise WriteRefusedError(f"There is no branch {write.branch!r}.", UNKNOWN_BRANCH)
+        if write.branch == MASTER:  # already when it is tried, so that no other node commits it
+            self.database._writer.check_writable([write.table])
         try:
             reply = await (self._commit if write.step == "commit" else self._try)(write, call.remaining_s)
         except InvalidRowsError as error:

@@ -176,6 +176,7 @@ class DocumentTableFeed(FieldTableFeed):
     async def _run(self) -> None:
         failures = 0
         with self._databases.local.news(self.source.database) as news:
+            self._tasks.start(self._refreshes.serve(lambda: self._await_replicas(news), self.expected), "refreshes")
             while True:
                 news.clear()
                 try:
@@ -189,6 +190,15 @@ class DocumentTableFeed(FieldTableFeed):
                     failures += 1
                     self._handle(error, failures)
                 await wait_briefly(news, RETRY_S if failures else CHECK_S)
+
+    async def _await_replicas(self, news: asyncio.Event) -> None:
+        """Wait until the table has the changes that any replica has now, because each of them accepts writes."""
+        id_ = self._databases.record(self.source.database).id
+        known = await self._databases._read_known(self.source.database)
+        news.set()
+        await self._wait_until(
+            lambda: self.state.is_complete and self._database_id == id_ and all(map(self._seen.covers, known))
+        )
 
     async def _compare_with_replicas(self) -> None:
         """Report when the table has the changes of all replicas that answer. That of this node may have missed some."""

@@ -212,6 +212,9 @@ class ContinuousQueries:
     ) -> tuple[QueryProblem, ...]:
         """Return every mistake in a continuous query, including those in `known`. See `follow`."""
         problems = (manager or self._manager).cube(cube).check(replace(query, version=None), tuple(known))
+        if query.fresh:
+            text = "a continuous query gets each change when its table does; leave `fresh` out."
+            return (*problems, QueryProblem(INVALID_QUERY, "fresh", text))
         if query.version is None:
             return problems
         text = "a continuous query always reads the newest version; leave `version` out."

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from app_framework.database.versions.history import DataView
 
 COLUMNS_MAX = 1_000
-_SHARED = ("where", "any", "limit", "branch", "version", "timeout", "time-zone", "define", "min-version")
+_SHARED = ("where", "any", "limit", "branch", "version", "timeout", "time-zone", "define", "min-version", "fresh")
 """The fields with the same meaning in a query."""
 
 _FIELDS = ("coordinates", "columns", *_SHARED)
@@ -69,6 +69,7 @@ class Drillthrough:
         time_zone: the time zone of that query.
         define: the levels that that query defines, if `coordinates` or the filters name them.
         min_version: the `versions` of a write that the rows must include.
+        fresh: whether tables read their sources first.
     """
 
     coordinates: Mapping[str, object] = field(default_factory=dict)
@@ -82,6 +83,7 @@ class Drillthrough:
     time_zone: str | None = None
     define: Mapping[str, Mapping[str, object]] = field(default_factory=dict)
     min_version: Mapping[str, int] = field(default_factory=dict)
+    fresh: bool = False
     query: CubeQuery = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:

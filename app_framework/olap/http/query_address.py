@@ -101,6 +101,8 @@ def _value(name: str, value: str) -> object:
             return loads_exact(value.encode())
         except ValueError as error:
             raise InvalidBodyError(f"{name!r} is not JSON: {error}", field=name) from None
+    if name == "fresh" and value.lower() in ("true", "false"):
+        return value.lower() == "true"
     if name in NUMBERS and _NUMBER.fullmatch(value):
         return loads_exact(value.encode())
     return value

@@ -335,6 +335,8 @@ async def _answer_query(cube: str, request: Request, manager: Manager, cache: An
     parsed = await _parse_cached(cube, request, manager, cache.queries)
     target, query = parsed.cube, parsed.query
     read = access_of(request).check_query(cube, query)
+    if query.fresh:
+        return await _answer_uncached(parsed, request, read)
     await catch_up(target, query)
     if parsed.has_periods:
         # With their dates in the query, tag and cached answer belong to one day.
@@ -346,7 +348,7 @@ async def _answer_query(cube: str, request: Request, manager: Manager, cache: An
     except ServiceUnavailableError:
         if query.unavailable == "fail":
             raise
-        return await _answer_partially(parsed, request, read)
+        return await _answer_uncached(parsed, request, read)
     # A query for a removed version is refused, even if its answer is still in the cache.
     answer = cache.peek(tag) if query.version is None or await _is_valid(parsed) else None
     if client_has(request, tag) and (answer is not None or await _is_valid(parsed)):
@@ -387,8 +389,8 @@ async def read_document(request: Request, read: Callable[[Any], T]) -> T:
     return await run_aside(lambda: read(read_json(body)), if_long=len(body) > LONG_BYTES)
 
 
-async def _answer_partially(parsed: ParsedQuery, request: Request, read: AuditedRead) -> Response:
-    """Return the answer of the available nodes. It is not cached."""
+async def _answer_uncached(parsed: ParsedQuery, request: Request, read: AuditedRead) -> Response:
+    """Return an answer whose versions are not known before: a fresh one, or that of the available nodes."""
     if parsed.media_type == ARROW:
         stream = await while_connected(request, parsed.cube.query_stream(parsed.query))
         read.note(lambda: stream.rows_read)

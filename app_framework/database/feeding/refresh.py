@@ -1,0 +1,131 @@
+"""Refreshes of tables that follow a source, for queries with `fresh`.
+
+Waiting queries share a refresh, which begins after they have arrived. However many there are, a source is read at most
+ten times a second, and about half of the time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING
+
+from app_framework._internal.background import loop_time_s, wait_briefly
+from app_framework.database.errors import StaleTableError
+
+if TYPE_CHECKING:
+    from app_framework.database.database import Database
+
+PAUSE_S = 0.1
+FAILURE_PAUSE_S = 1.0
+# The error itself may quote rows that the user must not read.
+_UNREADABLE = "its source cannot be read completely now. The health of the cluster has the cause"
+
+
+async def refresh_tables(database: Database, tables: Iterable[str], timeout_s: float) -> None:
+    """Wait until tables have everything that their sources have now. Any event loop may call this.
+
+    Raises:
+        StaleTableError: a source cannot be read, or not in time.
+    """
+    if queues := _list_queues(database, tables):
+        await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(_await_all(queues, timeout_s), queues[0].loop))
+
+
+def refresh_tables_sync(database: Database, tables: Iterable[str], timeout_s: float) -> None:
+    """Do the same as `refresh_tables`, and block this thread until then."""
+    if queues := _list_queues(database, tables):
+        with suppress(RuntimeError):  # this thread has no loop
+            if asyncio.get_running_loop() is queues[0].loop:
+                raise StaleTableError(queues[0].table, "this call blocks the event loop. Await the query instead")
+        asyncio.run_coroutine_threadsafe(_await_all(queues, timeout_s), queues[0].loop).result()
+
+
+class RefreshQueue:
+    """The queries that wait for the next refresh of a table."""
+
+    def __init__(self, table: str) -> None:
+        self.table = table
+        self.loop = asyncio.get_running_loop()
+        self._waiting: set[asyncio.Future[bool]] = set()
+        self._requested = asyncio.Event()
+        self._pause_s = PAUSE_S
+        self._last_duration_s = 0.0
+
+    def request(self) -> asyncio.Future[bool]:
+        """Return a future that tells whether the next refresh has succeeded. Cancel it to stop waiting."""
+        result: asyncio.Future[bool] = self.loop.create_future()
+        result.add_done_callback(self._waiting.discard)
+        self._waiting.add(result)
+        self._requested.set()
+        return result
+
+    @contextmanager
+    def refreshing(self, has_failed: Callable[[], bool] = lambda: False) -> Iterator[None]:
+        """Answer those who wait now with the result of a block, which reads the source."""
+        served, began_s, has_succeeded = [*self._waiting], loop_time_s(), False
+        self._requested.clear()
+        try:
+            yield
+            has_succeeded = not has_failed()
+        finally:
+            # One long refresh, such as the first copy, says nothing about the next one.
+            duration_s = loop_time_s() - began_s
+            self._pause_s = max(min(duration_s, self._last_duration_s), PAUSE_S) if has_succeeded else FAILURE_PAUSE_S
+            self._last_duration_s = duration_s
+            _answer(served, has_succeeded=has_succeeded)
+
+    async def pause(self, seconds: float) -> None:
+        """Wait until the next refresh of a source that is polled. A request shortens the time."""
+        await asyncio.sleep(min(seconds, self._pause_s))
+        if seconds > self._pause_s:
+            await wait_briefly(self._requested, seconds - self._pause_s)
+
+    async def serve(self, catch_up: Callable[[], Awaitable[None]], expected: tuple[type[Exception], ...]) -> None:
+        """Answer the requests for a source that sends its changes, until cancelled.
+
+        Args:
+            catch_up: waits for the changes that the source has now. They may never come, so it is cancelled when
+                nobody waits for it any more.
+            expected: its errors.
+        """
+        while True:
+            await self._requested.wait()
+            with suppress(*expected, asyncio.InvalidStateError), self.refreshing():
+                work, gone = asyncio.ensure_future(catch_up()), asyncio.gather(*self._waiting, return_exceptions=True)
+                try:
+                    await asyncio.wait((work, gone), return_when=asyncio.FIRST_COMPLETED)
+                    work.result()
+                finally:
+                    work.cancel()
+                    await asyncio.gather(work, return_exceptions=True)
+            await asyncio.sleep(PAUSE_S)
+
+    def close(self) -> None:
+        """Refuse those who wait."""
+        _answer(self._waiting, has_succeeded=False)
+
+
+def _answer(results: Iterable[asyncio.Future[bool]], *, has_succeeded: bool) -> None:
+    for result in results:
+        if not result.done():
+            result.set_result(has_succeeded)
+
+
+def _list_queues(database: Database, tables: Iterable[str]) -> list[RefreshQueue]:
+    return [queue for name in sorted(tables) if (queue := database._refresh_queues.get(name))]
+
+
+async def _await_all(queues: Iterable[RefreshQueue], timeout_s: float) -> None:
+    results = {queue.table: queue.request() for queue in queues}
+    try:
+        async with asyncio.timeout(timeout_s):
+            for table, result in results.items():
+                if not await result:
+                    raise StaleTableError(table, _UNREADABLE)
+    except TimeoutError:
+        raise StaleTableError(table, f"its source was not read within {timeout_s:.3g} s (`timeout`)") from None
+    finally:
+        for result in results.values():
+            result.cancel()
