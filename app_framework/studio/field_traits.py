@@ -141,6 +141,6 @@ def _find_sources(model: CubeModel) -> dict[str, dict[str, object]]:
 
 def list_branches(manager: Manager, cube: str, access: AccessCheck) -> list[str]:
     """Return the branches beside master that a user may read. Those of a query cube are on other nodes."""
-    found = manager.cube(cube)
+    found = manager._find_local(cube) or manager.cube(cube)
     names = sorted(found.database.branches) if isinstance(found, Cube) and found.outside is None else []
     return [name for name in names if all(map(partial(access.allows, "GET"), (BRANCHES, f"{BRANCHES}/{name}")))]

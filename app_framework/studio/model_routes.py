@@ -49,7 +49,7 @@ def add_model_routes(router: APIRouter, context: ApplicationContext, views_file:
     @router.get(CUBES_PAGE + "/{cube}/columns")
     async def list_columns(cube: str, request: Request, manager: Autowired[Manager]) -> Response:
         """Return the columns that the page suggests in formulas. Those of a query cube are on other nodes."""
-        found = manager.cube(cube)
+        found = manager._find_local(cube) or manager.cube(cube)
         access_of(request).check("POST", f"/cubes/{cube}/query")
         return json_page({"columns": [*_describe_columns(found.model)] if isinstance(found, Cube) else []})
 
