@@ -365,6 +365,14 @@ class DistributionTestHelper(NetworkFaults):
         self._note_fault(f"restore {name}")
         self._application_cluster("restore").restore(snapshot)
 
+    def wipe(self, node: NamedNode | str) -> None:
+        """Kill a node if it runs, and give it an empty disk. Deregister the old member before you start it again."""
+        (name,) = self._cluster_nodes("wipe", [node])
+        if self._processes[name].alive:
+            self.kill(name)
+        self._note_fault(f"wipe {name}")
+        self._application_cluster("wipe").wipe(name)
+
     def chaos(
         self,
         for_: Duration = "5m",

@@ -78,6 +78,10 @@ class ApplicationCluster(ABC):
         """Replace the disk of a node that is down."""
 
     @abstractmethod
+    def wipe(self, name: str) -> None:
+        """Empty the disk of a node that is down."""
+
+    @abstractmethod
     def status_of(self, name: str) -> NodeStatus | None:
         """Return the status of a node; None if it is not running and ready."""
 

@@ -104,6 +104,11 @@ class RealCluster(ApplicationCluster):
         shutil.copytree(snapshot.folder, data, symlinks=True)
 
     @override
+    def wipe(self, name: str) -> None:
+        shutil.rmtree(data := self._folder / name / "data")
+        data.mkdir()
+
+    @override
     def status_of(self, name: str) -> NodeStatus | None:
         process, file = self.processes[name], self._folder / name / "status.json"
         if not process.alive or process.paused or not file.exists():

@@ -118,6 +118,10 @@ class SimulatedCluster(ApplicationCluster):
         for uid, decisions in snapshot.decisions.items():
             self.hub.quorums[uid].restored[snapshot.node] = decisions
 
+    @override
+    def wipe(self, name: str) -> None:
+        self.processes[name].disk = None
+
     def skip(self, seconds: float) -> None:
         """Set the date forward, and advance the clock until the schedulers have noticed it."""
         self.note(f"skip {seconds:g} s")

@@ -7,6 +7,7 @@ import pytest
 import yaml
 
 from app_framework import Application
+from app_framework.client import connect
 from app_framework.database import Database
 from app_framework.olap import Manager
 from app_framework.testing import NodeStartError
@@ -165,6 +166,18 @@ def test_an_old_disk_is_not_used_before_it_has_caught_up(distribution, shop, sql
     sql.execute("UPDATE orders SET amount = 2")
     distribution.until(lambda: "copies" not in summarize(a))
     assert rows(a) == rows(b) == rows(c) == [[80, 40]]
+
+
+def test_a_node_without_its_disk_copies_its_parts_again(distribution, shop, sql):
+    nodes = distribution.cluster(Application("shop"), properties=shop)
+    for node in nodes:
+        distribution.wipe(node)
+        distribution.advance("30s")
+        assert [rows(each) for each in nodes if each.alive] == [TOTAL] * 2
+        with connect(distribution.leader.url) as client:
+            client.cluster.deregister(node.name)
+        distribution.restart(node)
+        assert rows(node) == TOTAL
 
 
 def test_queries_stay_with_a_healthy_copy(distribution, shop, sql):
