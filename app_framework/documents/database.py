@@ -380,11 +380,18 @@ class DocumentDatabase:
     async def _compare_restarts(self, pull: Pull) -> None:
         """Rename the changes here that another replica shows to be lost, and note whether it knows restarts at all."""
         (seen, known), theirs = self.file.knowledge, pull.restarts
-        if theirs is not None and theirs.forks(known, seen, own=self.file.log):
+        if theirs is not None and (theirs.forks(known, seen, own=self.file.log) or self._must_supersede(theirs)):
             await self.in_transaction(lambda: self.file.learn_restarts(theirs))
         if pull.node and (tells := theirs is not None) != (pull.node in self.file.telling_nodes):
             with suppress(DatabaseWriteError):  # the disk is full; the next pull tells it again
                 await self.in_transaction(lambda: self.file.note_telling(pull.node, tells=tells))
+
+    def _must_supersede(self, theirs: Restarts | None) -> bool:
+        """Return whether a wrong clock makes another replica take a lost state of this file for the present one."""
+        known = self.file.knowledge[1]
+        return (
+            theirs is not None and self.file.unconfirmed is None and known.supersede(theirs, own=self.file.log) != known
+        )
 
     async def admit(self, pull: Pull) -> None:
         """Record what another replica knows, because its request for changes confirms earlier answers.
@@ -407,7 +414,8 @@ class DocumentDatabase:
         Raises:
             RestoredFileError: the file of this replica is an older copy of itself.
         """
-        if not self.file.knowledge[1].forks(page.restarts, page.seen, own=page.log):
+        has_lost_numbers = self.file.knowledge[1].forks(page.restarts, page.seen, own=page.log)
+        if not has_lost_numbers and not self._must_supersede(page.restarts):
             self._check(page.seen, page.log)
         return await self.in_transaction(lambda: self.file.apply(page))
 

@@ -127,10 +127,32 @@ class Restarts:
             return []
         forks: dict[str, Fork] = {}
         for log, time_ms, after in sorted(self.entries, key=lambda entry: entry[2]):
-            if log != own and seen[log] > after and time_ms > (last_ms := known._last_ms(log)):
-                file = hashlib.sha256(f"{log} {last_ms} {time_ms}".encode()).hexdigest()[:10]
+            if log != own and seen[log] > after and known._has_missed(log, time_ms, after):
+                file = hashlib.sha256(f"{log} {known._last_ms(log)} {time_ms}".encode()).hexdigest()[:10]
                 forks.setdefault(log, Fork(log, after, f"{log.partition('-')[0]}-{file}"))
         return [*forks.values()]
+
+    def supersede(self, other: Restarts, *, own: str) -> Restarts:
+        """Return these restarts with one more if a lost state of the own log seems to be the later one.
+
+        That happens after a wrong clock. Only the owner of a log knows that its state is the present one.
+
+        >>> own, lost = NO_RESTARTS.add("A-x1", after=4, now_ms=1_000), NO_RESTARTS.add("A-x1", after=6, now_ms=9_000)
+        >>> str(own.supersede(lost, own="A-x1")), lost.supersede(own, own="A-x1") == lost
+        ('A-x1/1000/4 A-x1/9001/4', True)
+        """
+        last_ms = self._last_ms(own)
+        if not 0 < last_ms < other._last_ms(own):
+            return self
+        numbers = (
+            after for log, time_ms, after in (*self.entries, *other.entries) if log == own and time_ms >= last_ms
+        )
+        return self.add(own, after=min(numbers), now_ms=other._last_ms(own) + 1)
+
+    def _has_missed(self, log: str, time_ms: int, after: int) -> bool:
+        """Return whether a restart came after all of these. Its time may be wrong, so its number counts, too."""
+        later = [number for each, at_ms, number in self.entries if each == log and at_ms >= time_ms]
+        return len(later) < RESTARTS_MAX and all(after < number for number in later)
 
     def _last_ms(self, log: str) -> int:
         return max((time_ms for each, time_ms, _ in self.entries if each == log), default=0)

@@ -451,6 +451,8 @@ class DatabaseFile:
             base, _, base_seen = self._meta["base"].partition(" ")
             self._set_meta("base", f"{base} {fork.rename(ChangeVector.parse(base_seen))}")
             self._set_meta("purged", str(fork.rename(ChangeVector.parse(self._meta["purged"]))))
+        if self.unconfirmed is None:  # otherwise, the numbers of the other replica show that this is an older copy
+            known = known.supersede(restarts, own=self.log)
         self._set_meta("restarts", str(known.merge(restarts)))
 
     @property
