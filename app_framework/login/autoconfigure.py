@@ -20,7 +20,6 @@ from app_framework.boot import (
     on_property,
 )
 from app_framework.boot.config.app_properties import AppProperties
-from app_framework.cluster.state.clocks import ClockComparison, ClusterClock
 from app_framework.security import Authenticator, ClusterSecret, Credentials, DataUse, Principal
 from app_framework.security.access_rules import ANYONE, AccessRule
 from app_framework.security.autoconfigure import configured_credentials
@@ -164,6 +163,8 @@ class LoginAutoConfiguration:
         secret = environment.get("cluster.secret")
         key = ClusterSecret(str(secret)).derive("web/session") if secret else None
         application = hashlib.sha256(context.application_name.encode()).hexdigest()[:8]
+        from app_framework.cluster.state.clocks import ClockComparison, ClusterClock
+
         shared = ClusterClock(clock, node._compare_clocks if node else ClockComparison)
         return BrowserSessions(
             lambda: SessionRecords(decision_store(node, environment.bind(AppProperties).data_dir / STORE_FILE), shared),
