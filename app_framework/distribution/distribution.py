@@ -350,8 +350,8 @@ class Distribution(CubeSource):
 
     @property
     def _know_some(self) -> bool:
-        """True if every query cube knows a data cube."""
-        return all(
+        """True if every query cube knows a data cube, and those over placed tables know all copies."""
+        return not self._list_lost_copies() and all(
             any(node.cube for node in cube.nodes) or cube.state != "started" for cube in self._query_cubes.values()
         )
 

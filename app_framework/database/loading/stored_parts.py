@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Collection, Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import asdict, replace
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
+from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.model.parts import TableParts
 from app_framework.database.model.quoting import quote
 from app_framework.database.versions.receipt import Receipt, Receipts
@@ -17,9 +18,11 @@ from app_framework.errors import near_matches
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.files.source_file import SourceFile
-    from app_framework.database.model.schema import Table
+    from app_framework.database.model.schema import Column, Table
 
 _SOURCE = "#placement"
+_HASHED_AS = {"integer": "decimal", "date": "timestamp", "uuid": "text"}
+"""The families of types whose values always have the same hash in another one."""
 
 
 class StoredParts:
@@ -63,11 +66,18 @@ class StoredParts:
             record = self._records[table.name] = {"parts": _describe(table.parts), "content": content}
             self._receipts.record(Receipt(_SOURCE, table.name, json.dumps(record), replaces=True), [table.name], 0)
 
-    def find(self, table: Table) -> TableParts | None:
+    def find(self, table: Table, columns: Mapping[str, Column]) -> TableParts | None:
         """Return the parts of a loaded table, with the content that it has in their digest."""
-        if table.parts is None or table.parts.is_followed:
-            return table.parts
-        return replace(table.parts, digest=f"{table.parts.digest} {self._records[table.name]['content']}")
+        if (parts := table.parts) is None:
+            return None
+        content = "" if parts.is_followed else self._records[table.name]["content"]
+        # The text 007 has another part than the number.
+        kinds = {
+            name: _HASHED_AS.get(each.type.family, each.type.family)
+            for name, each in sorted(columns.items())
+            if not parts.by or name in parts.by
+        }
+        return replace(parts, digest=_hash([parts.digest, content, kinds]))
 
     def _was_written(self, table: Table) -> bool:
         if table.parts is not None and table.parts.is_followed and self._receipts.is_following(table.name):
@@ -84,13 +94,18 @@ def check_hashed_columns(table: Table, columns: Collection[str]) -> Iterator[Mod
             yield ModelProblem(path, "UNKNOWN_COLUMN", text, near_matches(name, columns), word=name)
 
 
-def hash_files(files: Sequence[SourceFile]) -> str:
-    """Return a digest of the content of files. Their paths and times differ between machines."""
+def hash_files(files: Sequence[SourceFile], settings: FileSettings) -> str:
+    """Return a digest of the content and the settings of files. Their paths and times differ between machines."""
     digests = []
     for file in files:
         with file.path.open("rb") as content:
             digests.append(f"{hashlib.file_digest(content, 'sha256').hexdigest()} {json.dumps(dict(file.folder))}")
-    return hashlib.sha256("\n".join(sorted(digests)).encode()).hexdigest()[:32]
+    given = {name: value for name, value in asdict(settings).items() if value != getattr(RECOGNISED, name)}
+    return _hash([sorted(digests), given])
+
+
+def _hash(document: object) -> str:
+    return hashlib.sha256(json.dumps(document, sort_keys=True).encode()).hexdigest()[:32]
 
 
 def _describe(parts: TableParts | None) -> list[object] | None:

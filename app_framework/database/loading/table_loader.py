@@ -127,7 +127,7 @@ class TableLoader:
                 columns = _columns(self._cursor, table.name)
                 self._check_columns(table, columns)
                 loaded[table.name] = TableSchema(
-                    table.name, columns, tuple(table.key), table.settings, self._parts.find(table)
+                    table.name, columns, tuple(table.key), table.settings, self._parts.find(table, columns)
                 )
         self._loaded = frozenset(loaded)
         return loaded
@@ -301,7 +301,7 @@ class TableLoader:
             with self._progress.of(table.name, _describe_files(files)) as bar, _fetched(files, self._engine) as local:
                 if self._fill(table, source, types, local, bar):
                     if table.parts is not None:
-                        self._parts.record(table, hash_files(local))
+                        self._parts.record(table, hash_files(local, source.settings.over(table.settings)))
                     self._ledger.set_load(table.name, now, is_first=self._fresh)
                     self.changed = True
         except FileRefusedError as error:

@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
 
 ABSENT = "does not answer"
+UNKNOWN = "is not asked, because the cube is not started on this node"
 LOADING = "has not caught up with the source yet"
 BEHIND = "cannot follow the source"
 OTHER_LAYOUT = "has other `nodes` or `copies` in `distribution.placement`"

@@ -15,7 +15,7 @@ from app_framework.database.model.schema import Table
 from app_framework.distribution.discovery.view import Topology
 from app_framework.distribution.model.federated_model import FederatedModel
 from app_framework.distribution.model.model_publisher import outline_of
-from app_framework.distribution.placement.copies import ABSENT, Copies, find_faults
+from app_framework.distribution.placement.copies import UNKNOWN, Copies, find_faults
 from app_framework.distribution.placement.routing import Placement
 from app_framework.distribution.placement.tables import refuse_table
 from app_framework.distribution.protocol.contribution import Edition
@@ -49,7 +49,7 @@ class PlacedCube(QueryCube):
         table = self.local.model.joins.base.name
         if (registry := self._registry) is None:
             layout = self._edition.layout
-            return Copies(table, layout, dict.fromkeys(layout.nodes, ABSENT))
+            return Copies(table, layout, dict.fromkeys(layout.nodes, UNKNOWN))
         return Copies(table, *find_faults(registry))
 
     @property

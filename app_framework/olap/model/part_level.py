@@ -21,7 +21,7 @@ def add_part_level(cube: CubeDefinition) -> CubeDefinition:
     """Return a cube with the level, which its declared aggregates need too."""
     if any(each.name == PART for each in cube.dimensions):
         return cube
-    hierarchy = HierarchyDefinition(PART, (LevelDefinition(PART, quote(PART), cube.path),), cube.path)
+    hierarchy = HierarchyDefinition(PART, (LevelDefinition(PART, quote(PART), cube.path, visible=False),), cube.path)
     return replace(
         cube,
         dimensions=(*cube.dimensions, DimensionDefinition(PART, (hierarchy,), cube.path)),

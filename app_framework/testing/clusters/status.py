@@ -93,10 +93,10 @@ def _table_work(context: ApplicationContext) -> Iterator[str]:
 def _placement_work(context: ApplicationContext, members: Sequence[str]) -> Iterator[str]:
     if (distribution := _component(context, "distribution")) is None:
         return
-    from app_framework.distribution.placement.copies import ABSENT, LOADING
+    from app_framework.distribution.placement.copies import ABSENT, LOADING, UNKNOWN
 
     for copies in (cube.copies for cube in distribution._placed.values() if cube.state != "stopped"):
-        for node in (node for node in members if copies.faults.get(node) in (ABSENT, LOADING)):
+        for node in (node for node in members if copies.faults.get(node) in (ABSENT, LOADING, UNKNOWN)):
             yield f"waits for the parts of table {copies.table!r} on {node}"
 
 

@@ -7,6 +7,7 @@ import pytest
 
 from app_framework.database import Database, Insert, Source, Table
 from app_framework.database.errors import ModelError, ReadOnlyTableError
+from app_framework.database.files.settings import FileSettings
 from app_framework.database.model.parts import Layout, TableParts
 
 
@@ -72,3 +73,12 @@ def test_placing_a_table_never_drops_written_rows(orders, tmp_path, branch):
         assert "parts 1, 3 of 3" in repr(database.tables["orders"])
         with pytest.raises(ReadOnlyTableError, match="Write to its source: its CSV files"):
             database.commit([Insert("orders", [{"id": 99}])])
+
+
+def test_the_same_file_read_in_another_way_has_another_digest(orders):
+    def read_digest(**changes):
+        with Database.open(tables=[replace(orders, parts=place("a"), **changes)]) as database:
+            return database.tables["orders"].parts.digest
+
+    assert read_digest() == read_digest(columns={"id": "decimal(30,2)"}) != read_digest(columns={"id": "varchar"})
+    assert read_digest() != read_digest(settings=FileSettings(null_values=("none",)))

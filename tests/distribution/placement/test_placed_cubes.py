@@ -147,6 +147,33 @@ def test_a_placed_cube_equals_the_cube_over_the_whole_table(distribution, shop, 
     assert (partial["partial"], partial["rows"][0][1]) == (True, count_stored(a))
 
 
+def test_joined_tables_trees_and_default_members_survive_a_node(distribution, shop, sql):
+    sql.execute("CREATE TABLE customers (id INT PRIMARY KEY, owner INT, city TEXT)")
+    sql.executemany("INSERT INTO customers VALUES (?, ?, 'Graz')", [(n, 0 if n else None) for n in range(7)])
+    shop["database"]["tables"]["customers"] = {"key": "id", "source": {"sql": "select * from customers", "every": "1h"}}
+    shop["database"]["references"] = ["orders.customer -> customers.id"]
+    cube = shop["schemas"]["Shop"]["cubes"]["sales"]
+    cube["aggregates"] = [["region", "city"]]
+    cube["dimensions"] = {
+        "Region": {"levels": ["region"], "slicing": True},
+        "City": ["customers.city"],
+        "Group": {"tree": "customers", "parent": "owner", "levels": ["group", "member"]},
+    }
+    a, b, c = distribution.cluster(Application("shop"), properties=shop)
+    assert rows(a, levels=["city"]) == [["Graz", 260, 13]]
+    assert a.run(lambda: a[Manager]._find_local("sales").aggregates.describe())["aggregates"][0]["hits"]
+
+    distribution.kill(b)
+    sql.execute("UPDATE customers SET city = 'Wien'")
+    distribution.restart(b)
+    assert [city for city, *_ in rows(b, levels=["city"])] == ["Graz", "Wien"]  # each part at its own moment
+    distribution.kill(c)
+    assert rows(a, levels=["city"], fresh=True) == [["Wien", 260, 13]]
+    assert rows(a, levels=["group"]) == [[0, 260, 13]]
+    assert rows(a, version=ask(a)["versions"]) == [[260, 13]]
+    assert "#part" not in a.client.get("/studio/cubes/sales/columns").text
+
+
 def test_an_old_disk_is_not_used_before_it_has_caught_up(distribution, shop, sql):
     a, b, c = distribution.cluster(Application("shop"), properties=shop)
     assert rows(a) == TOTAL
