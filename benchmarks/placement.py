@@ -1,0 +1,115 @@
+"""A table with two copies on three nodes: the cost of a dashboard, the rows and memory of a node, and the failover."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from itertools import cycle, islice
+from multiprocessing import get_context
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import duckdb
+
+from app_framework import Application
+from app_framework.database import Database, Source, Table
+from app_framework.database.model.parts import Layout, TableParts
+from app_framework.olap import CubeQuery, Manager
+from app_framework.testing import DistributionTestHelper
+from app_framework.testing.real_distribution import RealDistribution
+from benchmarks.comparison import Case
+from benchmarks.facts import Ground
+from benchmarks.query_cubes import CHARTS, DASHBOARD, SALES, _case
+from benchmarks.trials import Bound, Figure, Tell
+
+app = Application("placement")
+LAYOUT = Layout(("a", "b", "c"), copies=2)
+CUBE = {
+    "aggregates": "none",
+    "dimensions": {level.title(): [level] for chart in CHARTS for level in chart},
+    "measures": {"amount": {"sum": "amount"}, "sold": {"count": "*"}},
+}
+
+
+@contextmanager
+def placed_dashboard(ground: Ground) -> Iterator[Sequence[Case]]:
+    """Compare the processor time of three simulated nodes with that of a cube over the whole table on one of them."""
+    with _write_sales(ground) as file, DistributionTestHelper() as distribution:
+        whole = {
+            "database.tables.whole": {"source": {"parquet": file}},
+            "schemas.Whole": {"base": "whole", "cubes": {"whole": CUBE}},
+        }
+        node = distribution.cluster(app, {"a": whole, "b": {}, "c": {}}, properties=_configure(file))[0]
+
+        def ask(cube: str, queries: Sequence[CubeQuery]) -> Sequence[object]:
+            answers: Sequence[object] = node.run(node[Manager].query_all([(cube, each) for each in queries]))
+            return answers
+
+        reference = "one cube", partial(ask, "whole")
+        case = _case("", "dashboard over a placed table", DASHBOARD, partial(ask, "sales"), reference, 1.3)
+        yield [replace(case, name="placed-dashboard")]
+
+
+def placed_nodes(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
+    """Load the parts of each node in a process of its own. Then kill one real node after the other."""
+    with _write_sales(ground) as file:
+        with ProcessPoolExecutor(1, get_context("spawn"), max_tasks_per_child=1) as processes:
+            (_, whole), *loads = processes.map(partial(_load, file), (None, *LAYOUT.nodes))
+        pauses = []
+        with RealDistribution(Path(file).parent) as distribution:
+            nodes = distribution.cluster(app, properties=_configure(file))
+            asked = nodes[-1]
+            for killed in islice(cycle(nodes), trials):
+                distribution.start()
+                began_s = time.monotonic()
+                distribution.kill(killed)
+                distribution.until(partial(_is_exact, asked, ground.rows))
+                pauses.append(time.monotonic() - began_s)
+                tell(f"exact answers {pauses[-1]:.2f} s after the end of {killed.name}")
+                asked = killed  # after its start, it prefers to ask all nodes
+    return [
+        Figure(
+            "Placed table: share of the rows on a node", [rows / ground.rows for rows, _ in loads], "x", Bound(0.75)
+        ),
+        Figure(
+            "… peak memory of its load, against the whole table", [peak / whole for _, peak in loads], "x", Bound(1)
+        ),
+        Figure("… exact answers after `kill -9` of a node", pauses, "s", Bound(5)),
+    ]
+
+
+@contextmanager
+def _write_sales(ground: Ground) -> Iterator[str]:
+    with TemporaryDirectory() as folder:
+        file = str(Path(folder, "sales.parquet"))
+        with duckdb.connect() as connection:
+            connection.sql(SALES.replace("SELECT", "SELECT i AS id,", 1), params=[ground.rows]).write_parquet(file)
+        yield file
+
+
+def _configure(file: str) -> dict[str, object]:
+    return {
+        "database.tables.sales": {"key": "id", "source": {"parquet": file}},
+        "schemas.Shop": {"base": "sales", "cubes": {"sales": CUBE}},
+        "distribution.placement.sales": {"nodes": [*LAYOUT.nodes], "copies": LAYOUT.copies},
+    }
+
+
+def _load(file: str, node: str | None) -> tuple[int, int]:
+    """Return the rows that a node stores, or all without one, and the peak memory of this process in kB."""
+    parts = TableParts(LAYOUT, LAYOUT.list_parts(node), ("id",), "", is_followed=False, digest="") if node else None
+    with Database.open(tables=[Table("sales", Source.of(parquet=file), parts=parts)]) as database:
+        peak = Path("/proc/self/status").read_text().partition("VmHWM:")[2].split()[0]
+        return int(str(database.query("SELECT count(*) FROM sales")[0][0])), int(peak)
+
+
+def _is_exact(node: Any, rows: int) -> bool:
+    response = node.client.post("/cubes/sales/query", json={"measures": ["sold", "amount"]})
+    if response.is_success and (response.json()["partial"] or response.json()["rows"][0][0] != rows):
+        raise RuntimeError(f"the answer is wrong: {response.text}")
+    return bool(response.is_success)
