@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 
 
@@ -43,9 +43,21 @@ FUNCTIONS = _words("""
     try_strptime week weekday weekofyear year yearweek
 
     array_sum array_avg array_min array_max array_length array_element array_quantile array_scale array_lowest
+    array_stddev array_slice array_position
     array_extract element_at json_extract_string list_contains list_extract list_value split str_split
     string_split struct_extract bin hex to_base unbin unhex
 """)
+
+
+def _with_values(sql: str, array: str = '"array"') -> str:
+    """Return SQL that reads an array as "#values". The array is written once, because its expression may be long."""
+    return f'list_transform([{array}], lambda "#values": {sql})[1]'
+
+
+# The engine sorts NaN as the largest number, which would turn an unknown loss into the largest gain.
+_HAS_NAN = """typeof("#values"[1]) IN ('DOUBLE', 'FLOAT')
+    AND list_contains(TRY_CAST("#values" AS DOUBLE[]), CAST('nan' AS DOUBLE))"""
+_NAN = 'list_max("#values")'  # it has the type of the elements
 
 TEMPLATES: Mapping[str, tuple[tuple[str, ...], str]] = MappingProxyType({
     "age": (("later", "earlier"), 'age("later", "earlier")'),  # with one argument it would depend on the clock
@@ -56,32 +68,57 @@ TEMPLATES: Mapping[str, tuple[tuple[str, ...], str]] = MappingProxyType({
     ),
     "array_sum": (("array",), 'list_sum("array")'),
     "array_avg": (("array",), 'list_avg("array")'),
-    "array_min": (("array",), 'list_min("array")'),
+    "array_min": (("array",), _with_values(f'CASE WHEN {_HAS_NAN} THEN {_NAN} ELSE list_min("#values") END')),
     "array_max": (("array",), 'list_max("array")'),
     "array_element": (("array", "position"), 'list_extract("array", "position")'),
-    "array_quantile": (("array", "q"), """list_aggregate(CAST("array" AS DOUBLE[]), 'quantile_cont', "q")"""),
+    "array_stddev": (("array",), 'list_stddev_samp(CAST("array" AS DOUBLE[]))'),
+    "array_slice": (("array", "first", "last"), 'list_slice("array", "first", "last")'),
+    "array_position": (
+        ("array", "value"),
+        _with_values(f"""list_transform(["value"], lambda "#element": CASE
+            WHEN "#element" IS NOT NULL AND NOT ({_HAS_NAN}) THEN list_position("#values", "#element") END)[1]"""),
+    ),
+    "array_quantile": (
+        ("array", "q"),
+        _with_values(
+            f"""CASE WHEN {_HAS_NAN} THEN {_NAN} ELSE list_aggregate("#values", 'quantile_cont', "q") END""",
+            'CAST("array" AS DOUBLE[])',
+        ),
+    ),
     "array_scale": (("array", "by"), 'list_transform("array", lambda "#element": "#element" * "by")'),
     # Sorted values end with null. Without a value there is nothing to count from, so the result is null.
     "array_lowest": (
         ("array", "n"),
-        """list_transform([list_sort("array")], lambda "#sorted": CASE WHEN list_count("#sorted") > 0 THEN list_slice(
-            "#sorted", 1, CAST(least(
-                CASE WHEN "n" < 1 THEN ceil(round("n" * list_count("#sorted"), 9)) ELSE "n" END, list_count("#sorted")
-            ) AS BIGINT)
-        ) END)[1]""",
+        _with_values(
+            f"""CASE WHEN list_count("#values") > 0 THEN list_slice(
+                CASE WHEN {_HAS_NAN} THEN list_resize([{_NAN}], len("#values"), {_NAN}) ELSE "#values" END,
+                1,
+                CAST(least(
+                    CASE WHEN "n" < 1 THEN ceil(round("n" * list_count("#values"), 9)) ELSE "n" END,
+                    list_count("#values")
+                ) AS BIGINT)
+            ) END""",
+            'list_sort("array")',
+        ),
     ),
 })  # fmt: skip
 """Our own functions: their arguments, and the SQL that replaces them, with the arguments as columns."""
 
 
+def _refuse_different(lengths: str) -> str:
+    """Return the branch of a CASE that fails unless the lengths of some arrays are equal."""
+    least, most = f"least({lengths})", f"greatest({lengths})"
+    message = f"concat('arrays of ', {least}, ' and ', {most}, ' elements cannot be put together.')"
+    return f"WHEN {least} <> {most} THEN error({message})"
+
+
 def _by_element(operation: str) -> str:
     """Return the SQL that combines the elements of two arrays. Each array is written once, because it may be long."""
-    least, most = (f'{name}(len("#pair".a), len("#pair".b))' for name in ("least", "greatest"))
-    message = f"concat('arrays of ', {least}, ' and ', {most}, ' elements cannot be put together.')"
+    lengths = 'len("#pair".a), len("#pair".b)'
     combined = f'list_transform("#pair".a, lambda "#element", "#place": {operation})'
     return (
         f"""list_transform([{{'a': "left", 'b': "right"}}], lambda "#pair": CASE"""
-        f" WHEN {least} <> {most} THEN error({message})"
+        f" {_refuse_different(lengths)}"
         f' WHEN "#pair".a IS NOT NULL AND "#pair".b IS NOT NULL THEN {combined} END)[1]'
     )
 
@@ -94,10 +131,38 @@ ARRAY_OPERATORS: Mapping[str, str] = MappingProxyType({
 })  # fmt: skip
 """The operators between two arrays, with the SQL that replaces them, with the operands as columns."""
 
-PARAMETERS = _words("#element #place #pair #sorted")
+
+def _with_number(operation: str) -> str:
+    """Return the SQL that combines each element with a number, which is computed once."""
+    return f'list_transform(["number"], lambda "#number": list_transform("array", lambda "#element": {operation}))[1]'
+
+
+SCALING_OPERATORS: Mapping[tuple[bool, str, bool], str] = MappingProxyType({
+    (True, "*", False): _with_number('"#element" * "#number"'),
+    (False, "*", True): _with_number('"#number" * "#element"'),
+    (True, "/", False): _with_number('"#element" / nullif("#number", 0)'),
+})  # fmt: skip
+"""The operators between an array and a number, each between flags that say which operand is the array."""
+
+
+def write_extremes(name: str, are_arrays: Sequence[bool]) -> str:
+    """Return the SQL of `greatest` or `least` by element, over the columns "0", "1", …, which are arrays or numbers."""
+    # In one list, all arguments get a common type in which no decimal is rounded.
+    given = ", ".join(f'"{i}"' if is_array else f'["{i}"]' for i, is_array in enumerate(are_arrays))
+    places = ['"#place"' if is_array else "1" for is_array in are_arrays]
+    elements = ", ".join(f'"#values"[{i}][{place}]' for i, place in enumerate(places, 1))
+    lengths = ", ".join(f'len("#values"[{i}])' for i, is_array in enumerate(are_arrays, 1) if is_array)
+    extreme = f"greatest({elements})"
+    if name == "least":
+        extreme = f"CASE WHEN isnan(TRY_CAST({extreme} AS DOUBLE)) THEN {extreme} ELSE least({elements}) END"
+    combined = f'list_transform(range(1, greatest({lengths}) + 1), lambda "#place": {extreme})'
+    return _with_values(f"CASE {_refuse_different(lengths)} ELSE {combined} END", f"[{given}]")
+
+
+PARAMETERS = _words("#element #number #place #pair #values")
 """The parameters of the lambda functions in the SQL above."""
 
-OF_ARRAYS = _words("array_scale array_lowest list_value || if nullif greatest least")
+OF_ARRAYS = _words("array_scale array_lowest array_slice list_value || if nullif")
 """The functions that return an array if they are given one, and `list_value`, which makes one."""
 
 AGGREGATES = _words("""

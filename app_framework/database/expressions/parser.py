@@ -28,7 +28,9 @@ from app_framework.database.expressions.functions import (
     REFUSED_CLASSES,
     SCALAR_CLASSES,
     SCALAR_OPERATORS,
+    SCALING_OPERATORS,
     TEMPLATES,
+    write_extremes,
 )
 from app_framework.database.model.datatype import DataType, UnknownTypeError, exact_types
 from app_framework.database.model.quoting import quote
@@ -330,7 +332,10 @@ class _Walk:
             argument["expression"] = self.check(cast("Node", argument["expression"]), in_arithmetic=name in ARITHMETIC)
         arrays = [ARRAY in cast("Node", argument["expression"]) for argument in arguments]
         if name in ARRAY_OPERATORS and any(arrays):
-            return self._between_arrays(node, name, arguments, all(arrays))
+            return self._between_arrays(node, name, arguments, arrays)
+        if name in ("greatest", "least") and any(arrays):
+            given = {str(i): cast("Node", argument["expression"]) for i, argument in enumerate(arguments)}
+            return {**self._filled_in(write_extremes(name, arrays), **given), ARRAY: True}
         if name == "array_lowest" and len(arguments) == 2 and not _is_count(cast("Node", arguments[1]["expression"])):
             raise self._error(node, f"{name} takes a number of elements, such as 5, or a part of them, such as 0.05")
         if name in DIVISIONS and len(arguments) == 2:
@@ -340,11 +345,15 @@ class _Walk:
         result = self._written_out(node, *TEMPLATES[name], arguments) if name in TEMPLATES else node
         return {**result, ARRAY: True} if name == "list_value" or (name in OF_ARRAYS and any(arrays)) else result
 
-    def _between_arrays(self, node: Node, name: str, arguments: list[Node], all_arrays: bool) -> Node:
+    def _between_arrays(self, node: Node, name: str, arguments: list[Node], are_arrays: list[bool]) -> Node:
         """Return the array whose elements are computed from the elements at the same position."""
-        if not all_arrays:
-            raise self._error(node, f"{name} needs an array on both sides; array_scale multiplies an array by a number")
         first, *others = [cast("Node", argument["expression"]) for argument in arguments]
+        if not all(are_arrays):
+            if (template := SCALING_OPERATORS.get((are_arrays[0], name, are_arrays[1]))) is None:
+                reason = f"{name} needs an array on both sides; an array can only be multiplied or divided by a number"
+                raise self._error(node, reason)
+            array, number = (first, others[0]) if are_arrays[0] else (others[0], first)
+            return {**self._filled_in(template, array=array, number=number), ARRAY: True}
         if not others:  # a sign
             return {**self._filled_in(SIGNED_ARRAYS[name], array=first), ARRAY: True}
         return {**self._filled_in(ARRAY_OPERATORS[name], left=first, right=others[0]), ARRAY: True}

@@ -679,6 +679,7 @@ ARRAY_KINDS: Mapping[str, str | None] = MappingProxyType(
         "array_avg": None,
         "array_min": None,
         "array_max": None,
+        "array_stddev": None,
         "array_length": None,
         "array_element": "position",
         "array_quantile": "q",

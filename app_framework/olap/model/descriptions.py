@@ -80,6 +80,7 @@ MEASURE = {
     "array_min": "Smallest element of an array measure.",
     "array_quantile": "Quantile `q` of the elements of an array measure.",
     "array_scale": "An array measure with every element multiplied by the measure `by`.",
+    "array_stddev": "Sample standard deviation of the elements of an array measure.",
     "array_sum": "Sum of the elements of an array measure.",
     "at": "A measure at fixed `members`, whatever members the cell has.",
     "closing": "A measure on the last day with a value up to the end of the period, such as a stock.",

@@ -217,6 +217,7 @@ def _forms() -> dict[str, Form]:
         "array_avg": (),
         "array_min": (),
         "array_max": (),
+        "array_stddev": (),
         "array_length": (),
         "array_element": (Option("position", POSITION, True),),
         "array_quantile": (Option("q", FRACTION, True),),

@@ -193,7 +193,7 @@ WRONG = """
     x: {formula: pnl, format: '0.0'}; INVALID_FORMAT m.x.format only numbers, dates and times have a format
     x: {formula: 'array_quantile(pnl)'}; INVALID_EXPRESSION m.x.formula array_quantile takes array and q
     x: {formula: 'array_sum(pnl, 1)'}; INVALID_EXPRESSION m.x.formula array_sum takes array
-    x: {formula: 'pnl * 2'}; INVALID_EXPRESSION m.x.formula * needs an array on both sides; array_scale multiplies
+    x: {formula: '2 / pnl'}; INVALID_EXPRESSION m.x.formula / needs an array on both sides; an array can only be
     x: {formula: 'lots - pnl'}; INVALID_EXPRESSION m.x.formula - needs an array on both sides
     x: {formula: 'array_lowest(pnl, 0)'}; INVALID_EXPRESSION m.x.formula array_lowest takes a number of elements
     x: {formula: 'array_lowest(pnl, -0.1)'}; INVALID_EXPRESSION m.x.formula array_lowest takes a number of elements
