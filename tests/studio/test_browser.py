@@ -637,7 +637,9 @@ def test_a_measure_is_shown_along_time(others: str, page: Page) -> None:
     expect(page.get_by_role("menuitem", name="Add on the last day")).to_be_visible()
     expect(page.get_by_role("menuitem", name="Add rank")).to_have_count(0)
     page.get_by_role("menuitem", name="Add mean of lowest 5%").click()
-    pivot.shows(("Total", "[11, 20]", "11"), ("January", "[3, 13]", "3"), ("February", "[8, 7]", "7"))
+    pivot.shows(("Total", "2 values", "11"), ("January", "2 values", "3"), ("February", "2 values", "7"))
+    for extremes in ("From 11 to 20", "From 3 to 13", "From 7 to 8"):
+        expect(pivot.table.get_by_role("img", name=extremes)).to_be_visible()
 
 
 def test_a_measure_is_shown_as_a_share_a_rank_and_a_change(pivot: Pivot) -> None:

@@ -2,6 +2,15 @@
 
 const keyOf = ({ name }) => `own fields of ${name}`;
 
-export const rememberFields = (cube, { define }) => sessionStorage.setItem(keyOf(cube), JSON.stringify({ define }));
+// Browsers may deny storage to a page in the frame of a notebook.
+const findStorage = () => {
+  try {
+    return sessionStorage;
+  } catch {
+    return null;
+  }
+};
 
-export const recallFields = (cube) => JSON.parse(sessionStorage.getItem(keyOf(cube)) ?? "null");
+export const rememberFields = (cube, { define }) => findStorage()?.setItem(keyOf(cube), JSON.stringify({ define }));
+
+export const recallFields = (cube) => JSON.parse(findStorage()?.getItem(keyOf(cube)) ?? "null");

@@ -1,6 +1,7 @@
 // Prints the whole table. The screen has only the part that is looked at, and paper cannot scroll: so columns that do not
 // fit beside each other continue in a further table, with the names of the rows again.
 import { el } from "../dom.js";
+import { VECTOR_CHARS } from "./vector.js";
 
 const CELLS_MAX = 100_000;
 const [PAGE_CHARS, PADDING_CHARS, NAME_CHARS_MAX] = [112, 3, 36]; // of upright paper, in the font of pivot.css for printing
@@ -13,7 +14,7 @@ const partsOf = (table, rows) => {
   const parts = [];
   let used = Infinity;
   columns.forEach((column, at) => {
-    const width = longest([...table.nameOf(column).split(" "), ...rows.map(({ row }) => write[column.measure](grid.value(row, column)))]);
+    const width = table.drawVector[column.measure] ? VECTOR_CHARS : longest([...table.nameOf(column).split(" "), ...rows.map(({ row }) => write[column.measure](grid.value(row, column)))]);
     if (used + width > PAGE_CHARS) used = parts.push([at, at]) && names;
     used += width;
     parts.at(-1)[1] += 1;

@@ -6,6 +6,7 @@ import { el } from "../dom.js";
 import { putOnClipboard } from "./clipboard.js";
 import { isNumeric, writerOf } from "../model/format.js";
 import { stylersOf } from "./styles.js";
+import { isVector, makeVectorDrawer } from "./vector.js";
 
 const CELLS_WHOLE = 10_000;
 const CELLS_AT_ONCE = 1_500;
@@ -63,6 +64,7 @@ export class Table {
     this.columns = grid.shownColumns(layout, layout.values.map((name) => comparisonOf(name, fields)));
     this.rows = grid.shownRows(layout);
     this.write = layout.values.map((name) => writerOf(fields.get(name)));
+    this.drawVector = layout.values.map((name) => (isVector(fields.get(name)) ? makeVectorDrawer(fields.get(name)) : null));
     this.numeric = layout.values.map((name) => isNumeric(fields.get(name).type));
     this.name = [layout.rows, layout.columns].map((names) => names.map((name) => writerOf(fields.get(name))));
     this.stylers = stylersOf(this);
@@ -288,8 +290,10 @@ export class Table {
     const column = this.columns[at];
     const value = isBlank ? null : this.grid.value(row, column);
     const cell = document.createElement("td");
-    if (!this.numeric[column.measure]) cell.className = "text";
-    if (value !== undefined && value !== null) {
+    const drawVector = this.drawVector[column.measure];
+    if (!this.numeric[column.measure] && !drawVector) cell.className = "text";
+    if (drawVector && value) cell.append(drawVector(value));
+    else if (value !== undefined && value !== null) {
       cell.textContent = this.write[column.measure](value);
       if (this.changes[column.measure] && /[1-9]/.test(cell.textContent)) cell.className = Number(value) > 0 ? "rise" : "fall";
       this.stylers[column.measure]?.(cell, row, column, Number(value));
