@@ -15,9 +15,13 @@ MISPLACED = "misplaced"
 REFUSED = "refused"
 """The query cube does not admit the data cube of the node, or its newest version."""
 DIFFERS = "differs"
-"""The `table` of the node contradicts that of another node."""
+"""The `table` of the node contradicts that of another node. With `members`, it has other facts than a replica."""
 BEHIND = "behind"
 """The `table` of the node has not followed its source `since` some time, or its newest version is not known."""
+LOST = "lost"
+"""The node has started without commits that it had, and nobody has accepted that yet."""
+MISSED = "missed"
+"""A write was made without the node, and may concern its rows."""
 
 
 def lacks_rows(mark: Mark) -> bool:
@@ -47,7 +51,11 @@ def describe_mark(mark: Mark, show: Callable[[object], str] = str) -> str:
     if reason == REFUSED:
         return f"{node} is refused, so its rows{which} are not counted"
     if reason == DIFFERS:
-        return f"{table} on {node} differs from that on other nodes"
+        return f"{table} on {node} differs from that on other nodes{which}"
+    if reason == LOST:
+        return f"{node} has lost commits, as with an old or empty disk"
+    if reason == MISSED:
+        return f"{node} has missed writes"
     if reason == BEHIND:
         return f"{table} on {node} " + (f"has been behind since {mark['since']}" if "since" in mark else "is behind")
     return f"{node} does not answer{which}"

@@ -71,6 +71,10 @@ class CubeDistribution:
         """Stop the cube until it is started again. Query cubes no longer wait for its rows."""
         self._client.post(f"{self._path}/stop", {}, replaces=True, here=True)
 
+    def accept(self, node: str) -> None:
+        """Accept the present rows of a node of this query cube, which removes its marks ``lost`` and ``missed``."""
+        self._client.post(f"{self._path}/accept", {"node": node}, replaces=True, here=True)
+
     def mask(self, level: str, members: Sequence[Any]) -> MaskReport:
         """Hide members of this data cube from query cubes."""
         return self._change("mask", {"level": level, "members": list(members)})

@@ -161,6 +161,8 @@ class Database:
         self._reopened: list[Callable[[], None]] = []
         self._caught_up: set[str] = set()  # the tables that have had all rows of their source since the start
         self._refresh_queues: dict[str, RefreshQueue] = {}  # of the tables that follow a source now
+        self._found_version = 0  # the newest version of the file before it was opened
+        self._written: set[str] = set()  # the tables with commits that no source has
         self._incomplete: dict[str, str] = {}
         self._source_ages: dict[str, Callable[[], float]] = {}  # by table, the seconds since its last success
         self.left_out: dict[str, Mapping[str, int]] = {}
@@ -225,7 +227,7 @@ class Database:
                 opened_ms = milliseconds(clock)
                 ledger = PostponedStatements(engine) if is_light else None
                 is_provisional = provisional and not engine.is_new  # tables in memory never see a next start
-                loaded = _load(
+                loaded, (found_version, written) = _load(
                     engine, tables, references, clock, limits.versions_kept, reports, ledger, provisional=is_provisional
                 )
                 engine.seal()
@@ -235,6 +237,7 @@ class Database:
                     database._snapshots.prepare_ledger = ledger.run
                 database._writer.opened_ms = opened_ms
                 database._reports = reports
+                database._found_version, database._written = found_version, written
                 database._writer.is_provisional = is_provisional
                 if engine.is_recovered:  # otherwise, another crash would replay the same log again
                     engine.checkpoint()
@@ -450,6 +453,11 @@ class Database:
         """Return the changes of a table of master since the database was opened, including those of running commits."""
         return self._snapshots.changes.get(table, UNCHANGED)
 
+    def _find_last_write(self, tables: Iterable[str]) -> int:
+        """Return a version with all commits to some tables that no source could repeat; 0 if there were none."""
+        versions = (self.changes(name).last or self._found_version for name in tables if name in self._written)
+        return min(max(versions, default=0), self.version)
+
     def copy_to(self, path: Path) -> PendingResult[DatabaseCopy]:
         """Write a copy of one version into a new file, with its branches and its history. Wait for the result.
 
@@ -500,6 +508,7 @@ class Database:
         """
         changes = tuple(changes)
         self._writer.check_writable((change.table for change in changes), branch)
+        self._written.update({change.table for change in changes} & self.tables.keys() - self._writer.read_only.keys())
         return self._submit_copy(
             changes, branch=branch, on_error=on_error, timeout_s=timeout_s, receipt=receipt, new_version=new_version
         )
@@ -776,6 +785,9 @@ def _take_spare_engine(
     return take_spare_engine(tables, limits, copies, inline=inline)
 
 
+_Loaded = tuple[Mapping[str, TableSchema], tuple[Reference, ...], tuple[int, ...], Mapping[str, Branch]]
+
+
 def _load(
     engine: Engine,
     tables: Sequence[Table],
@@ -786,7 +798,7 @@ def _load(
     postponed: PostponedStatements | None = None,
     *,
     provisional: bool,
-) -> tuple[Mapping[str, TableSchema], tuple[Reference, ...], tuple[int, ...], Mapping[str, Branch]]:
+) -> tuple[_Loaded, tuple[int, set[str]]]:
     cursor = engine.cursor()
     if not engine.is_new:
         with cursor.transaction():
@@ -794,6 +806,7 @@ def _load(
     loader = TableLoader(engine, cursor, clock, fresh=engine.is_new, provisional=provisional, postponed=postponed)
     try:
         with cursor.transaction():
+            stored = loader.find_stored()
             loaded = loader.load(tables)
             reports += loader.reports
             check = ReferenceCheck(loaded, [table.name for table in tables])
@@ -805,7 +818,7 @@ def _load(
                 raise ModelError(problems)
             versions = loader.versions(keep, loaded)
             branches = loader.branches()
-        return loaded, checked, versions, branches
+        return (loaded, checked, versions, branches), stored
     finally:
         loader.close()
         cursor.close()

@@ -28,6 +28,7 @@ from app_framework.distribution.protocol.contribution import (
     Contribution,
     DataCubeId,
     Edition,
+    StoredVersions,
     TableRole,
     typed_masks,
 )
@@ -445,6 +446,13 @@ class DataCube:
             if name in self._followed and name not in self._database._caught_up:
                 raise IncompleteTableError(name, "it has not caught up with its source since the start")
 
+    def _read_stored(self) -> StoredVersions | None:
+        database = self._database
+        if database.path == ":memory:" or self.cube.model.joins.base.parts:
+            return None
+        written = database._find_last_write([*self._tables, *self._looked_up])
+        return StoredVersions(database._writer.opened_ms, database._found_version, written)
+
     async def _announce(self) -> None:
         if self.state == "closed":
             return
@@ -461,6 +469,7 @@ class DataCube:
             stamp.state,
             self.trouble,
             unchanged_since=published.contribution.unchanged_since if published else 0,
+            stored=self._read_stored(),
         )
         await self._beacon.send(SubjectNames(self.cluster).announcements, announcement.to_bytes())
 

@@ -249,9 +249,12 @@ class WriteUnavailableError(ServiceUnavailableError):
     node: str
     reason: str
     may_have_arrived: bool = False  # whether the node may have carried out the step, which matters for a commit
+    has_replicas: bool = False  # whether queries may go on without the node
 
     def __str__(self) -> str:
-        return f"This write needs node {self.node!r}, but {self.reason.removesuffix('.')}. Nothing was written."
+        text = f"This write needs node {self.node!r}, but {self.reason.removesuffix('.')}. Nothing was written."
+        advice = "Replicas cannot catch up. To write while a node is down, use a source and `distribution.placement`."
+        return f"{text} {advice}" if self.has_replicas else text
 
 
 @dataclass(eq=False)

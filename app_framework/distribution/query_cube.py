@@ -41,7 +41,7 @@ from app_framework.distribution.writing.cube_writer import CubeCommit, CubeWrite
 from app_framework.distribution.writing.guard import WriteGuard
 from app_framework.distribution.writing.table_write import TableWrite
 from app_framework.errors import ServiceUnavailableError
-from app_framework.olap.errors import QueryError, QueryProblem
+from app_framework.olap.errors import QueryError, QueryProblem, WriteRefusedError
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.query import CubeQuery
 from app_framework.olap.relative_dates import RelativeDates
@@ -468,6 +468,25 @@ class QueryCube:
     ) -> CubeCommit:
         """Delete the rows that match all filters on every node with the table, or only on `node`. See `insert`."""
         return await CubeWriter(self._started.registry).write(TableWrite.of_filters(table, where, branch), node)
+
+    async def accept(self, node: str) -> None:
+        """Accept the present rows of a node that has lost or missed writes, so that answers lose these marks.
+
+        Raises:
+            UserError: the node has no running data cube.
+            ServiceUnavailableError: the decision could not be stored.
+        """
+        registry = self._started.registry
+        if registry.is_restricted:
+            raise WriteRefusedError(
+                "Cube rules show you only a part of this cube, so you cannot decide this.", "FORBIDDEN"
+            )
+        running = [each.id for id_, each in registry.announced.items() if registry.is_heard(id_)]
+        if node not in (nodes := sorted({each.node for each in running})):
+            text = f"Node {node!r} has no running data cube of {self.name!r}. These have: {', '.join(nodes) or 'none'}."
+            raise WriteRefusedError(text, "CONFLICT")
+        for id_ in (each for each in running if each.node == node):
+            await registry.writes.accept(id_)
 
     async def _forward_write(self, write: CubeWrite, body: bytes) -> CubeCommit:
         """Carry out an encoded write of `AsyncCube`."""

@@ -105,8 +105,11 @@ class FeedsAutoConfiguration:
         from app_framework.feeds.declaration_checks import find_missing_keys, problems_of
 
         problems = problems_of(properties.feeds, database.tables, messengers)
+        tables = environment.bind(DatabaseProperties).tables
+        followed = [name for name, each in tables.items() if each.source and each.source._is_mirrored]
+        read_only = dict.fromkeys(followed, "it follows its `source`. Write there") | database._writer.read_only
         for name, declared in properties.feeds.items():
-            if reason := database._writer.read_only.get(declared.table):
+            if reason := read_only.get(declared.table):
                 text = f"a feed cannot change table {declared.table!r}: {reason}."
                 problems.append(ModelProblem(("feeds", name, "table"), "READ_ONLY_TABLE", text))
         keyless = [name for name, table in database.tables.items() if not table.key]

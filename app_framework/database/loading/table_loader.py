@@ -132,6 +132,10 @@ class TableLoader:
         self._loaded = frozenset(loaded)
         return loaded
 
+    def find_stored(self) -> tuple[int, set[str]]:
+        """Return the newest version before any load, and the tables with commits that no source has."""
+        return self._ledger.version(), {name for name in self._with_history if not self._receipts.is_following(name)}
+
     def held(self) -> frozenset[str]:
         """Return the tables that can be queried. A failed load has rolled back the tables loaded before it."""
         return self._loaded if self._fresh and not self.problems else tables_of(self._cursor)

@@ -15,6 +15,7 @@ from app_framework.distribution.checks.uncounted_rows import UncountedRows
 from app_framework.distribution.discovery.view import View, missing_of
 from app_framework.distribution.errors import TablesDifferError
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
+from app_framework.distribution.querying.routing import select_members
 from app_framework.olap.partial.query import TIME_ZONE, AnyRestriction, PartialCuboid, Restriction
 
 if TYPE_CHECKING:
@@ -52,6 +53,8 @@ class AnswerCheck:
             cubes = [each for each in self._cubes if each.application == application and (each.joined or each.behind)]
             if cuboids and cubes:
                 await self._check_tables(application, cubes, cuboids)
+            if cuboids and application in known and (view.lacking or view.differences):
+                self._add(self._mark_facts(application, cuboids))
 
     async def check_lookup(self, own: TableCopy, behind: Mapping[str, str]) -> None:
         """Add the marks for a table of this node that lookups read."""
@@ -77,6 +80,21 @@ class AnswerCheck:
         """The data cubes whose tables are checked."""
         admitted = {str(cube.id): cube for each in self.view.topology.applications.values() for cube in each.cubes}
         return [*{**admitted, **self._refused}.values()]
+
+    def _mark_facts(self, application: str, cuboids: Sequence[PartialCuboid]) -> Iterator[Mark]:
+        """Yield the marks for lost and missed writes, and for replicas that differ."""
+        view, table = self.view, self.view.table(application)
+        filters = [*map(self.reader.registry.routed_by, _list_filters(cuboids))]
+        for id_, holder in table.holders.items():
+            record = view.lacking.get(id_)
+            # A lost commit may have had members that are nowhere now.
+            if record and (id_ in self.asked or (record.lost and not all(table.owns_all(e, id_) for e in filters))):
+                yield {**missing_of(holder.node, {}), "reason": record.reason}
+            members = frozenset(one for pair, each in view.differences.items() if id_ in pair for one in each)
+            for level in table.levels if members and id_ in view.published else ():
+                if read := frozenset[object]().union(*(select_members(level, members, each) for each in filters)):
+                    facts = view.published[id_].contribution.facts
+                    yield {**missing_of(holder.node, {level.label: read}), "reason": DIFFERS, "table": facts}
 
     async def _check_tables(
         self, application: str, cubes: Sequence[Contribution], cuboids: Sequence[PartialCuboid]

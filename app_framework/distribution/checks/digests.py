@@ -4,8 +4,9 @@ A request is a cuboid whose first restriction names one of these kinds:
 
 | kind        | arguments      | answer                                                                            |
 | ----------- | -------------- | --------------------------------------------------------------------------------- |
-| `FACTS`     |                | `member`, `n`, `digest` of the facts, by the level of the cuboid if it has one    |
+| `FACTS`     | columns or all | `member`, `n`, `digest` of the facts, by the level of the cuboid if it has one    |
 | `SAMPLE`    | hashes or none | `hash`, `n` of the facts with these hashes, or with the smallest ones             |
+| `KEYS`      | buckets, which | `key`, `member` of the facts in one bucket; without arguments, `n` of all keys    |
 | `TABLE`     | path, columns  | `n`, `digest` of a joined table                                                   |
 | `ROWS`      | path, columns  | `key`, `time`, `value` of each of its rows, and whether its key is `initial`      |
 | `USED`      | path           | each `key` that facts join, the time `since` of its row, their last time `until`  |
@@ -48,6 +49,7 @@ if TYPE_CHECKING:
 
 DIGEST = "#digest"
 FACTS, SAMPLE, TABLE, ROWS, USED, UNMATCHED = "facts", "sample", "table", "rows", "used", "unmatched"
+KEYS = "keys"
 LOOKED_UP = "#"
 """The beginning of the path of a table that lookups read, before its name."""
 SAMPLE_ROWS = 10_000
@@ -155,8 +157,8 @@ class NodeDigests:
         cuboid = replace(query.cuboids[0], where=tuple(where))
 
         def read(cursor: Cursor, view: DataView) -> PartialAnswer:
-            if kind in (FACTS, SAMPLE):
-                sql, parameters = self._write_facts(view, cuboid, arguments if kind == SAMPLE else None)
+            if kind in (FACTS, SAMPLE, KEYS):
+                sql, parameters = self._write_facts(view, cuboid, kind, arguments)
                 return PartialAnswer(view.version, (cursor.arrow(sql, parameters, query.rows_max),))
             table, columns = self._find_table(kind, arguments)
             return PartialAnswer(view.version, (self._read_table(cursor, view, table, kind, columns),))
@@ -185,22 +187,31 @@ class NodeDigests:
         return table, columns
 
     def _write_facts(
-        self, view: DataView, cuboid: PartialCuboid, sample: Sequence[object] | None
+        self, view: DataView, cuboid: PartialCuboid, kind: object, arguments: Sequence[object]
     ) -> tuple[str, list[object]]:
         tree, bound = self._cube.joins.at(view.sources), bind(self._cube, cuboid)
         writer = ConditionWriter(facts := BaseRows(tree))
         source, conditions = facts.select_rows(bound.joins, bound.where, writer)
         rows, base = f"FROM {source} WHERE {' AND '.join(conditions) or 'true'}", tree.joins[()]
-        if sample is None:
+        if kind == KEYS:
+            if not (arguments and tree.base.key):
+                return f"SELECT count({'*' if tree.base.key else 'NULL'}) AS n {rows}", writer.parameters
+            members = ", ".join(
+                f"({facts.level(e)})::{'DOUBLE' if e.type.numeric else 'VARCHAR'}" for e in bound.levels
+            )
+            keys = f"SELECT {_write_fast_hash(base, tree.base.key)} AS key, hash({members or 0}) AS member {rows}"
+            return f"FROM ({keys}) WHERE key % ?::UBIGINT = ?", [*writer.parameters, *arguments]
+        if kind == FACTS:
+            columns = [name for name in tree.base.columns if name in arguments] or tree.base.columns
             member = facts.level(bound.levels[0]) if bound.levels else "CAST(NULL AS INTEGER)"
             return (
-                f"SELECT {member} AS member, {_write_total(base, tree.base.columns)} {rows} GROUP BY 1",
+                f"SELECT {member} AS member, {_write_total(base, columns)} {rows} GROUP BY 1",
                 writer.parameters,
             )
         hashes = f"SELECT CAST({_write_fast_hash(base, tree.base.columns)} >> 1 AS BIGINT) AS hash {rows}"
-        among = "WHERE hash IN (SELECT unnest(CAST(? AS BIGINT[])))" if sample else ""
+        among = "WHERE hash IN (SELECT unnest(CAST(? AS BIGINT[])))" if arguments else ""
         sql = f"SELECT hash, count(*) AS n FROM ({hashes}) {among} GROUP BY 1 ORDER BY 1 LIMIT {SAMPLE_ROWS}"
-        return sql, [*writer.parameters, *([sample] if sample else [])]
+        return sql, [*writer.parameters, *([arguments] if arguments else [])]
 
     def _read_table(
         self, cursor: Cursor, view: DataView, table: _ComparedTable, kind: object, columns: Sequence[str]

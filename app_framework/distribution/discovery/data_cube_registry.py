@@ -23,6 +23,7 @@ from app_framework.database.errors import ModelError
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.checks.digest_reader import DigestReader
 from app_framework.distribution.checks.digests import weigh
+from app_framework.distribution.checks.fact_audit import FactAudit
 from app_framework.distribution.checks.uncounted_rows import UncountedRows
 from app_framework.distribution.discovery.liveness import (
     AnnouncementReceived,
@@ -52,6 +53,7 @@ from app_framework.distribution.discovery.view import (
     distributing_levels,
     why_undiscovered,
 )
+from app_framework.distribution.discovery.write_tracker import WriteTracker
 from app_framework.distribution.errors import (
     InvalidContributionError,
     PartTooLargeError,
@@ -75,6 +77,7 @@ from app_framework.olap.query import member_json
 
 if TYPE_CHECKING:
     from app_framework.distribution.checks.joined_tables import Contradiction
+    from app_framework.distribution.discovery.write_record import WriteRecord
     from app_framework.distribution.model.federated_model import FederatedModel
     from app_framework.distribution.querying.routing import DistributingLevel, Members
     from app_framework.distribution.serving.contribution_publisher import Published
@@ -112,6 +115,8 @@ class DataCubeRegistry:
         feed: reports every admitted version.
         digests: the digests that data cubes have sent.
         contradictions: the results of comparisons of joined tables.
+        writes: knows which data cubes have lost or missed writes.
+        audit: compares replicas, and checks missed writes.
         changed_s: the time at which a joined table was last seen to change.
         required_before: the ids of the data cubes that were required when the query cube started.
         taking_part: the ids of the data cubes that took part at that time, and have not left since.
@@ -143,8 +148,11 @@ class DataCubeRegistry:
         self.view = View(0, topology, federated)
         self.client = DataCubeClient(context, lambda id_: self._apply(id_, Lost()))
         self._query_cube = context.name
+        self._tasks = BackgroundTasks(f"query cube {context.name!r}", expected=(MessengerError,))
+        self.writes = WriteTracker(context, self._tasks, self._show_lacking)
+        self.audit = FactAudit(self, self._tasks)
         self._requirements = RequirementsWatch(
-            context, topology.gate.applications, required, self._requirements_changed
+            context, topology.gate.applications, required, self._requirements_changed, self.writes.note_entry
         )
         self._admission = Admission(self, make_model)
         self._reading: dict[int, int] = {}
@@ -154,7 +162,6 @@ class DataCubeRegistry:
         self._fetch_slots = asyncio.Semaphore(context.limits.discovery_concurrency)
         self._fetching: dict[str, asyncio.Task[None]] = {}
         self._subscription: Subscription | None = None
-        self._tasks = BackgroundTasks(f"query cube {context.name!r}", expected=(MessengerError,))
 
     def routed_by(self, where: Sequence[Restriction]) -> Sequence[Restriction]:
         """Return the conditions that decide which data cubes are queried: those of the query."""
@@ -185,6 +192,7 @@ class DataCubeRegistry:
         """Stop. Running queries fail."""
         if self._subscription is not None:
             await self._subscription.unsubscribe()  # first, because an announcement can start a task
+        await self.writes.close()
         await self._tasks.stop()
         for peer in tuple(self.peers):
             self.client.fail_queries(peer)
@@ -259,6 +267,11 @@ class DataCubeRegistry:
         """Return the records of this query cube on all nodes."""
         return self._requirements.list_peers()
 
+    def list_data_cubes(self, applications: Collection[str]) -> set[DataCubeId]:
+        """Return the data cubes of some applications, also those that have left and may return."""
+        known: list[CubeRecord | RequirementRecord] = [*self._requirements.list_cubes(), *self.view.required.values()]
+        return {DataCubeId(each.node, each.cube) for each in known if each.cube and each.application in applications}
+
     def knows_version(self, node: str, branch: str, version: int) -> bool:
         """Return whether answers have the rows of a version of a node, or say that they lack them."""
         view, records = self.view, [each for each in self._requirements.cubes.values() if each.node == node]
@@ -294,6 +307,8 @@ class DataCubeRegistry:
         if announcement.application not in self.view.topology.gate.applications:
             return
         id_ = str(announcement.id)
+        if announcement.stored is not None:
+            self.writes.note_stored(announcement.id, announcement.stored)
         known = self.view.published.get(id_)
         self._requirements.note_announced(
             CubeRecord(
@@ -342,6 +357,11 @@ class DataCubeRegistry:
             self.show(unread={**others, id_: unread} if unread else others)
             self.report_change()
 
+    def _show_lacking(self, lacking: Mapping[str, WriteRecord]) -> None:
+        if lacking != self.view.lacking:
+            self.show(lacking=lacking)
+            self.report_change()
+
     def _requirements_changed(self, required: Mapping[str, RequirementRecord], cubes: Mapping[str, CubeRecord]) -> None:
         """Apply a change of the required data cubes, and of those that left."""
         for id_ in tuple(self.peers):
@@ -388,11 +408,13 @@ class DataCubeRegistry:
         self._try_again()
 
     async def _tick(self) -> None:
-        """Look for silent data cubes."""
+        """Look for silent data cubes, and begin the work that is due."""
         while True:
             await asyncio.sleep(self.context.limits.suspect_s / CHECKS_PER_SUSPECT_TIME)
             for id_ in filter(self.beacon.is_silent, tuple(self.peers)):
                 self._apply(id_, Lost())
+            self.writes.save_due(self.is_heard)
+            self.audit.start_due()
 
     def _apply(self, id_: str, event: Event) -> None:
         before = self.peers.get(id_)

@@ -388,6 +388,7 @@ class RequirementsWatch:
         applications: the applications that the query cube lists. Data cubes of others are not required.
         required: by application, the nodes that must have joined before the first answer.
         listener: called with the required data cubes and with the records that data cubes wrote of themselves.
+        on_write_record: called with the entry of each write record, and again when it changes.
 
     Attributes:
         cubes: the records that data cubes wrote of themselves, by id.
@@ -400,6 +401,7 @@ class RequirementsWatch:
         applications: Container[str],
         required: Mapping[str, Iterable[str]],
         listener: Listener,
+        on_write_record: Callable[[Entry], None],
     ) -> None:
         self.cubes: Mapping[str, CubeRecord] = {}
         self.uneven_rules: tuple[str, ...] = ()
@@ -411,6 +413,7 @@ class RequirementsWatch:
         self._required = required
         self._stopped: dict[str, CubeRecord] = {}
         self._listener = listener
+        self._on_write_record = on_write_record
         self._entries: dict[str, Entry] = {}
 
     async def read(self) -> None:
@@ -420,6 +423,8 @@ class RequirementsWatch:
             ServiceUnavailableError: the store cannot be read now.
         """
         self._entries = {entry.key: entry for entry in await self._store.entries(self._keys.keys)}
+        for key in filter(self._is_write_record, self._entries):
+            self._on_write_record(self._entries[key])
         self._report()
 
     async def follow(self) -> None:
@@ -437,6 +442,10 @@ class RequirementsWatch:
             await asyncio.sleep(RETRY_S)
             with suppress(FrameworkError):
                 await self.read()
+
+    def list_cubes(self) -> list[CubeRecord]:
+        """Return the records of all data cubes, also of those that have left."""
+        return [*{**self._stopped, **self.cubes}.values()]
 
     def list_peers(self) -> list[QueryCubeRecord]:
         """Return the records of this query cube on all nodes."""
@@ -471,7 +480,13 @@ class RequirementsWatch:
             self._entries.pop(change.key, None)
         else:
             self._entries[change.key] = Entry(change.key, change.value, change.revision)
+            if self._is_write_record(change.key):
+                self._on_write_record(self._entries[change.key])
+                return
         self._report()
+
+    def _is_write_record(self, key: str) -> bool:
+        return key.startswith(f"{self._keys.write_records}.")
 
     def _report(self) -> None:
         self.cubes = cubes_of(self._entries.values(), self._keys)

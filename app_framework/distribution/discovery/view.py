@@ -34,6 +34,7 @@ from app_framework.distribution.querying.routing import (
 from app_framework.olap.query import MemberError, parse_member
 
 if TYPE_CHECKING:
+    from app_framework.distribution.discovery.write_record import WriteRecord
     from app_framework.distribution.model.federated_model import FederatedModel
     from app_framework.distribution.serving.contribution_publisher import Published
     from app_framework.olap.partial.paths import Paths
@@ -43,6 +44,8 @@ MEMBERS_LISTED_MAX = 1_000
 NOT_DISCOVERED_YET = "it has not been discovered yet"
 ARRIVING = "it is joining now, and its contribution is not known yet"
 NOT_JOINED_YET = "not joined yet; see `required-nodes`"
+Differences = Mapping[tuple[str, str], Mapping[object, int]]
+"""The members in which two replicas differ, each with 1 if the first has more rows, -1 if the second has, or else 0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +77,8 @@ class View:
     unread: Mapping[str, UnreadCube] = field(default_factory=dict)  # by id
     # In `newest`, the members of refused commits for which another data cube answers, by id and level.
     foreign: Mapping[str, Mapping[str, Members]] = field(default_factory=dict)
+    lacking: Mapping[str, WriteRecord] = field(default_factory=dict)  # those with lost or missed writes, by id
+    differences: Differences = field(default_factory=dict)
 
     @property
     def newest(self) -> View:
@@ -122,6 +127,7 @@ class View:
             sorted((str(each.id), each.unchanged_since or each.version, *each.branches.values()) for each in watched)
         ]
         parts += [sorted(self.unread.items()), [sorted(map(len, each.masks.values())) for each in watched]]
+        parts += [self.differences, sorted((id_, each.reason) for id_, each in self.lacking.items())]
         for each in cubes:
             tables = [(table.at_start, table.changed) for table in (each.joined or {}).values()]
             parts.append((each.incarnation, each.behind, tables, tables and each.branches))
@@ -144,11 +150,21 @@ class View:
             return self.table(application, branch)
         table = self.table_with(application, branch, pinned) if pinned else self.table(application, branch)
         if not table.overlap or (branch == MASTER and not any(named)):
-            return table
+            return table.avoid(self._incomplete)
         cubes = self.topology.applications[application].cubes
         groups = [{str(each.id) for each in cubes if branch in each.branches}]
         groups += [{id_ for id_, holder in table.holders.items() if holder.node in nodes} for nodes in named]
-        return table.prefer(groups, self.table(application))
+        return table.prefer(groups, self.table(application)).avoid(self._incomplete)
+
+    @cached_property
+    def _incomplete(self) -> Mapping[str, Set[object]]:
+        """The members of which another replica probably has the right rows, by id. A copy that grows has fewer."""
+        found: dict[str, set[object]] = {}
+        for (first, second), members in self.differences.items():
+            for member, sign in members.items():
+                if lead := (second in self.lacking) - (first in self.lacking) or sign:
+                    found.setdefault(second if lead > 0 else first, set()).add(member)
+        return found
 
     def route_parts(
         self, placement: Placement, branch: str = MASTER, named: Sequence[Collection[str]] = ()

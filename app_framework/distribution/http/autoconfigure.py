@@ -28,6 +28,7 @@ DATA_USE = {
     DataUse.READS_CUBES: ["GET /cubes/{cube}/distribution"],
     DataUse.CHANGES_TABLE: ["POST /cubes/{cube}/tables/{table}/delete", "POST /cubes/{cube}/tables/{table}/rows"],
     DataUse.CHANGES_EVERYTHING: [
+        "POST /cubes/{cube}/distribution/accept",
         "POST /cubes/{cube}/distribution/mask",
         "POST /cubes/{cube}/distribution/roll-over",
         "POST /cubes/{cube}/distribution/start",

@@ -57,6 +57,12 @@ class RollOver(_LevelBody):
     unmask: list[Member] = Field([])
 
 
+class AcceptedNode(RequestBody):
+    """The node whose rows are right."""
+
+    node: str = Field(description="The node in the mark.")
+
+
 class DataCubeState(TypedDict):
     """A data cube as its query cube sees it."""
 
@@ -137,6 +143,16 @@ def _add_states(router: APIRouter, find: Find) -> None:
         """
         found = _distribution_of(cube, manager, find)
         await found.cube(cube).stop_distribution()
+        return _state(cube, manager, found)
+
+    @router.post("/cubes/{cube}/distribution/accept")
+    @answers(CubeDistribution, *_CODES)
+    async def accept_rows(cube: CubeName, body: JsonBody[AcceptedNode], manager: Autowired[Manager]) -> Response:
+        """Accept the present rows of a node, so that answers of a query cube lose its marks `lost` and `missed`."""
+        found, query_cube = _distribution_of(cube, manager, find), manager.cube(cube)
+        if not isinstance(query_cube, QueryCube):
+            raise NotDistributedError(cube, needed="query cube")
+        await query_cube.accept(body.node)
         return _state(cube, manager, found)
 
 

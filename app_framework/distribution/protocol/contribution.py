@@ -101,6 +101,11 @@ class Contribution:
     edition: Edition | None = None  # of a placed table. Its rows are not divided by members, so none are published.
     followed: tuple[str, ...] | None = None  # the tables that follow a source; None from releases before 0.5
 
+    @property
+    def facts(self) -> str:
+        """The name of its base table; empty from release 0.3."""
+        return next((name for name, role in self.tables.items() if role == "facts"), "")
+
     def having(self, members: Mapping[str, Paths], version: int) -> Contribution:
         """Return the same contribution with the members of another version."""
         return replace(self, members=members, version=version)
@@ -485,6 +490,15 @@ def _members(members: frozenset[object]) -> str:
 
 
 @dataclass(frozen=True, slots=True)
+class StoredVersions:
+    """The versions in the file of a data cube. They leap ahead after a start, so the newest one shows no loss."""
+
+    opened_ms: Whole  # the time at which the file was opened
+    found: Whole  # its newest version before that; 0 for a new file
+    written: Whole  # a version with all commits to the tables of the cube that no source could repeat
+
+
+@dataclass(frozen=True, slots=True)
 class Announcement:
     """One message in which a data cube reports its state."""
 
@@ -500,6 +514,7 @@ class Announcement:
     state: str
     trouble: str = ""  # the reason why it could not read its members since its last commits. Empty if it could.
     unchanged_since: Whole = 0  # see `Contribution`
+    stored: StoredVersions | None = None  # None for rows in memory or of a placed table, and before release 0.5
 
     @property
     def id(self) -> DataCubeId:
@@ -513,7 +528,8 @@ class Announcement:
 
     def to_bytes(self) -> bytes:
         """Return the announcement as it is sent."""
-        return write_json({name: each for name, each in fields_of(self).items() if each or name != "unchanged_since"})
+        optional = ("unchanged_since", "stored")
+        return write_json({name: each for name, each in fields_of(self).items() if each or name not in optional})
 
     @staticmethod
     def parse(data: bytes) -> Announcement:

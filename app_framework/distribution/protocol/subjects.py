@@ -62,6 +62,15 @@ class SubjectNames:
         return f"{self.cubes}.{token(node, cube)}"
 
     @property
+    def write_records(self) -> str:
+        """The prefix of the keys of write records."""
+        return f"{self.keys}.writes"
+
+    def write_record(self, node: str, cube: str) -> str:
+        """Return the key of the record of how far a data cube has been written."""
+        return f"{self.write_records}.{token(node, cube)}"
+
+    @property
     def query_cubes(self) -> str:
         """The prefix of the keys of query cubes."""
         return f"{self.keys}.queries"

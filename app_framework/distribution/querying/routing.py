@@ -164,6 +164,19 @@ class RoutingTable:
         table._shares = _shares(level, holders.values())
         return table
 
+    def avoid(self, incomplete: Mapping[str, Set[object]]) -> RoutingTable:
+        """Return the table in which replicas do not answer for some members, unless no other one holds them."""
+        if not incomplete:
+            return self
+        shares: dict[tuple[str, ...], set[object]] = {}
+        for ids, members in self._shares.items():
+            for member in members:
+                complete = tuple(id_ for id_ in ids if member not in incomplete.get(id_, ()))
+                shares.setdefault(complete or ids, set()).add(member)
+        table = copy(self)
+        table._shares = {ids: frozenset(members) for ids, members in sorted(shares.items())}
+        return table
+
     def owns_all(self, where: Sequence[NamedFilter], without: str) -> bool:
         """Return whether conditions list members of a distributing level for which other data cubes answer."""
         others = [holder for holder in self.holders.values() if holder.id != without]

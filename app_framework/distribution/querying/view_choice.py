@@ -34,7 +34,7 @@ class ViewChoice:
     own: OwnNode | None
 
     async def catch_up(self, query: CubeQuery) -> None:
-        """Wait until the view has the commits of this node, and those in `min-version`.
+        """Wait until the view has the commits of this node, and those in `min-version`, and has checked them.
 
         Raises:
             DataNodeUnavailableError: they are not announced in time.
@@ -48,6 +48,7 @@ class ViewChoice:
             wait_s = min(query.timeout_s, registry.context.limits.announcement_s)
             if not await registry.wait_until(partial(registry.knows_version, node, branch, version), wait_s):
                 raise DataNodeUnavailableError([missing_of(node, {})], f"its version {version} is not known here")
+        await registry.audit.wait(query.timeout_s)
 
     async def _await_own(self, cube: DataCube, version: int, query: CubeQuery) -> None:
         def is_over() -> bool:  # the branch may be deleted meanwhile

@@ -2,13 +2,15 @@
 
 A data cube reads facts and computes their members, from which their nodes follow. If there are several, each first
 tries its part, so that invalid rows, missing rights and dead nodes refuse the whole write. Then all commit at once.
+
+The other nodes are asked whether they have one of the keys. For those that are away, the write is recorded as missed.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from operator import itemgetter
 from typing import TYPE_CHECKING
 
@@ -17,10 +19,13 @@ from app_framework.database.errors import InvalidRowsError, ReadOnlyTableError, 
 from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.discovery.view import View, check_discovered
+from app_framework.distribution.discovery.write_record import MissedWrites
 from app_framework.distribution.errors import NoOwnerError, PartlyWrittenError, WriteRefusedError, WriteUnavailableError
+from app_framework.distribution.protocol.contribution import DataCubeId
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
 from app_framework.distribution.protocol.data_cube_requests import ANSWERS
 from app_framework.distribution.querying.scatter_gather import all_of
+from app_framework.distribution.writing.row_search import KeySearch
 from app_framework.distribution.writing.table_write import (
     MATCHED,
     WRITE,
@@ -56,6 +61,15 @@ class _Part:
     positions: Sequence[int] = ()  # those of its rows among all, if they are divided
 
 
+@dataclass(slots=True)
+class _Plan:
+    """The nodes that get a write, and the others that it may concern."""
+
+    parts: list[_Part]
+    searches: list[KeySearch] = field(default_factory=list)
+    absent: set[DataCubeId] = field(default_factory=set)
+
+
 @dataclass(frozen=True, slots=True)
 class CubeWriter:
     """Forwards the writes to one query cube."""
@@ -74,11 +88,14 @@ class CubeWriter:
         targets = self._find_targets(view, write.table, node)
         if write.format is None:
             parts = [_Part(each, write) for each in _pick_by_node(targets).values() if node in (None, each.id.node)]
+            absent = self._list_absent(view, view.topology.gate.applications)
+            plan = _Plan(parts, absent=absent if node is None else set())
         else:
-            parts = await self._divide_rows(view, write, targets, node)
+            plan = await self._divide_rows(view, write, targets, node)
+        parts = plan.parts
         for part in parts:
             self._check_reachable(part.target)
-        if len(parts) > 1:
+        if len(parts) > 1 or (plan.absent and write.format is None):  # an invalid delete must not be recorded
             tried = await all_of(self._send(replace(each, write=replace(each.write, step="try"))) for each in parts)
             if write.format and not all(each.has_key for each in tried):
                 raise WriteRefusedError(
@@ -86,8 +103,12 @@ class CubeWriter:
                     f" {write.table!r} has no key, so a write that fails in part could not be repeated. Give the table"
                     " a `key`, or send the rows of each node separately."
                 )
+        for search, number in await self._search_keys(plan):
+            if number is not None:
+                raise search.refuse(number)
+            plan.absent.add(search.cube.id)
         # A caller that leaves must not stop some of the commits.
-        results = await asyncio.shield(asyncio.gather(*map(self._send, parts), return_exceptions=True))
+        results = await asyncio.shield(self._commit(write, plan))
         commit = _sum_up(write, parts, results)
         await self.registry.wait_until(
             lambda: all(
@@ -96,6 +117,45 @@ class CubeWriter:
             self.registry.context.limits.announcement_s,
         )
         return commit
+
+    async def _commit(self, write: TableWrite, plan: _Plan) -> list[WriteReply | BaseException]:
+        """Send all commits, and record who has them and who may lack them."""
+        registry = self.registry
+        sending = map(self._send, plan.parts)
+        if write.branch != MASTER or registry.view.topology.gate.placement:
+            return await asyncio.gather(*sending, return_exceptions=True)
+        missed = MissedWrites(tuple(str(each.target.id) for each in plan.parts if each.target.role == "facts"))
+        if write.format is None:
+            missed = MissedWrites(deletes=((write.table, write.body.decode()),))
+        await registry.writes.note_missed(plan.absent, missed)  # first, because this node may die
+        results = await asyncio.gather(*sending, return_exceptions=True)
+        for part, result in zip(plan.parts, results, strict=True):
+            announced = registry.announced.get(str(part.target.id))
+            if not isinstance(result, WriteReply):
+                if self._has_replicas and any(isinstance(each, WriteReply) for each in results):
+                    plan.absent.add(part.target.id)
+            elif result.rows and announced and announced.stored:  # it may die before it announces the commit
+                registry.writes.note_stored(part.target.id, replace(announced.stored, written=result.version))
+        # Another write may have put one of the keys elsewhere at the same time.
+        plan.absent.update(search.cube.id for search, _ in await self._search_keys(plan))
+        await registry.writes.note_missed(plan.absent, missed)
+        return results
+
+    async def _search_keys(self, plan: _Plan) -> list[tuple[KeySearch, int | None]]:
+        """Return the searches that have found a key or got no answer; see `KeySearch.find_first`."""
+        searches = [each for each in plan.searches if each.cube.id not in plan.absent]
+        found = await all_of(each.find_first(self.registry) for each in searches)
+        return [(search, number) for search, number in zip(searches, found, strict=True) if number != 0]
+
+    def _list_absent(self, view: View, applications: Collection[str]) -> set[DataCubeId]:
+        """Return the data cubes whose contribution is not known, such as stopped ones."""
+        known = view.published.keys() | view.refused.keys()
+        return {id_ for id_ in self.registry.list_data_cubes(applications) if str(id_) not in known}
+
+    @property
+    def _has_replicas(self) -> bool:
+        gate = self.registry.view.topology.gate
+        return gate.data_overlap and gate.placement is None
 
     def _find_targets(self, view: View, table: str, node: str | None) -> list[Target]:
         by_table = list_targets(view, self.registry.list_peers())
@@ -109,24 +169,24 @@ class CubeWriter:
             raise WriteRefusedError(f"Table {table!r} is not on a node {node!r}, but on {', '.join(nodes)}.")
         return by_table[table]
 
-    async def _divide_rows(
-        self, view: View, write: TableWrite, targets: Sequence[Target], node: str | None
-    ) -> list[_Part]:
+    async def _divide_rows(self, view: View, write: TableWrite, targets: Sequence[Target], node: str | None) -> _Plan:
         by_node = _pick_by_node(targets)
         if any(each.role == "local" for each in by_node.values()):
             if node is None:
                 raise NoOwnerError(f"new rows of the local table {write.table!r}")
-            return [_Part(by_node[node], write)]
+            return _Plan([_Part(by_node[node], write)])
         divided = [each for each in targets if each.role == "facts" and view.table(each.application).levels]
         if view.topology.gate.placement is not None:  # each node picks the rows of its parts
             divided = []
         if node is not None and not divided and len(by_node) > 1:
             raise WriteRefusedError(f"Every node with table {write.table!r} gets its rows. Leave out `node`.")
         parts = [_Part(each, write) for name, each in by_node.items() if all(name != one.id.node for one in divided)]
-        placed: dict[str, set[int]] = {}
+        plan, placed = _Plan(parts), dict[str, set[int]]()
         for application in sorted({each.application for each in divided}):
             own = [each for each in divided if each.application == application]
-            rows, found = await self._place(view, write, own, node)
+            rows, key, found = await self._place(view, write, own, node)
+            plan.searches += _list_searches(write, own, rows.select([*key]), found) if key else []
+            plan.absent |= self._list_absent(view, [application]) if key or self._has_replicas else set()
             for name, positions in found.items():
                 placed.setdefault(name, set()).update(positions)
         for name, positions in ((name, sorted(each)) for name, each in sorted(placed.items())):
@@ -135,12 +195,12 @@ class CubeWriter:
             is_all = len(positions) == len(rows)
             own_write = write if is_all else replace(write, format="arrow", body=_write_rows(rows.take(positions)))
             parts.append(_Part(by_node[name], own_write, positions))
-        return parts
+        return plan
 
     async def _place(
         self, view: View, write: TableWrite, targets: Sequence[Target], node: str | None
-    ) -> tuple[Table, Mapping[str, list[int]]]:
-        """Return facts, and their positions by node.
+    ) -> tuple[Table, tuple[str, ...], Mapping[str, list[int]]]:
+        """Return facts, their `movable_key`, and their positions by node.
 
         One data cube usually suffices. Another one may have wider types, or the joined rows with their members.
         """
@@ -175,14 +235,14 @@ class CubeWriter:
             found = (each[1:] for each in best)
             return place_facts(view, application.name, write.branch, found, node, has_key=reply.has_key)
 
-        return rows, await run_aside(place, if_long=len(rows) > LONG_ROWS)
+        return rows, reply.movable_key, await run_aside(place, if_long=len(rows) > LONG_ROWS)
 
     def _check_reachable(self, target: Target) -> None:
         id_ = str(target.id)
         if target.cube is not None and not target.cube.tables:
             raise WriteUnavailableError(target.id.node, "it runs a release that accepts no forwarded writes")
         if target.application and (target.cube is None or not self.registry.is_heard(id_)):
-            raise WriteUnavailableError(target.id.node, "it sends no heartbeat")
+            raise WriteUnavailableError(target.id.node, "it sends no heartbeat", has_replicas=self._has_replicas)
 
     async def _send(self, part: _Part) -> WriteReply:
         """Return the reply of a node.
@@ -201,7 +261,7 @@ class CubeWriter:
             raise WriteRefusedError(f"Node {node!r}: {error.detail}", error.code) from error
         except (MessengerError, DataCubeFailedError) as error:
             may_have_arrived = not isinstance(error, NoRespondersError)
-            raise WriteUnavailableError(node, "it does not answer", may_have_arrived) from error
+            raise WriteUnavailableError(node, "it does not answer", may_have_arrived, self._has_replicas) from error
         if reply.invalid_filters:
             raise QueryError.of(reply.invalid_filters)
         if problems := reply.invalid_rows:
@@ -220,6 +280,18 @@ def _check_placed(view: View, placement: Placement, write: TableWrite, node: str
     for name in placement.edition.layout.nodes:
         if placement.name_copy(name) not in view.published:
             raise WriteUnavailableError(name, "it has not offered its parts yet")
+
+
+def _list_searches(
+    write: TableWrite, targets: Sequence[Target], keys: Table, placed: Mapping[str, Sequence[int]]
+) -> list[KeySearch]:
+    """Return a search on each data cube for the keys that it does not get. Release 0.4 cannot search."""
+    return [
+        KeySearch(each.cube, write, keys.take(others))
+        for each in targets
+        if each.cube is not None and each.cube.followed is not None
+        if (others := sorted({*range(len(keys))}.difference(placed.get(each.id.node, ()))))
+    ]
 
 
 def _write_rows(rows: Table) -> bytes:

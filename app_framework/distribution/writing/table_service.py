@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from app_framework.database.commits.staging import BATCH, ROW, try_insert
 from app_framework.database.errors import InvalidRowsError, UnknownTableError
 from app_framework.database.files.settings import FileSettings
-from app_framework.database.model.changes import Change, Insert
+from app_framework.database.model.changes import Change, Delete, Insert
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
@@ -61,7 +61,7 @@ class TableService:
             raise UnknownTableError(write.table, ())
         if write.branch in self.concealed_branches:
             raise WriteRefusedError(f"There is no branch {write.branch!r}.", UNKNOWN_BRANCH)
-        if write.branch == MASTER:  # already when it is tried, so that no other node commits it
+        if write.branch == MASTER and write.step == "try":  # so that no other node commits it
             self.database._writer.check_writable([write.table])
         try:
             reply = await (self._commit if write.step == "commit" else self._try)(write, call.remaining_s)
@@ -97,20 +97,35 @@ class TableService:
         table, database = self.database.tables[write.table], self.database
 
         def read(cursor: Cursor, view: DataView) -> WriteReply:
+            source = view.sources.get(table.name) or quote(table.name)
+            if write.step == "find":
+                return WriteReply(self._find(cursor, source, write))
             with self._read_change(write) as change:
                 if not isinstance(change, Insert):
                     return WriteReply()
-                source = view.sources.get(table.name) or quote(table.name)
                 with try_insert(cursor, table, database.references, source, change) as count:
-                    body = self._place(cursor, view, write) if write.step == "place" else b""
-                    return WriteReply(count, has_key=bool(table.key), body=body)
+                    key, body = self._place(cursor, view, write) if write.step == "place" else ((), b"")
+                    return WriteReply(count, has_key=bool(table.key), movable_key=key, body=body)
 
         return await database.submit_job(
             lambda cursor: database.read(cursor, lambda view: read(cursor, view), branch=write.branch), timeout_s
         ).wait()
 
-    def _place(self, cursor: Cursor, view: DataView, write: TableWrite) -> bytes:
-        """Return the tried rows, and their members of the distributing levels."""
+    def _find(self, cursor: Cursor, source: str, write: TableWrite) -> int:
+        if write.format is None:
+            with self._read_change(write) as delete:
+                assert isinstance(delete, Delete)
+                sql = f"SELECT count(*) FROM {source} AS {quote(write.table)} WHERE {delete.condition.sql}"
+                return cursor.count(sql, delete.condition.parameters)
+        table, (keys,) = self.database.tables[write.table], PartialAnswer.read([write.body]).tables
+        if {*keys.column_names} != {*table.key}:
+            return 0
+        same = " AND ".join(f"t.{quote(n)} = TRY_CAST(k.{quote(n)} AS {table.columns[n].type.sql})" for n in table.key)
+        with cursor.registered("#keys", keys.append_column("#number", [range(1, len(keys) + 1)])):
+            return cursor.count(f'SELECT min(k."#number") FROM {source} AS t JOIN "#keys" AS k ON {same}')
+
+    def _place(self, cursor: Cursor, view: DataView, write: TableWrite) -> tuple[tuple[str, ...], bytes]:
+        """Return `movable_key`, and the tried rows with their members of the distributing levels."""
         if self.model is None or self.model.joins.base.name != write.table:
             raise UnknownTableError(write.table, ())
         levels, tree = bind(self.model, PartialCuboid(write.levels)).levels, self.model.joins.at(view.sources)
@@ -121,7 +136,8 @@ class TableService:
         source = tree.from_clause(joins, f"{BATCH} AS {alias}")
         members = cursor.arrow(f"SELECT {', '.join(columns)} FROM {source} ORDER BY {alias}.{ROW}")
         rows = cursor.arrow(f"SELECT {names(tree.base.columns)} FROM {BATCH} ORDER BY {ROW}")
-        return b"".join(PartialAnswer(view.version, (rows, members)).chunks())
+        is_fixed = all(not path and name in tree.base.key for each in levels for path, name in each.expression.names)
+        return () if is_fixed else tree.base.key, b"".join(PartialAnswer(view.version, (rows, members)).chunks())
 
     @contextmanager
     def _read_change(self, write: TableWrite) -> Iterator[Change]:

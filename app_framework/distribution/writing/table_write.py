@@ -59,7 +59,8 @@ class TableWrite:
     unpacked_max: int | None = None  # the most bytes of compressed rows after unpacking
     caller: Caller | None = None  # None for a component, which may write everything
     # ``place`` returns the rows and their members, and ``try`` only finds out whether ``commit`` would be refused.
-    step: Literal["place", "try", "commit"] = "commit"
+    # ``find`` counts the rows of a delete. For a table of keys, it returns the number of the first that the node has.
+    step: Literal["place", "find", "try", "commit"] = "commit"
     levels: tuple[str, ...] = ()  # for ``place``, the full names of the distributing levels
 
     @staticmethod
@@ -88,6 +89,7 @@ class WriteReply:
     rows: int = 0
     version: int = 0
     has_key: bool = False
+    movable_key: tuple[str, ...] = ()  # of ``place``: the key, unless it determines the members
     invalid_rows: tuple[RowProblem, ...] = ()
     invalid_filters: tuple[QueryProblem, ...] = ()
     body: bytes = b""  # of ``place``: a partial answer with a table of the rows, and one of their members

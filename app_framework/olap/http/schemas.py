@@ -137,7 +137,10 @@ class MissingNode(TypedDict):
     node: str
     members: Annotated[dict[str, list[Scalar]], about("The members whose rows this concerns, by level.")]
     reason: NotRequired[
-        Annotated[Literal["misplaced", "refused", "differs", "behind"], about("Absent if the node does not answer.")]
+        Annotated[
+            Literal["misplaced", "refused", "differs", "behind", "lost", "missed"],
+            about("Absent if the node does not answer."),
+        ]
     ]
     moving: NotRequired[Annotated[bool, about("Of `misplaced`: the owner has these rows too, as during a move.")]]
     table: NotRequired[Annotated[str, about("Of `differs` and `behind`.")]]

@@ -60,7 +60,7 @@ const nodesOf = ({ missing }) => (missing ?? []).map(({ node, members }) => {
   return which.length ? `${node} (${which.join("; ")})` : node;
 }).join(" and ");
 
-const WHY = { misplaced: "has misplaced rows", refused: "is refused", differs: "differs from other nodes", behind: "is behind" };
+const WHY = { misplaced: "has misplaced rows", refused: "is refused", differs: "differs from other nodes", behind: "is behind", lost: "has lost commits", missed: "has missed writes" };
 
 // What a partial answer lacks, as sentences.
 export const describeMissing = ({ missing }) => missing.map((mark) => {

@@ -1,0 +1,87 @@
+"""The record of how far a data cube has been written, and of the writes that it may lack. It is pure.
+
+Every change can be repeated, because several query cubes make the same ones.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+
+from app_framework._internal.marks import LOST, MISSED
+from app_framework.distribution.protocol.contribution import StoredVersions
+from app_framework.distribution.protocol.json_documents import Text, Whole, read_json
+
+DELETES_MAX = 100
+DELETES_CHARS_MAX = 16 << 10
+
+
+@dataclass(frozen=True, slots=True)
+class MissedWrites:
+    """The writes that were made without a data cube. They may or may not concern its rows."""
+
+    receivers: tuple[str, ...] = ()  # the data cubes that got facts
+    deletes: tuple[tuple[str, str], ...] = ()  # each with its table, and its filters as JSON
+    has_overflown: bool = False  # whether there were too many deletes to keep them
+
+    def __bool__(self) -> bool:
+        return bool(self.receivers or self.deletes or self.has_overflown)
+
+    def __or__(self, other: MissedWrites) -> MissedWrites:
+        receivers, deletes = sorted({*self.receivers, *other.receivers}), sorted({*self.deletes, *other.deletes})
+        is_long = len(deletes) > DELETES_MAX or sum(len(filters) for _, filters in deletes) > DELETES_CHARS_MAX
+        if is_long or self.has_overflown or other.has_overflown:
+            return MissedWrites(has_overflown=True)
+        return MissedWrites(tuple(receivers), tuple(deletes))
+
+
+NO_WRITES = MissedWrites()
+_UNWRITTEN = StoredVersions(0, 0, 0)
+
+
+@dataclass(frozen=True, slots=True)
+class WriteRecord:
+    """The record of one data cube. It stays when the data cube leaves."""
+
+    node: Text
+    cube: Text
+    stored: StoredVersions = _UNWRITTEN  # as of the latest start of its node
+    # A version that it has lost, and the time of its first start without it. A file between the two has everything.
+    lost: tuple[Whole, Whole] | None = None
+    accepted_ms: Whole = 0  # the start before which an operator has accepted all losses
+    missed: MissedWrites = NO_WRITES
+
+    @staticmethod
+    def parse(data: bytes) -> WriteRecord:
+        """Return the record from its stored form."""
+        return read_json(WriteRecord, data, "the record of the writes to a data cube")
+
+    @property
+    def reason(self) -> str:
+        """The reason of the mark for the data cube; empty if it needs none."""
+        return LOST if self.lost else MISSED if self.missed else ""
+
+    def merge(self, announced: Iterable[StoredVersions], missed: MissedWrites) -> WriteRecord:
+        """Return the record with what one query cube has seen."""
+        record = replace(self, missed=self.missed | missed)
+        for each in announced:
+            record = record._advance(each)
+        return record
+
+    def accept(self) -> WriteRecord:
+        """Return the record after the decision that the present rows are right."""
+        return WriteRecord(self.node, self.cube, self.stored, accepted_ms=self.stored.opened_ms)
+
+    def _advance(self, new: StoredVersions) -> WriteRecord:
+        old, lost = self.stored, self.lost
+        if new.opened_ms < old.opened_ms:  # of an earlier start, whose last commits others may not have seen
+            is_lost = new.opened_ms >= self.accepted_ms and old.found < new.written
+            if is_lost and (lost is None or lost[0] < new.written):
+                return replace(self, lost=(new.written, lost[1] if lost else old.opened_ms))
+            return self
+        if new.opened_ms > old.opened_ms:
+            if new.found < old.written:  # after a second loss, no file has everything
+                return replace(self, stored=new, lost=(old.written, 0 if lost else new.opened_ms))
+            if lost and lost[0] <= new.found <= lost[1]:
+                lost = None
+        return replace(self, stored=replace(new, written=max(old.written, new.written)), lost=lost)
