@@ -265,6 +265,13 @@ class QueryNode(DistributedNode[QueryCube]):
         """The network traffic of the last query of the test."""
         return self._helper.asked(self)
 
+    def _note_query(self) -> None:
+        """Record the start of a query. Replicas are compared first, because that is no traffic of one query."""
+        if self.distributed.data_overlap and (registry := self.distributed._registry):
+            self._node.living.call(lambda: self._helper._loop.call_soon(registry.audit.start_comparison))
+            self._helper.run_ready()
+        self._helper.note_question(self)
+
     def plan(
         self,
         measures: Names,
@@ -312,14 +319,14 @@ class QueryNode(DistributedNode[QueryCube]):
         return self._begin(build_query(measures, levels, where, more))
 
     def _begin(self, query: CubeQuery) -> RunningQuestion:
-        self._helper.note_question(self)
+        self._note_query()
         task = self._node.living.begin(self.distributed.query(query))
         self._helper.run_ready()
         return RunningQuestion(self._helper, task)
 
     def ask(self, query: CubeQuery) -> CubeResult:
         """Return the answer to a query."""
-        self._helper.note_question(self)
+        self._note_query()
         return super().ask(query)
 
     def _made(self) -> QueryCube:

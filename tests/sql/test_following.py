@@ -234,7 +234,7 @@ def test_a_difference_is_repaired_and_logged(source: Source, caplog: pytest.LogC
         assert (
             caplog.text.count("table 'orders' differed from its source, which has 34 rows, and was copied again") == 1
         )
-        context[Database].commit([Insert("orders", [{"id": 1_000, "amount": 1}])])
+        context[Database]._submit_copy([Insert("orders", [{"id": 1_000, "amount": 1}])]).result()
         await_agreement(context)
         assert source.is_copied(context, query)
         agreed: Any = health(context).details["lastAgreement"]

@@ -71,7 +71,7 @@ class FactAudit:
     def start_due(self) -> None:
         """Begin the checks for which something has changed, unless they have just run."""
         if self._has_replicas and loop_time_s() >= self._replicas.due_s:
-            self._start_comparison()
+            self.start_comparison()
         self._start_missed()
 
     @property
@@ -87,12 +87,13 @@ class FactAudit:
     async def _await_comparison(self) -> None:
         if earlier := self._replicas.running:
             await asyncio.wait([earlier])
-        if task := self._start_comparison():
+        if task := self.start_comparison():
             await asyncio.wait([task])
             if not task.cancelled() and (error := task.result()):
                 raise error
 
-    def _start_comparison(self) -> asyncio.Task[Exception | None] | None:
+    def start_comparison(self) -> asyncio.Task[Exception | None] | None:
+        """Begin to compare the replicas if something has changed, and return the comparison that runs."""
         if not self._replicas.running and self._replicas.checked != self._read_state():
             self._replicas.task = self.tasks.start(self._compare(), "comparison of replicas")
         return self._replicas.running
