@@ -161,7 +161,8 @@ class ServerSet:
         unlisted = configured - {*listed, *map(self.route, self._servers)}
         self._unlisted_since_s = {route: self._unlisted_since_s.get(route, now_s) for route in unlisted}
         gone = {route for route, since_s in self._unlisted_since_s.items() if now_s >= since_s + ROUTE_KEPT_S}
-        for server in self._servers.values():
+        # After a reload, a server without JetStream no longer passes on requests to the API of the voting ones.
+        for server in (each for slot, each in self._servers.items() if slot != "messenger"):
             with contextlib.suppress(OSError):  # the disk is full; the next call tries again
                 server._dial_only(configured - gone)
 
