@@ -80,13 +80,12 @@ class RealCluster(ApplicationCluster):
 
     @override
     def stop(self, names: Sequence[str]) -> None:
-        running = [self._folder / name / "data" for name in names if self.processes[name].alive]
+        running = [name for name in names if self.processes[name].alive]
         for name in names:
             self.processes[name].request_stop()
         wait_until(lambda: not any(self.processes[name].alive for name in names))
-        # A NATS server can outlive its node for a moment, and changes the folder until it has ended.
-        servers = [file for folder in running for file in folder.rglob("nats-server_*.ports")]
-        wait_until(lambda: not any(map(_is_server_running, servers)))
+        for name in running:
+            self._await_disk(name)
         for name in names:
             self.processes[name].kill()  # closes its client
 
@@ -95,17 +94,17 @@ class RealCluster(ApplicationCluster):
         if self.processes[name].alive:
             raise NotOnRealNodesError("a snapshot of a running node, whose files change while they are copied")
         copy = Path(tempfile.mkdtemp(prefix="snapshot-", dir=self._folder / name))
-        shutil.copytree(self._folder / name / "data", copy, symlinks=True, dirs_exist_ok=True)
+        shutil.copytree(self._await_disk(name), copy, symlinks=True, dirs_exist_ok=True)
         return DiskSnapshot(name, copy)
 
     @override
     def restore(self, snapshot: DiskSnapshot) -> None:
-        shutil.rmtree(data := self._folder / snapshot.node / "data")
+        shutil.rmtree(data := self._await_disk(snapshot.node))
         shutil.copytree(snapshot.folder, data, symlinks=True)
 
     @override
     def wipe(self, name: str) -> None:
-        shutil.rmtree(data := self._folder / name / "data")
+        shutil.rmtree(data := self._await_disk(name))
         data.mkdir()
 
     @override
@@ -147,6 +146,15 @@ class RealCluster(ApplicationCluster):
         for name, node in self.nodes.items():
             node.client.close()
             self.processes[name].kill()
+
+    def _await_disk(self, name: str) -> Path:
+        """Return the data folder of a node that is down. A NATS server can outlive it for a moment, and change it."""
+        data = self._folder / name / "data"
+        servers = [
+            Path(folder, each) for folder, _, files in os.walk(data) for each in files if each.endswith(".ports")
+        ]
+        wait_until(lambda: not any(map(_is_server_running, servers)))
+        return data
 
 
 def _find_variable(app: Application) -> tuple[ModuleType, str]:
