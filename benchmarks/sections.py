@@ -55,6 +55,7 @@ from benchmarks.tables import table_recovery, tables
 from benchmarks.totals import subtotals_and_distinct
 from benchmarks.trees import compare_with_columns
 from benchmarks.trials import Figure, Tell
+from benchmarks.vectors import compare_with_numpy
 from benchmarks.wiring import many_components
 
 
@@ -178,6 +179,14 @@ for each version of the data, so the first query after a commit reads the rows t
             "calendar-table": Comparison(lambda ground: compare_with_sums(ground.rows), 20),
             "trees": Comparison(lambda ground: compare_with_columns(ground.rows)),
         },
+    ),
+    Section(
+        "risk",
+        "Risk vectors",
+        """\
+These are processor times of all threads, for 50,000 trades with 250 scenarios in 100 books. numpy computes the same
+answer from one matrix in memory. The aggregate has a row for each book.""",
+        {"vectors": Comparison(lambda ground: compare_with_numpy(ground.rows))},
     ),
     Section(
         "writes",

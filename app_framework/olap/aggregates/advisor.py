@@ -12,11 +12,13 @@ from collections import OrderedDict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import combinations
-from math import prod
+from math import ceil, prod
 from typing import TYPE_CHECKING
 
+from app_framework.database.errors import EngineError
 from app_framework.database.model.quoting import quote
-from app_framework.olap.aggregates.aggregate import Aggregate, AggregateRequirement, member_level
+from app_framework.olap.aggregates.aggregate import Aggregate, AggregateRequirement, list_stored_parts, member_level
+from app_framework.olap.aggregates.array_sums import ArraySum
 from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
 from app_framework.olap.planner.cells import BaseRows
@@ -27,6 +29,7 @@ if TYPE_CHECKING:
 CANDIDATES_MAX = 40
 KINDS_LOOKED_AT = 16
 KINDS_JOINED = 6
+ARRAYS_SAMPLED = 1_000
 SAME_SIZE = 1.25
 """A wider aggregate replaces a narrower one if it has at most this many times its groups."""
 
@@ -191,6 +194,7 @@ class Adviser:
 
     model: CubeModel  # the model of the cube
     limits: AggregateLimits  # the limits on the cost of aggregates
+    summed_arrays: frozenset[str] = field(default=frozenset(), init=False)  # the sums of arrays that queries have read
     _log: QueryLog = field(default_factory=QueryLog, init=False)
 
     def __post_init__(self) -> None:
@@ -207,6 +211,7 @@ class Adviser:
         if len(beside) < len(need.measures) or not need.levels <= self._levels.keys():
             return False
         self._log.note(need.levels.union(*beside))
+        self.summed_arrays |= {measure.name for measure in need.measures if ArraySum.of(measure)}
         return True
 
     def asked(self, *, decays: bool) -> Mapping[Levels, float]:
@@ -229,19 +234,36 @@ class Adviser:
         wanted = [levels for levels in candidates(missed, coarser) if levels not in refused]
         base_rows = self.base_rows(cursor)
         each_max = self.limits.share_max * base_rows
+        floor = ceil(self.limits.floor_rows / self.estimate_width(cursor))
         choices = choose(
             missed,
-            self._sizes(cursor, wanted, min(each_max, self.limits.floor_rows)),
+            self._sizes(cursor, wanted, min(each_max, floor)),
             base_rows,
             each_max=each_max,
             all_max=self.limits.rows_max - sum(aggregate.rows for aggregate in kept),
-            floor=self.limits.floor_rows,
+            floor=floor,
         )
         return Advice(self.model.name, base_rows, sum(missed.values()), choices)
 
     def base_rows(self, cursor: Cursor) -> int:
         """Return the number of rows of the base table."""
         return int(str(cursor.rows(f"SELECT count(*) FROM {quote(self.model.joins.base.name)}")[0][0]))
+
+    def estimate_width(self, cursor: Cursor) -> int:
+        """Return for how many rows a row counts, which is the length of the longest arrays that queries add up."""
+        width = 1
+        for measure in map(self.model.measures.__getitem__, self.summed_arrays):
+            assert isinstance(measure, AggregateMeasure)
+            rows = (
+                f"SELECT len({measure.arguments[0].sql}) AS n FROM {BaseRows(self.model.joins).source(measure.joins)}"
+            )
+            sample = f"FROM ({rows}) WHERE n > 0 LIMIT {ARRAYS_SAMPLED}"
+            try:
+                width = max(width, int(str(cursor.rows(f"SELECT coalesce(max(n), 0) FROM ({sample})")[0][0])))
+            except EngineError as error:  # queries report an array that cannot be computed
+                if error.kind == "interrupted":
+                    raise
+        return width
 
     def _sizes(self, cursor: Cursor, wanted: Sequence[Levels], small: float) -> dict[Levels, int]:
         """Estimate the number of groups for each set of levels. Below `small`, an upper bound is enough."""
@@ -266,7 +288,7 @@ class Adviser:
 
 def _required_levels(model: CubeModel, measure: AggregateMeasure) -> Levels | None:
     """Return the levels that an aggregate needs for a measure, None if the measure is always read from the rows."""
-    if measure.stored_state is not None:
+    if list_stored_parts(measure):
         return frozenset()
     level = member_level(model.levels, measure)
     return None if level is None else frozenset({level.full_name})

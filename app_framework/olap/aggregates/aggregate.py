@@ -13,6 +13,7 @@ from types import MappingProxyType
 
 from app_framework.database.model.quoting import quote
 from app_framework.olap.access.restricted_model import write_rule
+from app_framework.olap.aggregates.array_sums import ArraySum, join_entries
 from app_framework.olap.model.aggregation import ROWS, Argument, FloatSumPart, StatePart
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Condition, JoinTree, Level, Path, levels_of
@@ -33,6 +34,7 @@ class AggregateShape:
     joins: frozenset[Path]  # the paths of the tables that are read
     names: frozenset[str]  # the full names of the levels
     answers: frozenset[str]  # the names of the measures that can be computed from it
+    _arrays: Mapping[str, ArraySum] = field(default_factory=dict)  # the sums of arrays, by the SQL of a row's array
 
     @staticmethod
     def of(levels: Iterable[Level], measures: Iterable[AggregateMeasure]) -> AggregateShape:
@@ -41,7 +43,10 @@ class AggregateShape:
         parts: dict[str, tuple[StatePart, str]] = {ROWS.sql: (ROWS, "#rows")}
         joins = {path for level in levels for path in level.joins | level.order.joins}
         answers = {measure.name for measure in measures if member_level(levels, measure) is not None}
+        arrays: dict[str, ArraySum] = {}
         for measure in measures:
+            if summed := ArraySum.of(measure):
+                arrays.setdefault(summed.array.sql, summed)
             if stored := list_stored_parts(measure):
                 answers.add(measure.name)
                 joins |= measure.joins
@@ -49,17 +54,19 @@ class AggregateShape:
                     parts.setdefault(part.sql, (part, f"#{part.name} {measure.name}"))
         names = frozenset(level.full_name for level in levels)
         kept_parts = MappingProxyType(parts)
-        return AggregateShape(levels, kept_parts, frozenset(joins), names, frozenset(answers))
+        return AggregateShape(levels, kept_parts, frozenset(joins), names, frozenset(answers), MappingProxyType(arrays))
 
     @property
     def columns(self) -> tuple[str, ...]:
-        """The columns of its table: levels, their sort keys and parts."""
+        """The columns of its table: levels, their sort keys, parts and sums of arrays."""
         keys = [sort_key(level.full_name) for level in self.levels if level.order.key]
-        return (*(level.full_name for level in self.levels), *keys, *(name for _, name in self.parts.values()))
+        values = [*(name for _, name in self.parts.values()), *(each.name for each in self._arrays.values())]
+        return (*(level.full_name for level in self.levels), *keys, *values)
 
     def covers(self, other: AggregateShape) -> bool:
         """Return whether an aggregate with another shape can be computed from one with this shape."""
-        return self.names >= other.names and self.parts.keys() >= other.parts.keys()
+        has_values = self.parts.keys() >= other.parts.keys() and self._arrays.keys() >= other._arrays.keys()
+        return self.names >= other.names and has_values
 
     def __str__(self) -> str:
         names = [level.name for level in self.levels]
@@ -92,6 +99,8 @@ class Aggregate:
 
 def list_stored_parts(measure: AggregateMeasure) -> list[StatePart]:
     """Return the parts that aggregates store for a measure, with those that only their correction needs."""
+    if summed := ArraySum.of(measure):
+        return [*summed.parts]
     parts = state.parts if (state := measure.stored_state) else ()
     return [*parts, *(part.count for part in parts if isinstance(part, FloatSumPart))]
 
@@ -186,7 +195,10 @@ class AggregateRows(MergedRows):
         return merged_part(part, self.aggregate.shape, f"{KEPT}.", condition)
 
     def of_members(self, measure: AggregateMeasure) -> AggregateMeasure:
-        """Return a measure over the members of the level that it aggregates, instead of its parts."""
+        """Return a measure over the members of the level that it aggregates, or over the stored sums of its arrays."""
+        if summed := self.aggregate.shape._arrays.get(measure.arguments[0].sql):
+            sql = summed.write_value(KEPT, *(f"{KEPT}.{self.aggregate.column(part)}" for part in summed.parts))
+            return replace(measure, arguments=(Argument(sql, summed.array.type),))
         level = member_level(self.aggregate.shape.levels, measure)
         assert level is not None, "an aggregate that covers a query has the parts or the level of each measure"
         return replace(measure, arguments=(Argument(self.level(level), measure.arguments[0].type),))
@@ -226,7 +238,8 @@ def groups_of_rows(shape: AggregateShape, tree: JoinTree) -> str:
     columns = ", ".join([*_key_columns(shape, keys, facts), *parts])
     source = facts.source(shape.joins).replace("\n", " ")
     grouping = f"GROUP BY {', '.join(keys)}" if keys else "HAVING count(*) > 0"
-    return f"SELECT {columns} FROM {source} {grouping}"
+    entries = {each.name: each.write_row_entries(keys, source) for each in shape._arrays.values()}
+    return join_entries(f"SELECT {columns} FROM {source} {grouping}", list_level_columns(shape), entries)
 
 
 def groups_of_groups(shape: AggregateShape, source: str, of: AggregateShape | None = None) -> str:
@@ -236,7 +249,15 @@ def groups_of_groups(shape: AggregateShape, source: str, of: AggregateShape | No
     keys = [f"{sql} AS {quote(level.full_name)}" for level, sql in zip(shape.levels, kept, strict=True)]
     order = [sort_key(level.full_name) for level in shape.levels if level.order.key]
     keys += [f"min({KEPT}.{quote(name)}) AS {quote(name)}" for name in order]
-    return f"SELECT {', '.join([*keys, *parts])} FROM {source} AS {KEPT} GROUP BY {', '.join(kept)}"
+    groups = f"SELECT {', '.join([*keys, *parts])} FROM {source} AS {KEPT} GROUP BY {', '.join(kept)}"
+    levels, stored = list_level_columns(shape), (of or shape)._arrays
+    entries = {each.name: stored[sql].write_group_entries(levels, source) for sql, each in shape._arrays.items()}
+    return join_entries(groups, levels, entries)
+
+
+def list_level_columns(shape: AggregateShape) -> list[str]:
+    """Return the columns with the members of the groups, as SQL."""
+    return [quote(level.full_name) for level in shape.levels]
 
 
 def _key_columns(shape: AggregateShape, keys: list[str], facts: BaseRows) -> list[str]:

@@ -5,6 +5,7 @@ removed rows, it depends on the kind of the part:
 
 - Counts and exact sums are subtracted.
 - Sums of doubles are subtracted, unless digits would be lost.
+- Sums of arrays follow these two rules at each position.
 - An extreme stays, unless it was removed. Tied extremes are told apart by a witness, which is one row that has it.
 - Other parts, such as variances, cannot be corrected.
 
@@ -28,9 +29,12 @@ from app_framework.olap.aggregates.aggregate import (
     AggregateShape,
     CorrectedGroups,
     groups_of_rows,
+    list_level_columns,
     list_stored_parts,
     member_level,
 )
+from app_framework.olap.aggregates.array_sums import ArraySum, join_entries
+from app_framework.olap.aggregates.fallback import FAIL, UNCORRECTABLE, write_is_precise
 from app_framework.olap.model.aggregation import ROWS, ExtremePart, FloatSumPart, StatePart
 from app_framework.olap.planner.cells import sort_key
 
@@ -39,12 +43,6 @@ if TYPE_CHECKING:
     from app_framework.olap.model.dimension import JoinTree
 
 T = TypeVar("T")
-
-CANCELLATION_MAX = 256
-"""Removed doubles may be so many times as large as the remaining sum, which costs it 8 of its 53 bits."""
-
-_UNCORRECTABLE = "the aggregate cannot be corrected"
-_FAIL = f"error('{_UNCORRECTABLE}')"
 
 
 def correct_groups(
@@ -59,8 +57,20 @@ def correct_groups(
     if not all(part.counted or isinstance(part, FloatSumPart | ExtremePart) for part in parts):
         return None
     removed = tree.at({**changed.view.sources, base: changed.write_removed(base)})
-    sql = _CorrectionWriter(aggregate, shape, tree).write(added, removed)
-    return CorrectedGroups(sql, frozenset(shape.parts), subtracts=True, may_fail=not all(e.counted for e in parts))
+    groups = _CorrectionWriter(aggregate, replace(shape, _arrays={}), tree).write(added, removed)
+    entries = {each.name: _correct_array(each, aggregate, shape, added, removed) for each in shape._arrays.values()}
+    sql = join_entries(groups, list_level_columns(shape), entries)
+    may_fail = bool(entries) or not all(part.counted for part in parts)
+    return CorrectedGroups(sql, frozenset(shape.parts), subtracts=True, may_fail=may_fail)
+
+
+def _correct_array(
+    summed: ArraySum, aggregate: Aggregate, shape: AggregateShape, added: JoinTree, removed: JoinTree
+) -> str:
+    keys = [level.sql for level in shape.levels]
+    stored = summed.write_group_entries(list_level_columns(shape), aggregate.table)
+    changed = (summed.write_row_entries(keys, tree.from_clause(tree.needed(shape.joins))) for tree in (added, removed))
+    return summed.write_corrected_entries(len(keys), stored, *changed)
 
 
 def write_with_added(aggregate: Aggregate, shape: AggregateShape, added: JoinTree) -> str:
@@ -70,7 +80,7 @@ def write_with_added(aggregate: Aggregate, shape: AggregateShape, added: JoinTre
 
 def is_uncorrectable(error: BaseException) -> bool:
     """Return whether a statement failed because an aggregate cannot give its answer."""
-    return isinstance(error, EngineError) and _UNCORRECTABLE in error.reason
+    return isinstance(error, EngineError) and UNCORRECTABLE in error.reason
 
 
 def read_with_fallback(read: Callable[[Sequence[Aggregate] | None], T]) -> T:
@@ -112,7 +122,9 @@ def _narrow(shape: AggregateShape, need: AggregateRequirement) -> AggregateShape
             parts += list_stored_parts(measure)
     levels = tuple(level for level in shape.levels if level.full_name in wanted)
     joins = frozenset().union(*(e.joins | e.order.joins for e in levels), *(e.joins for e in need.measures))
-    return replace(shape, levels=levels, parts={part.sql: shape.parts[part.sql] for part in parts}, joins=joins)
+    arrays = {each.array.sql: shape._arrays[each.array.sql] for each in map(ArraySum.of, need.measures) if each}
+    kept = {part.sql: shape.parts[part.sql] for part in parts}
+    return replace(shape, levels=levels, parts=kept, joins=joins, _arrays=arrays)
 
 
 class _CorrectionWriter:
@@ -164,11 +176,9 @@ class _CorrectionWriter:
 
     def _write_float_sum(self, part: FloatSumPart) -> str:
         total, lost = self._write_sum(part.sql), f"sum({self._add_input(removed=f'sum(abs({part.term}))')})"
-        # The bound leaves out NaN, infinity, and values that may have made the stored sum overflow.
-        is_precise = f"coalesce({lost}, 0) <= least({CANCELLATION_MAX} * abs({total}), 1e290)"
         return (
             f"CASE WHEN {self._write_all_removed(part.count.sql)} THEN sum({self._add_input(added=part.sql)})"
-            f" WHEN {is_precise} THEN {total} ELSE {_FAIL} END"
+            f" WHEN {write_is_precise(lost, total)} THEN {total} ELSE {FAIL} END"
         )
 
     def _write_extreme(self, part: ExtremePart) -> str:
@@ -185,7 +195,7 @@ class _CorrectionWriter:
             stays = f"{lost} IS NULL OR {best}({first}) {beats} {best}({first_lost})"
         return (
             f"CASE WHEN {new} {beats}= {old} OR {old} IS NULL OR {self._write_all_removed(ROWS.sql)} THEN {new}"
-            f" WHEN {stays} THEN {old} ELSE {_FAIL} END"
+            f" WHEN {stays} THEN {old} ELSE {FAIL} END"
         )
 
     def _write_all_removed(self, count: str) -> str:

@@ -10,7 +10,8 @@ class AggregateLimits:
     """The limits of the aggregates of one cube.
 
     Args:
-        rows_min: the smallest base table, in rows, for which aggregates are kept.
+        rows_min: the smallest base table, in rows, for which aggregates are kept. If queries add up arrays, each
+            element counts as a row.
         share_max: the largest number of groups in one aggregate, as a share of the rows of the base table.
         rows_max: the largest number of groups in all aggregates together.
         questions: after this many queries that had to read rows, the aggregates are chosen again.

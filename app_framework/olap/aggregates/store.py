@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from app_framework._internal.recent import RecentValues
 from app_framework.database import Database, OverloadedError
 from app_framework.database.errors import EngineError, ResultTooLargeError
+from app_framework.database.model.quoting import quote
 from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.database.versions.history import DataView
 from app_framework.errors import ServiceUnavailableError
@@ -30,6 +31,7 @@ from app_framework.olap.aggregates.aggregate import (
     groups_of_rows,
     requirements_of,
 )
+from app_framework.olap.aggregates.array_sums import ELEMENTS_MAX
 from app_framework.olap.aggregates.correction import add_witnesses, correct_groups, is_uncorrectable, write_with_added
 from app_framework.olap.aggregates.joined_changes import JoinedChanges
 from app_framework.olap.aggregates.limits import AggregateLimits
@@ -116,6 +118,7 @@ class AggregateStore:
         self._measures = tuple(m for m in model.measures.values() if isinstance(m, AggregateMeasure))
         self._adviser = Adviser(model, self.limits)
         self._misses = 0
+        self._without_arrays: set[frozenset[str]] = set()  # the levels for which sums of arrays could not be stored
         self._fallbacks = RecentValues[Hashable, int](QUERIES_MAX)  # how often in a row a covered query has read rows
         self._kept: list[_Kept] = []
         self._retired: list[_Kept] = []
@@ -333,7 +336,7 @@ class AggregateStore:
 
     def _choose_in_turn(self, cursor: Cursor) -> None:
         try:
-            if self._adviser.base_rows(cursor) >= self.limits.rows_min:
+            if self._adviser.base_rows(cursor) * self._adviser.estimate_width(cursor) >= self.limits.rows_min:
                 self._choose_anew(cursor)
         finally:
             self._choosing = False
@@ -350,9 +353,17 @@ class AggregateStore:
         wanted = [frozenset(choice.levels) for choice in advice.choices]
         with self._lock:
             self._replace([kept for kept in self._kept if kept.chosen and kept.aggregate.shape.names not in wanted], [])
-        shapes = [self.shape(choice.levels) for choice in advice.choices]
+        shapes = [
+            self._limit_arrays(shape, () if shape.names in self._without_arrays else self._adviser.summed_arrays)
+            for shape in (self.shape(choice.levels) for choice in advice.choices)
+        ]
         self._try_build(cursor, shapes, chosen=True)
         return advice
+
+    def _limit_arrays(self, shape: AggregateShape, wanted: Collection[str]) -> AggregateShape:
+        """Return a shape with the sums of arrays of only some measures, because they are costly to build."""
+        stored = (measure for measure in self._measures if measure.name in shape.answers)
+        return AggregateShape.of(shape.levels, (each for each in stored if not each.by_element or each.name in wanted))
 
     def _try_build(self, cursor: Cursor, shapes: Iterable[AggregateShape], *, chosen: bool) -> None:
         """Build aggregates. Record the reasons why some cannot be kept."""
@@ -413,12 +424,28 @@ class AggregateStore:
                 self._replace([kept], [made])
 
     def _make(self, cursor: Cursor, shape: AggregateShape, old: _Kept | None = None) -> _Kept:
-        """Make an aggregate of the newest version."""
+        """Make an aggregate of the newest version. Arrays that it cannot store do not hinder the other measures."""
+        if shape._arrays:
+            try:
+                return self._make_table(cursor, shape, old)
+            except (EngineError, ResultTooLargeError, _TooManyElementsError) as error:
+                if isinstance(error, EngineError) and error.kind == "interrupted":
+                    raise
+                _log.warning("aggregate %s of cube %r stores no arrays: %s", shape, self._model.name, error)
+            self._without_arrays.add(shape.names)
+            shape, old = self._limit_arrays(shape, ()), None
+        return self._make_table(cursor, shape, old)
+
+    def _make_table(self, cursor: Cursor, shape: AggregateShape, old: _Kept | None) -> _Kept:
         rows_max = self.limits.rows_max
         joined = old.joined if old else JoinedChanges(self._model.joins, shape.joins)
         hold = self._database._snapshots.holds.add(joined.tables, self._database.version)
         changes = self._count_changes(joined)
         with self._database.scratch(cursor) as table:
+            if shape._arrays:
+                _check_elements(
+                    cursor, shape, self._write_groups(cursor, replace(shape, _arrays={}), table.version, old)
+                )
             sql = self._write_groups(cursor, shape, table.version, old)
             cursor.execute(f"CREATE TABLE {table.name} AS FROM ({sql}) LIMIT {rows_max + 1}")
             rows = int(str(cursor.rows(f"SELECT count(*) FROM {table.name}")[0][0]))
@@ -486,6 +513,18 @@ class AggregateStore:
 
     def __repr__(self) -> str:
         return f"<AggregateStore {self._model.name!r} {len(self)} aggregates>"
+
+
+class _TooManyElementsError(Exception):
+    """Raised when the arrays of an aggregate would take too much memory."""
+
+
+def _check_elements(cursor: Cursor, shape: AggregateShape, groups: str) -> None:
+    """Refuse too many elements before they are added up. `groups` is the SQL of the groups without their arrays."""
+    lengths = (" // ".join(quote(shape.parts[part.sql][1]) for part in each.parts) for each in shape._arrays.values())
+    total = " + ".join(f"coalesce(sum({length}), 0)" for length in lengths)
+    if (count := int(str(cursor.rows(f"SELECT {total} FROM ({groups})")[0][0]))) > ELEMENTS_MAX:
+        raise _TooManyElementsError(f"they have {count:,} elements; the limit is {ELEMENTS_MAX:,}. Use fewer levels.")
 
 
 def _finest_first(shapes: Iterable[AggregateShape]) -> list[AggregateShape]:

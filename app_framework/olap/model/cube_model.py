@@ -366,7 +366,7 @@ class AggregateMeasure(Measure):
 
     @property
     def stored_state(self) -> PartialState | None:
-        """The partial state that aggregates store, None if they do not. States of arrays would be too large."""
+        """The partial state that aggregates store, None if they do not. For sums of arrays, see `ArraySum`."""
         state = self.state
         arrays = any(argument.type.family == "array" for argument in self.arguments)
         return state if state and state.stored and not arrays else None

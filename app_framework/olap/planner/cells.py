@@ -4,7 +4,8 @@ The aggregation is the first step of a statement, and the only one that reads ta
 as a single array, so that a long filter is as fast as a join.
 
 Arrays are added up element by element: they are unnested, grouped by position and built again. The engine streams the
-elements, so the memory needed depends on the size of the answer, not on the number of arrays.
+elements, so the memory needed depends on the size of the answer, not on the number of arrays. Building an array is the
+slow part, so the only array of a cell is taken as it is.
 """
 
 # ruff: noqa: S608 - names are quoted, values are bound
@@ -457,6 +458,33 @@ def element_cells(
     laid_out = [quote(GROUPING)] if facts.grouping else []
     columns += [f"{facts.grouping} AS {name}" for name in laid_out]
     arrays = select_cells([*columns, f"{value} AS {ARRAY}"], *rows, "")
+    total = facts.element(measure, ELEMENT)
+    if names and not laid_out and 0 in groupings and total == f"sum({ELEMENT})":
+        return _sum_arrays(arrays, names, groupings, is_small=facts.size is not None)
+    return _aggregate_elements(arrays, names, groupings, total, laid_out)
+
+
+def _sum_arrays(arrays: str, names: Sequence[str], groupings: Sequence[int], *, is_small: bool) -> str:
+    """Write sums for which only cells with several arrays are unnested. Totals add up the sums of their cells."""
+    keys, total = ", ".join(names), f"sum({ELEMENT})"
+    same = " AND ".join(f"a.{name} IS NOT DISTINCT FROM s.{name}" for name in names)
+    several = _aggregate_elements(f'FROM "#arrays" AS a ANTI JOIN "#single" AS s ON {same}', names, [0], total)
+    single = f'SELECT {keys}, 0, {ARRAY} FROM "#arrays" AS a SEMI JOIN "#single" AS s ON {same}'
+    lines = [
+        f'WITH "#arrays" AS {"" if is_small else "NOT "}MATERIALIZED (\n{indented(arrays)}\n),',
+        f'"#single" AS (SELECT {keys} FROM "#arrays" GROUP BY ALL HAVING count(*) = 1),',
+        f'"#details" AS (\n{indented(several)}\n  UNION ALL\n  {single}\n)',
+        'FROM "#details"',
+    ]
+    if totals := [grouping for grouping in groupings if grouping]:
+        lines += ["UNION ALL", _aggregate_elements('FROM "#details"', names, totals, total)]
+    return "\n".join(lines)
+
+
+def _aggregate_elements(
+    arrays: str, names: Sequence[str], groupings: Sequence[int], total: str, laid_out: Sequence[str] = ()
+) -> str:
+    """Write the cells of some groupings from a query for arrays. `total` aggregates the elements at one position."""
     spread = [*names, *laid_out, f"unnest({ARRAY}) AS {ELEMENT}", f"unnest(range(1, len({ARRAY}) + 1)) AS {PLACE}"]
     elements = select_cells(spread, f"(\n{indented(arrays)}\n)", [], "")
     sets = [[name for i, name in enumerate(names) if not grouping >> i & 1] for grouping in groupings]
@@ -465,11 +493,13 @@ def element_cells(
     if not details and not laid_out:
         written = (", ".join([*one, PLACE]) for one in sets)
         group_by = f"GROUPING SETS ({', '.join(f'({one})' for one in written)})"
-    bits = quote(GROUPING) if laid_out else "0" if details else f"GROUPING({', '.join(reversed(names))})"
-    total = f"{facts.element(measure, ELEMENT)} AS {ELEMENT}"
-    totals = select_cells(
-        [*names, f"{bits} AS {quote(GROUPING)}", PLACE, total], f"(\n{indented(elements)}\n)", [], group_by
-    )
+    # A level that all groupings roll up is not among the grouped columns.
+    grouped = [name for name in names if laid_out or any(name in one for one in sets)]
+    flags = (f"{2**i} * GROUPING({name})" if name in grouped else f"{2**i}" for i, name in enumerate(names))
+    bits = quote(GROUPING) if laid_out else "0" if details else f"CAST({' + '.join(flags)} AS BIGINT)"
+    columns = [name if name in grouped else f"NULL AS {name}" for name in names]
+    columns += [f"{bits} AS {quote(GROUPING)}", PLACE, f"{total} AS {ELEMENT}"]
+    totals = select_cells(columns, f"(\n{indented(elements)}\n)", [], group_by)
     whole = [*names, quote(GROUPING), f"list({ELEMENT} ORDER BY {PLACE}) AS {ARRAY}"]
     return select_cells(whole, f"(\n{indented(totals)}\n)", [], "ALL")
 

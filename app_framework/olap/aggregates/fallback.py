@@ -1,0 +1,15 @@
+"""The SQL with which a statement finds that an aggregate cannot give its answer. The query then reads the rows."""
+
+from __future__ import annotations
+
+CANCELLATION_MAX = 256
+"""Removed doubles may be so many times as large as the remaining sum, which costs it 8 of its 53 bits."""
+
+UNCORRECTABLE = "the aggregate cannot be corrected"
+FAIL = f"error('{UNCORRECTABLE}')"
+
+
+def write_is_precise(lost: str, remaining: str) -> str:
+    """Return the SQL that tests whether a sum keeps its digits when doubles of the magnitude `lost` are subtracted."""
+    # The bound leaves out NaN, infinity, and values that may have made the stored sum overflow.
+    return f"coalesce({lost}, 0) <= least({CANCELLATION_MAX} * abs({remaining}), 1e290)"

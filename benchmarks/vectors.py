@@ -1,0 +1,99 @@
+"""Value at risk from arrays of scenarios, against numpy over the same numbers."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+
+import numpy as np
+import pyarrow as pa
+from numpy.typing import NDArray
+
+from app_framework.database import Database, Insert, Table
+from app_framework.olap import Cube, CubeDefinition, CubeQuery
+from benchmarks.comparison import Case, Target
+
+TRADES, SCENARIOS, BOOKS, QUANTILE = 50_000, 250, 100, 0.01
+TABLE = Table("trades", key=["trade"], columns={"trade": "bigint", "book": "bigint", "pnl": "double[]"})
+MEASURES = {"pnl": {"sum": "pnl"}, "var": {"array_quantile": "pnl", "q": QUANTILE}}
+WORST_TRADES = CubeQuery(["var"], ["trade"], order=[{"by": "var"}], limit=10)
+BY_BOOK = CubeQuery(["var"], ["book"])
+
+Numbers = NDArray[np.float64]
+
+
+@contextlib.contextmanager
+def compare_with_numpy(rows: int) -> Iterator[Sequence[Case]]:
+    """Yield the comparisons by trade and by book. Each kind of write has a database of its own."""
+    with contextlib.ExitStack() as opened:
+        still, growing, corrected = (
+            _Portfolio(opened.enter_context(Database.open(tables=[TABLE])), min(TRADES, rows // 10)) for _ in range(3)
+        )
+        cases = [
+            ("trades", "Value at risk of each trade, the ten worst", still.time_trades, still.compute_trades, 10),
+            ("books", "… by book, from an aggregate", still.time_books, still.compute_books, 1.5),
+            ("new", "… after a new trade", growing.time_after_addition, growing.compute_books, 3),
+            ("corrected", "… after a corrected trade", corrected.time_after_correction, corrected.compute_books, 3),
+        ]
+        yield [
+            Case(f"vectors-{name}", title, ours, {"numpy": partial(_time_numpy, theirs)}, Target(limit))
+            for name, title, ours, theirs, limit in cases
+        ]
+
+
+class _Portfolio:
+    """The same trades in a cube and in a matrix."""
+
+    def __init__(self, database: Database, trades: int) -> None:
+        self._database, self._chance = database, np.random.default_rng(1)
+        self._pnl: Numbers = self._chance.normal(size=(trades, SCENARIOS))
+        self._commit(0, trades)
+        definition = CubeDefinition.of(
+            "risk", base="trades", dimensions={"Book": ["book", "trade"]}, measures=MEASURES, aggregates=[["book"]]
+        )
+        self._cube = Cube.of(definition, database)
+        self._cube.aggregates.build(self._cube.aggregates.shape(["book"])).result()
+
+    def compute_trades(self) -> Numbers:
+        return np.sort(np.quantile(self._pnl, QUANTILE, axis=1))[:10]
+
+    def compute_books(self) -> Numbers:
+        books = np.arange(len(self._pnl)) % BOOKS
+        return np.quantile([self._pnl[books == book].sum(0) for book in np.unique(books)], QUANTILE, axis=1)
+
+    def time_trades(self) -> float:
+        return self._time_query(WORST_TRADES, self.compute_trades())
+
+    def time_books(self) -> float:
+        return self._time_query(BY_BOOK, self.compute_books())
+
+    def time_after_addition(self) -> float:
+        self._pnl = np.vstack([self._pnl, self._chance.normal(size=SCENARIOS)])
+        self._commit(len(self._pnl) - 1, len(self._pnl))
+        return self.time_books()
+
+    def time_after_correction(self) -> float:
+        trade = int(self._chance.integers(len(self._pnl)))
+        self._pnl[trade] = self._chance.normal(size=SCENARIOS)
+        self._commit(trade, trade + 1)
+        return self.time_books()
+
+    def _commit(self, first: int, end: int) -> None:
+        trades = np.arange(first, end)
+        pnl = pa.ListArray.from_arrays(np.arange(len(trades) + 1) * SCENARIOS, self._pnl[first:end].ravel())
+        self._database.commit([Insert("trades", pa.table({"trade": trades, "book": trades % BOOKS, "pnl": pnl}))])
+
+    def _time_query(self, query: CubeQuery, expected: Numbers) -> float:
+        started = time.process_time()
+        rows = self._cube.query_sync(query).rows
+        elapsed_ms = (time.process_time() - started) * 1000
+        np.testing.assert_allclose(np.array([row[-1] for row in rows]), expected)
+        return elapsed_ms
+
+
+def _time_numpy(compute: Callable[[], Numbers]) -> float:
+    started = time.process_time()
+    compute()
+    return (time.process_time() - started) * 1000
