@@ -61,7 +61,8 @@ class _Portfolio:
 
     def compute_books(self) -> Numbers:
         books = np.arange(len(self._pnl)) % BOOKS
-        return np.quantile([self._pnl[books == book].sum(0) for book in np.unique(books)], QUANTILE, axis=1)
+        sums = [self._pnl[books == book].sum(0) for book in np.unique(books)]
+        return np.asarray(np.quantile(sums, QUANTILE, axis=1))
 
     def time_trades(self) -> float:
         return self._time_query(WORST_TRADES, self.compute_trades())
