@@ -252,6 +252,7 @@ class NaiveCalendars:
         first, last, last_listed = map(written, (*ends, *raw.run(f"SELECT max({DAY}) {dated} AND ({in_table})")[0]))
         other = f"SELECT 1 FROM {named(name)} WHERE {START} <> coalesce({level.column}, {UNDATED}) LIMIT 1"
         is_start = level.family in TIMES and not raw.run(other)
+        within_days = [each for each in date.timed if each.family not in TIMES and level not in date.timed]
         return NaiveCalendar(
             table=name,
             level=level,
@@ -260,7 +261,7 @@ class NaiveCalendars:
             decided=decided,
             listed=frozenset(date.listed),
             timed=date.timed,
-            within_days=frozenset(e for e in date.timed if e.family not in TIMES and level not in date.timed),
+            within_days=frozenset(e for e in within_days if periods is None or not self.is_stretch(source, [e])),
             path=tuple(path),
             first=first,
             last=last,

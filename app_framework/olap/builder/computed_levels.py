@@ -114,7 +114,8 @@ class LevelComputer:
         if not timed or not all(each.of_day for each in read):
             return level
         of_day = computed.over(lambda each: each.of_day)
-        return replace(level, timed=probe_level(self._database, level, DataType.parse("timestamp"), [of_day]).timed)
+        probed = probe_level(self._database, level, DataType.parse("timestamp"), [of_day])
+        return replace(level, timed=probed.timed, _grain=probed._grain)
 
     def _member(self, name: str, read: dict[str, Level]) -> Name:
         """Return the column with the members of a level, and add the level to `read`."""

@@ -14,6 +14,11 @@ def is_date(level: Level) -> bool:
     return level.role == "date"
 
 
+def is_truncated(level: Level) -> bool:
+    """Return whether the members of a level are times that are rounded down within their day, as to the hour."""
+    return level.timed and level._grain.is_truncated
+
+
 def is_above(level: Level, other: Level) -> bool:
     """Return whether a level stands above another one in its hierarchy."""
     return place_of(level) == place_of(other) and level.ordinal < other.ordinal
@@ -31,7 +36,8 @@ def is_along(level: Level, way: Level) -> bool:
 def is_in_calendar(level: Level, way: Level) -> bool:
     """Return whether a level is a column of the calendar along which a measure moves.
 
-    The hour is not part of a calendar of days: every day has all hours, as it has all shops.
+    The hour is not part of a calendar of days: every day has all hours, as it has all shops. A time that is
+    truncated to the hour is, because it moves with its date.
     """
     if level.is_kept:
         return level == way
@@ -39,7 +45,7 @@ def is_in_calendar(level: Level, way: Level) -> bool:
         return level.dimension == way.dimension
     if level.date != way.date:
         return is_above(level, way) and bool(level.date)
-    return way.timed or not level.timed or is_date(level)
+    return way.timed or not level.timed or is_date(level) or level._grain.tells_date
 
 
 def filters_calendar(condition: Condition, way: Level) -> bool:
@@ -122,6 +128,8 @@ def decides(path: Sequence[Level], level: Level) -> bool:
         return True
     if follows(path, level):
         return True
+    if any(not level.timed or not level._grain.step_us % each._grain.step_us for each in filter(is_truncated, path)):
+        return True
     dates = [each for each in path if is_date(each)]
     if dates or len(find_civil_parts(path)) > len(ABOVE["day"]):
         return not level.timed or any(each.timed for each in dates)
@@ -138,7 +146,7 @@ def follows(path: Sequence[Level], level: Level) -> bool:
 
 def divides(level: Level, way: Level) -> bool:
     """Return whether a level of times is finer than another level, in its hierarchy or in another one."""
-    if level.type.family not in TIMES or level == way:
+    if (level.type.family not in TIMES and not level._grain.tells_date) or level == way:
         return False
     if place_of(level) == place_of(way):
         return level.ordinal > way.ordinal

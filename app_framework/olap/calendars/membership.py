@@ -23,7 +23,8 @@ from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.levels import is_date
 from app_framework.olap.calendars.periods import add_traits, list_periods, mark_following, reads_only
 from app_framework.olap.calendars.survey import MOST, Survey, names_time
-from app_framework.olap.model.calendar import ABOVE, CALENDAR, DAY, TIMES, read_date, read_part
+from app_framework.olap.calendars.times_of_day import probe_grain
+from app_framework.olap.model.calendar import ABOVE, CALENDAR, DAY, TIMES, is_truncation, read_date, read_part
 from app_framework.olap.model.definition import PeriodTraits
 from app_framework.olap.model.dimension import Dimension, Hierarchy, Join, JoinTree, Level, Path
 
@@ -127,9 +128,11 @@ class CalendarFinder:
             for name, column in self.tree.joins[path].table.columns.items()
         }
         # A query cube has only some columns of the data cubes. The levels tell the types of the others.
-        for name, level in sorted(levels.items(), key=lambda item: not self._is_plain(item[1])):
+        for name, level in sorted(
+            levels.items(), key=lambda item: (not self._is_plain(item[1]), item[1].type.family != "zoned")
+        ):
             text = self._text_of(level)
-            if self._is_plain(level):
+            if self._is_plain(level) or (level.type.family != "date" and is_truncation(text)):
                 known.setdefault(columns[name], level.type)
             elif read_part(text) is not None or (level.type.family in TIMES and read_date(text)):
                 known.setdefault(columns[name], _TIMESTAMP)
@@ -261,7 +264,8 @@ def probe_level(database: Database, level: Level, kind: DataType, spellings: Seq
                 raise
             continue
         part = next(((name, level.date) for name, is_part in zip(parts, found, strict=True) if is_part), None)
-        return replace(level, role="date" if is_day else "computed", of_day=sql, part=part, timed=bool(timed))
+        level = replace(level, role="date" if is_day else "computed", of_day=sql, part=part, timed=bool(timed))
+        return replace(level, _grain=probe_grain(database, level, kind)) if timed else level
     return replace(level, role="stored", timed=kind.family != "date")  # it fails on some days
 
 

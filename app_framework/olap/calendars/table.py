@@ -21,6 +21,7 @@ from app_framework.olap.calendars.levels import (
     find_named_months,
     is_date,
     is_in_calendar,
+    is_truncated,
     order_in_time,
 )
 from app_framework.olap.calendars.placeholders import (
@@ -31,7 +32,7 @@ from app_framework.olap.calendars.placeholders import (
     write_is_placeholder,
 )
 from app_framework.olap.model.calculation import DateShift
-from app_framework.olap.model.calendar import CALENDAR, DAY, Period
+from app_framework.olap.model.calendar import CALENDAR, DAY, SECOND_US, Period
 from app_framework.olap.model.dimension import Condition, Level, shown
 
 TIME = quote("#time")
@@ -90,7 +91,7 @@ class Calendar:
         way = path[-1]
         read = [*(level for move in moves for level in move.path), *(e for e in others if is_in_calendar(e, way))]
         found = {*path, *(each for level in read for each in (level.of_rows if level.computed else (level,)))}
-        clock = _choose_clock(way, found, by_members=any(move.members for move in moves)) if in_time else ()
+        clock = _choose_clock(way, found, moves) if in_time else ()
         rest = sorted({*found, *clock} - {*path}, key=lambda each: (each.ordinal, each.full_name))
         levels = (*path, *rest)
         return Calendar(levels, clock, tuple(moves), asked, forward and not way.date, path=tuple(path))
@@ -160,17 +161,29 @@ def write_first_day(parts: Mapping[str, str]) -> str:
     return f"make_date({parts['year']}, {month}, {parts.get('day', '1')})"
 
 
-def _choose_clock(way: Level, levels: set[Level], *, by_members: bool) -> tuple[Level, ...]:
+def _choose_clock(way: Level, levels: set[Level], moves: Sequence[DateShift]) -> tuple[Level, ...]:
     """Return the levels that tell the time. The date is added only if year and month do not decide all others."""
     if not way.date:
         return ()
     dates = [level for level in levels if is_date(level) and level.date == way.date]
+    if not any(level.timed for level in dates) and (time := _choose_time(way, levels, moves)):
+        return (time,)
     if dates:
         return (min(dates, key=lambda each: (not each.timed, each != way, each.full_name)),)
     parts = find_civil_parts(sorted(levels, key=lambda each: each.full_name))
     is_enough = bool(parts) and all(each in parts or decides(parts, each) for each in levels)
     is_enough = is_enough and not any(each.role == "listed" and each.period.follows for each in levels)
-    return parts if way.day is None or (is_enough and not by_members) else (way.day,)
+    return parts if way.day is None or (is_enough and not any(move.members for move in moves)) else (way.day,)
+
+
+def _choose_time(way: Level, levels: set[Level], moves: Sequence[DateShift]) -> Level | None:
+    """Return the clock for levels that tell date and time: the finest of them if possible, else the exact time."""
+    times = [each for each in levels if each.timed and each._grain.tells_date and each.date == way.date]
+    for time in sorted(filter(is_truncated, times), key=lambda each: (each != way, each.full_name)):
+        is_in_step = not any(move.period.seconds * SECOND_US % time._grain.step_us for move in moves if move.period)
+        if is_in_step and all(each == time or decides((time,), each) for each in levels):
+            return time
+    return min((each.day for each in times if each.day), key=lambda each: each.full_name, default=None)
 
 
 def write_calendar(

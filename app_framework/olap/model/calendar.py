@@ -105,6 +105,28 @@ def read_date(text: str) -> str:
     return name.replace('"', "") if re.fullmatch(r'[\w."]+', name) else ""
 
 
+def is_truncation(text: str) -> bool:
+    """Return whether an expression rounds a column of times down.
+
+    >>> is_truncation("time_bucket(INTERVAL 5 MINUTE, sold)"), is_truncation("date_trunc('hour', to_timestamp(n))")
+    (True, False)
+    """
+    return bool(re.fullmatch(r'(?i)(date_?trunc|time_bucket)\s*\([^,]+,\s*([\w.]|"[^"]*")+\s*\)', text.strip()))
+
+
+SECOND_US = 1_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class TimeGrain:
+    """The way in which a level that is computed from a time divides the day."""
+
+    step_us: int = 1  # its member changes only at multiples of this time since midnight
+    tells_date: bool = False  # whether its members never come back, unlike the hours 0 to 23
+    is_sorted: bool = False  # whether the members of a day sort in the order of time
+    is_truncated: bool = False  # whether its member is the time, rounded down to the step
+
+
 STANDARD = ("year", "quarter", "month", "day")
 """The levels of a date hierarchy that declares none."""
 

@@ -21,7 +21,7 @@ from app_framework.database.model.model_constraint import ModelConstraint
 from app_framework.database.model.quoting import literal, quote
 from app_framework.database.model.schema import Column, Reference, TableSchema
 from app_framework.errors import near_matches
-from app_framework.olap.model.calendar import ABOVE, WEEKS
+from app_framework.olap.model.calendar import ABOVE, WEEKS, TimeGrain
 from app_framework.olap.model.definition import PeriodTraits
 from app_framework.olap.model.tree import FlatTree, Tree
 from app_framework.olap.query import Between, In, NotIn, StartsWith, member_text
@@ -182,6 +182,7 @@ class Level:
     day: Level | None = field(default=None, compare=False)
     period: PeriodTraits = field(default=PeriodTraits(), compare=False)
     is_kept: bool = field(default=False, compare=False)
+    _grain: TimeGrain = field(default=TimeGrain(), compare=False)
 
     @property
     def of_rows(self) -> tuple[Level, ...]:

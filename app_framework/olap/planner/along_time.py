@@ -20,6 +20,7 @@ from app_framework.olap.calendars.levels import (
     is_date,
     is_in_calendar,
     is_placed,
+    list_from_day,
     tells_time,
 )
 from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
@@ -27,7 +28,7 @@ from app_framework.olap.calendars.table import Calendar
 from app_framework.olap.model.calculation import AtEnd, Closing, Cumulative, DateShift, LastMember, Rivals, Shift
 from app_framework.olap.model.calendar import TimeWindow
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, Measure, applications_of, built_on
-from app_framework.olap.model.dimension import Condition, Level, Predicate, place_of, read_by
+from app_framework.olap.model.dimension import NATURAL, Condition, Level, Predicate, place_of, read_by
 from app_framework.olap.planner.cuboids import Cuboid, CuboidView, Key, is_among
 from app_framework.olap.query import Between, In
 
@@ -186,9 +187,16 @@ class TimePlanner:
         hidden = (key.level for i, key in enumerate(cuboid.keys) if grouping >> i & 1)
         return rows.bits(level for level in hidden if level not in read and not source.calendar.has(level))
 
+    def find_fixed_time(self, cuboid: Cuboid, move: DateShift) -> Level | None:
+        """Return a level with date and time whose members a shift cannot compute, such as hours as text."""
+        calendar = self.find_calendar(cuboid.over(move), move.path).calendar
+        return None if calendar.is_exact else next((each for each in calendar.levels if each._grain.tells_date), None)
+
     def explain_fixed(self, cuboid: Cuboid, move: DateShift) -> str:
         """Return why the days of the cells of a cuboid cannot be moved, "" if they can."""
         calendar = self.find_calendar(cuboid.over(move), move.path).calendar
+        if time := self.find_fixed_time(cuboid, move):
+            return f"level {time.name!r} does not tell the time exactly enough; add the timestamp itself as a level"
         if not calendar.is_exact and (calendar.clock or move.period is not None):
             return f"level {move.level.name!r} does not tell the date; add the date itself as a level"
         read = [*(key.level for key in cuboid.keys), *(e for one in cuboid.held(self.filters) for e in read_by(one))]
@@ -226,6 +234,10 @@ def needs_order(cuboid: Cuboid, order: TimeOrder, grouping: int = 0) -> bool:
     path = [key.level for key in cuboid.path(order.level, grouping)]
     if order.unit and order.level.period.months:
         return len(path) > order.level.ordinal
+    # The calendar has no place for an hour without rows, to which a shift may lead.
+    times = [level for level in list_from_day(path) if level.timed]
+    if times and not order.unit and all(level._grain.is_sorted and level.order == NATURAL for level in times):
+        return False
     return bool(path) and order.level.day is not None and is_placed(path) and not tells_time(path)
 
 

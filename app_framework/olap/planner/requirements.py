@@ -609,6 +609,9 @@ class CalculationPlan:
         required = self._required[view, name]
         shown = set(filter(is_joined, required))
         moved = required - shown
+        if why and 0 in moved and self.time.find_fixed_time(cuboid, walk):
+            text = f"{measure.kind}({measure.text}) cannot be computed: {why}."
+            raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
         # Totals without a value stay empty, because the rows beside them are right.
         has_details = 0 not in moved or (
             walk.period is not None and tells_time(walk.path) and bool(cuboid.path(walk.level))

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import closing
-from datetime import date, timedelta
+from datetime import date, datetime, timedelta
 from itertools import cycle
 from random import Random
 from typing import TYPE_CHECKING, Any
 
+from app_framework.olap.calendars.levels import is_above, is_truncated
 from app_framework.olap.calendars.placeholders import is_placeholder
 from app_framework.olap.cube import Cube
 from app_framework.olap.errors import QueryError
@@ -71,7 +72,10 @@ class PairLaws:
             if not any("ignore" in each.options for each in statement.built_on(name))
             and not any(each in raw.model.slicing or each.dimension in times for each in statement.fixed_levels(name))
         ]
-        self._laws = cycle([self._check_shifted, self._check_rivals, self._check_later, self._check_ruled])
+        # With a zone, a day may have 23 or 25 hours, which the times of an answer do not show.
+        self._times = [each for each in self._levels if is_truncated(each) and each.type.family == "timestamp"]
+        laws = [self._check_shifted, self._check_rivals, self._check_later, self._check_ruled]
+        self._laws = cycle([self._check_intraday, *laws] if self._times else laws)
 
     def check_next(self) -> Difference | None:
         """Return how the next law is broken; None if it holds, or does not apply.
@@ -101,6 +105,25 @@ class PairLaws:
             for name, month in ((CALCULATION, later), (INNER, earlier))
         )
         return _compare(SHIFTED, moved, self._ask(moved), own, self._ask(own))
+
+    def _check_intraday(self, level: str, days: list[date]) -> Difference | None:
+        """Compare yesterday's curve along a level such as the truncated hour with the curve of that day."""
+        way, time = next(each for each in self._dates if each.full_name == level), self._chance.choice(self._times)
+        if time.date != way.date or time.slicing or not self._sums or len(days) < 2:
+            return None
+        of, place = self._chance.choice(self._sums), self._chance.randrange(1, len(days))
+        running = {"cumulative": of, "level": time.full_name, **({"partition": level} if is_above(way, time) else {})}
+        gap, along = days[place] - days[place - 1], self._chance.choice([level, time.full_name])
+        shift = {"date_shift": INNER, "level": along, "by": f"P{gap.days}D"}
+        define = {INNER: self._chance.choice([running, {"formula": f'2 * "{of}"'}]), CALCULATION: shift}
+        moved, own = (
+            {"measures": [name], "levels": [time.full_name], "where": _select(level, day, day), "define": define}
+            for name, day in ((CALCULATION, days[place]), (INNER, days[place - 1]))
+        )
+        expected: Values = {
+            (moment + gap,): value for (moment,), value in self._ask(own).items() if isinstance(moment, datetime)
+        }
+        return _compare(SHIFTED, moved, self._ask(moved), own, expected)
 
     def _check_rivals(self, level: str, days: list[date]) -> Difference | None:
         if not self._accounts or not self._sums:

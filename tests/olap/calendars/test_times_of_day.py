@@ -90,7 +90,14 @@ def test_a_balance_along_times_is_carried_to_days_without_rows_by_one_along_days
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 5))])
 @pytest.mark.parametrize(
-    "levels", [["moment"], LEVELS, {"date": "moment", "levels": ["date", "hour"]}], ids=["times", "days", "hours"]
+    "levels",
+    [
+        ["moment"],
+        LEVELS,
+        {"date": "moment", "levels": ["date", "hour"]},
+        [*LEVELS[:3], {"hour": "date_trunc('hour', moment)"}],
+    ],
+    ids=["times", "days", "hours", "truncated"],
 )
 def test_answers_are_equal_to_the_rows(levels, seed):
     with open_cube(levels, {}, UTC if seed % 2 else None) as tester:
